@@ -41,6 +41,8 @@ pub(super) struct Owner<'a> {
     pub(super) api_version: &'a str,
     /// Such as `StatefulSet`.
     pub(super) kind: &'a str,
+    /// The name of the owner.
+    pub(super) name: &'a str,
     /// The field `controller`.
     pub(super) is_controller: bool,
 }
@@ -49,11 +51,13 @@ impl Owner<'_> {
     /// Returns whether this owner brings back an object of a resource such as `replicasets.apps`.
     ///
     /// An owner alone is not enough: a StatefulSet can own its claims, and would create empty ones.
-    pub(super) fn recreates(self, resource: &str, is_custom: bool) -> bool {
+    pub(super) fn recreates(self, resource: &str, name: &str, is_custom: bool) -> bool {
         let owner = (self.api_version.rsplit_once('/').map_or("", |(group, _)| group), self.kind);
         let is_listed =
             || DEPENDENTS.iter().any(|(group, kind, all)| (*group, *kind) == owner && all.contains(&resource));
-        if is_custom { owner == ("", "Pod") } else { self.is_controller && is_listed() }
+        // An ephemeral claim is named after its pod. A StatefulSet that shrinks also gives its claims to their pods.
+        let is_lasting = resource == "persistentvolumeclaims" && !name.starts_with(&format!("{}-", self.name));
+        if is_custom { owner == ("", "Pod") } else { self.is_controller && is_listed() && !is_lasting }
     }
 
     pub(super) fn reason(self) -> String {
@@ -74,8 +78,8 @@ pub fn find_omission(resource: &str, is_custom: bool, object: &Value) -> Option<
     for owner in items(object, "/metadata/ownerReferences") {
         let (api_version, kind) = (text(owner, "/apiVersion"), text(owner, "/kind"));
         let is_controller = owner.get("controller") == Some(&Value::Bool(true));
-        let owner = Owner { api_version, kind, is_controller };
-        if owner.recreates(resource, is_custom) {
+        let owner = Owner { api_version, kind, name: text(owner, "/name"), is_controller };
+        if owner.recreates(resource, text(object, "/metadata/name"), is_custom) {
             return Some(owner.reason());
         }
     }

@@ -16,8 +16,10 @@ const GENERATION: u32 = 7;
 const DELETION_TIMESTAMP: u32 = 9;
 const GRACE_PERIOD: u32 = 10;
 const LABELS: u32 = 11;
+const ANNOTATIONS: u32 = 12;
 const OWNER_REFERENCES: u32 = 13;
 const OWNER_KIND: u32 = 1;
+const OWNER_NAME: u32 = 3;
 const OWNER_VERSION: u32 = 5;
 const CONTROLLER: u32 = 6;
 
@@ -32,6 +34,10 @@ const WITH_STATUS: [&str; 8] = [
     "HorizontalPodAutoscaler",
     "Pod",
 ];
+
+/// The starts of the annotations that controllers write.
+const BOOKKEEPING: [&str; 4] =
+    ["deployment.kubernetes.io/", "deprecated.daemonset.", "autoscaling.alpha.", "control-plane.alpha."];
 
 /// What a value says about the life of its object.
 #[derive(Debug, Clone, Copy, Default)]
@@ -57,7 +63,7 @@ impl Metadata {
             },
             // Few custom resources are created again, and decoding all of them would take long.
             Form::Json if parts.kind.is_none() && !contains(value, "deletionTimestamp") => {
-                Some(Self { spec: hash(json_generation(value).unwrap_or(value)), ..Self::default() })
+                Some(Self { spec: json_metadata(value).map_or_else(|| hash(value), hash), ..Self::default() })
             }
             _ => Self::decode(key, value, parts, decoder),
         }
@@ -80,6 +86,9 @@ impl Metadata {
             match field.ok()? {
                 (GENERATION, FieldValue::Varint(number)) => generation = number,
                 (LABELS, FieldValue::Bytes(label)) => label.hash(&mut spec),
+                (ANNOTATIONS, FieldValue::Bytes(note)) if !bytes(note, 1).is_some_and(is_bookkeeping) => {
+                    note.hash(&mut spec);
+                }
                 (DELETION_TIMESTAMP, FieldValue::Bytes(time)) => found.requested_at = number(time, 1),
                 (GRACE_PERIOD, FieldValue::Varint(seconds)) => grace = seconds.cast_signed(),
                 (OWNER_REFERENCES, FieldValue::Bytes(owner)) => found.is_derived |= read_owner(owner, parts).is_some(),
@@ -106,11 +115,18 @@ impl Metadata {
         let field = |name| object.value.get("metadata")?.get(name);
         let time = object.metadata("deletionTimestamp").and_then(|time| DateTime::parse_from_rfc3339(time).ok());
         let grace = field("deletionGracePeriodSeconds").and_then(Value::as_i64).unwrap_or_default();
+        let notes = field("annotations").and_then(Value::as_object).into_iter().flatten();
+        let notes: Vec<_> = notes.filter(|(name, _)| !is_bookkeeping(name.as_bytes())).collect();
         Some(Self {
             is_marked: lifecycle::is_marked(&object),
             requested_at: time.map(|time| time.timestamp().saturating_sub(grace)),
             is_derived: lifecycle::find_maker(parts, &object.value).is_some(),
-            spec: hash((field("generation"), field("labels"), field("generation").is_none().then(|| content(&object)))),
+            spec: hash((
+                field("generation"),
+                field("labels"),
+                notes,
+                field("generation").is_none().then(|| content(&object)),
+            )),
         })
     }
 }
@@ -119,8 +135,8 @@ impl Metadata {
 fn read_owner<'a>(owner: &'a [u8], parts: &ObjectKey<'_>) -> Option<Owner<'a>> {
     let text = |field| bytes(owner, field).and_then(|text| str::from_utf8(text).ok()).unwrap_or_default();
     let is_controller = number(owner, CONTROLLER) == Some(1);
-    Some(Owner { api_version: text(OWNER_VERSION), kind: text(OWNER_KIND), is_controller })
-        .filter(|owner| owner.recreates(&parts.full_resource(), parts.kind.is_none()))
+    Some(Owner { api_version: text(OWNER_VERSION), kind: text(OWNER_KIND), name: text(OWNER_NAME), is_controller })
+        .filter(|owner| owner.recreates(&parts.full_resource(), parts.name, parts.kind.is_none()))
 }
 
 fn content(object: &Object) -> Vec<(&String, &Value)> {
@@ -128,10 +144,16 @@ fn content(object: &Object) -> Vec<(&String, &Value)> {
     fields.filter(|(name, _)| !matches!(name.as_str(), "metadata" | "status")).collect()
 }
 
-/// Returns the generation and the labels in the JSON of the API server, whose keys are sorted.
-fn json_generation(value: &[u8]) -> Option<&[u8]> {
-    let (_, rest) = str::from_utf8(value).ok()?.split_once("\"generation\":")?;
-    Some(rest.split_once("\"managedFields\":").or_else(|| rest.split_once("\"name\":"))?.0.as_bytes())
+fn is_bookkeeping(annotation: &[u8]) -> bool {
+    BOOKKEEPING.iter().any(|start| annotation.starts_with(start.as_bytes()))
+}
+
+/// Returns the annotations, and the generation with the labels, in the JSON of the API server, whose keys are sorted.
+fn json_metadata(value: &[u8]) -> Option<(&str, &str)> {
+    let (_, rest) = str::from_utf8(value).ok()?.split_once("\"metadata\":{")?;
+    let (annotations, rest) = rest.split_once("\"creationTimestamp\":")?;
+    let (_, rest) = rest.split_once("\"generation\":")?;
+    Some((annotations, rest.split_once("\"managedFields\":").or_else(|| rest.split_once("\"name\":"))?.0))
 }
 
 pub(super) fn hash(value: impl Hash) -> u64 {

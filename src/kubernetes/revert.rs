@@ -40,6 +40,8 @@ pub struct Division {
     pub keys: Vec<Wanted>,
     /// The objects that go through the API server, sorted by key.
     pub objects: Vec<Mishap>,
+    /// Those of `keys` that are objects.
+    pub raw: Vec<Vec<u8>>,
     /// The roots of the objects.
     pub layout: Layout,
     /// Number of Events, renewed Leases and keys of the API server itself.
@@ -94,6 +96,7 @@ impl Division {
             } else if !only_deleted && touch.is_new && touch.is_deleted() {
                 found.short_lived += 1;
             } else {
+                found.raw.extend((touch.is_bulk && divider.parse(&key).is_some()).then(|| key.clone()));
                 found.keys.extend(Wanted::of(span, key, touch, only_deleted));
             }
         }
@@ -184,6 +187,13 @@ impl Divider<'_> {
         let (Some(parts), Some(last)) = (self.parse(&key), self.get(&key, judged)?) else { return Ok(None) };
         let decode = || self.decoder.decode_parts(&key, &last.value, 0, false).ok();
         let reason = Metadata::find_owner(&last.value, &parts).or_else(|| find_maker(&parts, &decode()?.value));
+        // A volume that is deleted before its claim loses its disk only later.
+        let reason = match touch.deletion.filter(|_| is_deleted && parts.kind == Some("PersistentVolume")) {
+            Some(deletion) => reason.or(self.get(&key, deletion - 1)?.and_then(|end| {
+                find_maker(&parts, &self.decoder.decode_parts(&key, &end.value, 0, false).ok()?.value)
+            })),
+            None => reason,
+        };
         if reason.is_some() && is_deleted && touch.is_new && !self.only_deleted {
             return Ok(None);
         }

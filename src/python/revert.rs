@@ -52,6 +52,7 @@ pub(super) fn find_span(
 impl PySpan {
     fn properties<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
         let Self { span, division, .. } = self;
+        let start = division.objects.iter().filter(|one| one.before.is_some()).map(|one| one.revision).min();
         Ok(dict!(
             py,
             path: span.path.as_os_str(),
@@ -59,9 +60,11 @@ impl PySpan {
             last: span.last,
             keys: division.keys.len(),
             objects: division.objects.len(),
+            raw: division.raw.len(),
+            first_raw: division.raw.iter().min().map(Vec::as_slice),
             routine: division.routine,
             short_lived: division.short_lived,
-            start: division.objects.iter().filter(|one| one.before.is_some()).map(|one| one.revision).min().unwrap_or(span.last),
+            start: start.unwrap_or(span.last),
             warnings: &span.warnings,
         ))
     }

@@ -404,3 +404,76 @@ def test_more_objects_need_no_more_kubectl_processes(scene, plane) -> None:
         return len(scene.kubectl.take_pids())
 
     assert count_processes("one", 1) == count_processes("hundred", 100) > 0
+
+
+def test_a_bad_helm_upgrade(scene, plane) -> None:
+    def helm(*arguments) -> str:
+        return scene.run("helm", *arguments, "--namespace=upgrade").stdout
+
+    def read_history() -> list[str]:
+        return [one["status"] for one in json.loads(helm("history", "proxy", "--output=json"))]
+
+    plane.create_namespace("upgrade")
+    helm("install", "proxy", make.CHART, "--set=tag=1")
+    plane.wait_for_rollout("upgrade", "deployment/proxy")
+    with scene.accident() as accident:
+        helm("upgrade", "proxy", make.CHART, "--set=tag=2")
+    command = accident.find_command()
+
+    scene.run_advice(command, "--yes")
+    assert read_history() == ["superseded", "deployed"]
+    accident.take_back(f"{command} --delete-created")
+
+    assert read_history() == ["deployed"]
+    helm("upgrade", "proxy", make.CHART, "--set=tag=3")
+
+
+def test_a_stateful_set_that_was_scaled_down_gets_its_volume(scene, plane) -> None:
+    spec = {
+        "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"},
+        "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": make.claim_spec("scaled")}],
+    }
+    claim = "/api/v1/namespaces/scaled/persistentvolumeclaims/data-db-0"
+    volumes = [make.volume(f"scaled-{number}", "scaled") for number in range(2)]
+    apply(plane, make.namespace("scaled"), *volumes, make.workload("StatefulSet", "scaled/db", **spec))
+    wait_until(lambda: plane.api.has(claim) and plane.api.get(claim)["status"]["phase"] == "Bound")
+    volume = plane.api.get(claim)["spec"]["volumeName"]
+    with scene.accident() as accident:
+        plane.kubectl("scale", "statefulset/db", "--namespace=scaled", "--replicas=0")
+        wait_until_gone(plane, claim)
+
+    scene.run_advice(json.loads(accident.log("-w", "json"))["mistakes"][0]["revert"], "--yes")
+
+    plane.wait_for_rollout("scaled", "statefulset/db")
+    found = plane.api.get(claim)
+    assert (found["spec"]["volumeName"], found["metadata"].get("ownerReferences")) == (volume, None)
+
+
+def test_a_volume_that_was_saved_by_its_policy_keeps_it(scene, plane) -> None:
+    def set_policy(policy) -> None:
+        plane.api.send("PATCH", "/api/v1/persistentvolumes/saved", {"spec": {"persistentVolumeReclaimPolicy": policy}})
+
+    apply(plane, make.volume("saved", "saved"))
+    set_policy("Delete")
+    with scene.accident() as accident:
+        set_policy("Retain")
+
+    assert list_names(accident.revert("--yes")["plan"]["steps"], "keep") == {"persistentvolumes/saved"}
+    assert plane.api.get("/api/v1/persistentvolumes/saved")["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
+
+
+def test_changes_without_a_clear_owner_are_taken_back(scene, plane) -> None:
+    def write(ingress, values) -> None:
+        spec = {"podSelector": {}, "policyTypes": ["Ingress"], **ingress}
+        policy = make.manifest("networking.k8s.io/v1", "NetworkPolicy", "unowned/closed", spec=spec)
+        for one in (policy, make.manifest("v1", "Secret", "unowned/db", stringData=values)):
+            plane.kubectl("apply", "--server-side", "--filename=-", stdin=json.dumps(one))
+
+    apply(plane, make.namespace("unowned"), make.config_map("unowned/noted"))
+    write({}, {"a": "1"})
+    with scene.accident() as accident:
+        plane.kubectl("annotate", "configmap/noted", "--namespace=unowned", "allow=all")
+        write({"ingress": [{}]}, {"a": "1", "b": "2"})
+        plane.kubectl("patch", "clusterrolebinding/system:kube-dns", "--type=merge", '--patch={"subjects": null}')
+
+    assert len(list_names(accident.take_back(), "update")) == 4

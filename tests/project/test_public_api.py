@@ -5,6 +5,7 @@ import inspect
 import pytest
 
 import dcos_etcd
+from dcos_etcd.testing import make_snapshot
 from support.command_line import run_program
 
 
@@ -70,3 +71,15 @@ def test_importing_the_package_imports_no_submodule() -> None:
     result = run_program(program)
 
     assert result.stderr == "[]\n"
+
+
+def test_a_short_command_builds_only_its_own_models(tmp_path) -> None:
+    make_snapshot(path := tmp_path / "a.db", {"key": "value"})
+    program = f"""if True:
+        import sys
+        from dcos_etcd.cli import main
+        main(["status", {str(path)!r}])
+        sys.exit(str(sorted(m.rpartition(".")[2] for m in sys.modules if m.startswith("dcos_etcd.models."))))
+    """
+
+    assert run_program(program).stderr == "['_convert', 'arguments', 'cluster', 'snapshot']\n"

@@ -58,7 +58,7 @@ def find_creation(new: Object, recorded: datetime | None) -> Write:
 
 def find_write(old: Object, new: Object, differences: Sequence[Difference], recorded: datetime | None) -> Write:
     """Return the write that has turned a version into the next one. One write has one manager, for all its fields."""
-    if _is_rollback(old, new):
+    if is_rollback(old, new):
         return Write()
     entries, writers = _entries(new), _advanced(old, new, recorded)
     if not writers:
@@ -77,7 +77,7 @@ def find_owners(old: Object, new: Object, differences: Sequence[Difference]) -> 
 
     This is the only owner of the field, if it has written in between. Its time can be that of a later write.
     """
-    entries, writers = _entries(new), [] if _is_rollback(old, new) else _advanced(old, new)
+    entries, writers = _entries(new), [] if is_rollback(old, new) else _advanced(old, new)
     owners = (_find_owner(entries, new, one) for one in differences)
     return [owner.manager if owner is not None and owner in writers else None for owner in owners]
 
@@ -101,7 +101,7 @@ def _advanced(old: Object, new: Object, recorded: datetime | None = None) -> lis
     return [one for name, one in _entries(new).items() if one.time and has_advanced(one.time, before.get(name))]
 
 
-def _is_rollback(old: Object, new: Object) -> bool:
+def is_rollback(old: Object, new: Object) -> bool:
     """Return whether `new` was written past the API server, because it is another object or an earlier version."""
     if look_up(old, ("metadata", "uid")) != look_up(new, ("metadata", "uid")) or _generation(new) < _generation(old):
         return True

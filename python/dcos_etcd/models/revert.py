@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from dcos_etcd._base.output.formats import escape_bytes, format_large_count
 from dcos_etcd._base.output.frames import rows_frame, table_frame
+from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
 
@@ -70,12 +71,14 @@ class RevertReport(ReportDisplay):
         done: The steps that have changed the cluster, and were read back.
         left: What is not as it was before, each with the reason as its `detail`.
         warnings: What is different although the result is complete, such as a lost owner.
+        revisions: The first and the last revision of the span. Repeat a plan with these, and not with a time.
     """
 
     complete: bool
     done: tuple[RevertStep, ...]
     left: tuple[RevertStep, ...]
     warnings: tuple[str, ...]
+    revisions: tuple[int, int]
 
     def __bool__(self) -> bool:
         return self.complete
@@ -94,9 +97,14 @@ class RevertReport(ReportDisplay):
         if self.complete:
             summary = FieldList([done, ("result", "complete; it was read back from the cluster")], highlight="good")
             return PrintableReport("Revert result", (summary,), self.warnings)
-        rest = f"INCOMPLETE: {len(self.left):,} left. After a repair, the same command does the rest"
+        rest = f"INCOMPLETE: {len(self.left):,} left. After a repair, {advise_repeating(*self.revisions)}"
         summary = FieldList([done, ("result", rest)], highlight="critical")
         return PrintableReport("Revert result", (steps_table("Left", self.left), summary), self.warnings)
+
+
+def advise_repeating(first: int, last: int) -> str:
+    """Name the revisions, because a span of time or one without an end would have others by then."""
+    return f"a run with {option('revisions', f'{first}-{last}')} does the rest"
 
 
 def name_step(step: RevertStep) -> str:

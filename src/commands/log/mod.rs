@@ -148,8 +148,8 @@ pub struct Log {
 /// Lists the changes in a repository or a snapshot. `on_change` gets each listed change.
 ///
 /// # Errors
-/// [`Error::InvalidArgument`](crate::Error::InvalidArgument) for a window with times if no changes were recorded.
-/// [`Error::NoKey`](crate::Error::NoKey). A damaged snapshot is an error, but a damaged change file is not.
+/// [`Error::InvalidArgument`] for a window with times if no changes were recorded.
+/// [`Error::NoKey`]. A damaged snapshot is an error, but a damaged change file is not.
 pub fn log(
     location: &Location,
     options: &LogOptions,

@@ -20,6 +20,7 @@ type Name = (usize, Option<String>, String);
 
 /// Deletions, or changes, that belong together.
 #[derive(Debug, Clone, Default, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Mistake {
     /// Such as `/registry`.
     pub root: String,
@@ -46,6 +47,9 @@ pub struct Mistake {
     /// False if it began before the window.
     #[serde(skip)]
     is_wanted: bool,
+    /// True if it has changed a StatefulSet, whose claims may go with its pods.
+    #[serde(skip)]
+    pub(super) has_stateful: bool,
     /// A pause counts from here.
     #[serde(skip)]
     active: Stamp,
@@ -121,6 +125,18 @@ impl Mistakes {
         }
     }
 
+    /// Lets the revisions of the last changes include a late result of them in one of their namespaces.
+    pub(super) fn follow(&mut self, act: &Act<'_>, is_cause: impl Fn(&Mistake) -> bool) {
+        let last = self.last.get(&(cluster_root(act.key.root).into_owned(), false));
+        if let Some(mistake) = last.and_then(|position| self.all.get_mut(*position))
+            && (mistake.last.history, mistake.is_wanted) == (act.stamp.history, act.is_wanted)
+            && mistake.namespaces.contains(&act.key.namespace.map(str::to_owned))
+            && is_cause(mistake)
+        {
+            mistake.last = act.stamp;
+        }
+    }
+
     /// Adds a change to an open mistake, and returns its position. It does not keep the mistake open.
     pub(super) fn join(&mut self, act: &Act<'_>) -> Option<usize> {
         let active = self.all.get(self.find_open(act, false)?)?.active;
@@ -155,6 +171,7 @@ impl Mistakes {
     /// Counts a deleted or changed object.
     pub(super) fn count(&mut self, position: usize, act: &Act<'_>) {
         let Some(mistake) = self.all.get_mut(position) else { return };
+        mistake.has_stateful |= act.key.kind == Some("StatefulSet");
         *mistake.counts.entry(act.tag).or_default() += 1;
         mistake.names.extend((mistake.names.len() < 2).then(|| act.name()));
     }

@@ -37,6 +37,8 @@ const DERIVED: [&str; 8] = [
     "CSINode",
 ];
 
+const HELM_RELEASE: &str = "sh.helm.release.v1.";
+
 /// Number of changes of one object with short pauses from which they count as the normal work of a program.
 const BUSY_CHANGES: u8 = 5;
 
@@ -326,6 +328,10 @@ impl ObjectNamer {
             self.mistakes.settle(mistake, act, false);
         }
         if is_ending && (!state.is_derived || teardown.is_some()) {
+            if act.key.kind == Some("PersistentVolumeClaim") && teardown.is_none() {
+                self.mistakes
+                    .follow(act, |mistake| mistake.has_stateful && !WRITE_PAUSE.is_between(mistake.last, act.stamp));
+            }
             let Some(mistake) = state.mistake.or(teardown).or_else(|| self.mistakes.begin(act, true)) else { return };
             if change.is_deletion {
                 self.mistakes.settle(mistake, act, true);
@@ -337,6 +343,13 @@ impl ObjectNamer {
             }
         } else if is_ending || state.is_derived || teardown.is_some() || self.only_deleted {
             // This is the work of a controller, or is not asked for.
+        } else if act.key.kind == Some("Secret") && act.key.name.starts_with(HELM_RELEASE) {
+            // Helm creates the Secret of a revision before its first change, and finishes it long after the last one.
+            if change.kv.version == 1 {
+                self.mistakes.begin(act, false);
+            } else {
+                self.mistakes.follow(act, |_| true);
+            }
         } else if change.kv.version == 1 {
             self.mistakes.extend(act);
         } else if known.is_some_and(|known| known.spec != state.spec && known.began.is_none()) {

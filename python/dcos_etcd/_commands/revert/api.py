@@ -38,8 +38,8 @@ from dcos_etcd._commands.revert.scene import Scene
 from dcos_etcd.exceptions import InvalidArgumentError, ObjectNotFoundError
 from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.kubernetes._manifests.rules import rank
-from dcos_etcd.models import RevertReport
-from dcos_etcd.models.revert import FAULTS, WRITES, count_actions, steps_frame, steps_table
+from dcos_etcd.models import RevertReport, RevertStep
+from dcos_etcd.models.revert import FAULTS, WRITES, advise_repeating, count_actions, steps_frame, steps_table
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.moments import Revisions, Time
     from dcos_etcd._commands.put_back import PutBackPlan
     from dcos_etcd._commands.revert.cases import Case
-    from dcos_etcd.models import RevertStep, Tls
+    from dcos_etcd.models import Tls
 
 R = TypeVar("R")
 
@@ -81,7 +81,7 @@ class RevertPlan(ReportDisplay):
     def apply(self, *, progress: ProgressArgument = None) -> Job[RevertReport]:
         """Carry out the steps, and read everything back. What another client has changed meanwhile is left alone.
 
-        If the report is not complete, or the work is interrupted, a new plan with the same arguments does the rest.
+        If the report is not complete, or the work is interrupted, a new plan for the same revisions does the rest.
 
         Args:
             progress: See `dcos_etcd.api`.
@@ -188,6 +188,7 @@ def plan_revert(
     window, notes = choose_window(since, until, revisions)
     request = Request(
         source=format_source(path, identity),
+        is_by_time=revisions is None,
         decoder=_core.KubernetesDecoder(None if encryption_config is None else expand_path(encryption_config)),
         etcd_prefix=etcd_prefix,
         namespaces=to_names("namespace", namespace),
@@ -224,12 +225,13 @@ class _Work:
     keys: tuple[PutBackPlan, list[RevertStep]] | None = None
     book: Casebook | None = None
     objects: dict[Case, RevertStep] = field(default_factory=dict)
+    settled: list[RevertStep] = field(default_factory=list)
     cluster: str = ""
 
     def __call__(self, caller: Caller) -> RevertReport:
         parts: list[tuple[list[RevertStep], list[RevertStep], list[str]]] = []
-        if self.book:
-            parts.append(([], [one for one in self.book.settled if one.action in FAULTS], []))
+        revisions = (self.span.properties()["first"], self.span.properties()["last"])
+        parts.append(([], [one for one in self.settled if one.action in FAULTS], []))
         if self.book and self.objects:
             with self.request.kubectl.connect(caller.check) as api:
                 scene = Scene(self.span, self.request, self.book, api, caller)
@@ -237,10 +239,16 @@ class _Work:
                     raise InvalidArgumentError("kubectl now reaches another cluster than for the plan")
                 parts.append(Run.carry_out(scene, self.objects))
         if self.keys:
-            caller.note = "some changes may have been made; the same command does the rest"
+            caller.note = f"some changes may have been made; {advise_repeating(*revisions)}"
             parts.append(apply_keys(self.span, self.request, caller, *self.keys))
-        done, left, warnings = (tuple(one for part in parts for one in part[side]) for side in range(3))
-        return RevertReport(complete=not left, done=done, left=left, warnings=tuple(dict.fromkeys(warnings)))  # type: ignore[arg-type]
+        left = tuple(one for part in parts for one in part[1])
+        return RevertReport(
+            complete=not left,
+            done=tuple(one for part in parts for one in part[0]),
+            left=left,
+            warnings=tuple(dict.fromkeys(one for part in parts for one in part[2])),
+            revisions=revisions,
+        )
 
 
 def _plan(task: _core.StartableTask, request: Request, notes: tuple[str, ...], caller: Caller) -> RevertPlan:
@@ -261,7 +269,14 @@ def _plan(task: _core.StartableTask, request: Request, notes: tuple[str, ...], c
                 work.objects, steps, obstacles = scene.plan()
             warnings += [*doubts, *obstacles]
         steps += (work.objects[case] for case in sorted(work.objects, key=lambda one: (rank(one.resource), one.key)))
-        steps += book.settled
+        work.settled += book.settled
+    if is_only_objects and found["raw"]:
+        detail = (
+            f"{format_large_count(found['raw'], 'object')} like this went past the API server, and can come back only "
+            f"as keys: choose them with {option('prefix')}, and without a namespace or a kind"
+        )
+        work.settled.append(RevertStep(key=found["first_raw"], action="blocked", detail=detail))
+    steps += work.settled
     if found["keys"] and not is_only_objects:
         work.keys = plan_keys(span, request, caller)
         steps += sorted(work.keys[1], key=lambda one: one.key)

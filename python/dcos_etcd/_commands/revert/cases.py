@@ -5,12 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
+from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._commands.read import SnapshotAtRevision
 from dcos_etcd._commands.revert import fields
 from dcos_etcd._commands.revert.kubectl import Ref
 from dcos_etcd.exceptions import InvalidArgumentError, NoKubernetesDataError, ObjectDecodeError
 from dcos_etcd.kubernetes._errors import list_some, with_hints
 from dcos_etcd.kubernetes._field import Field
+from dcos_etcd.kubernetes._managers import is_rollback
 from dcos_etcd.kubernetes._manifests import advice, rules
 from dcos_etcd.kubernetes._resources import Resource, from_definition
 from dcos_etcd.kubernetes._store import Store
@@ -28,6 +30,7 @@ Version = tuple[bytes, int]
 """A stored value and its revision. It takes a tenth of the memory of the decoded object."""
 
 NAMESPACES, CLAIMS, VOLUMES = "namespaces", "persistentvolumeclaims", "persistentvolumes"
+KEPT_POLICY = "its policy stays Retain, because the old one could delete its disk"
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -154,15 +157,35 @@ class Casebook:
         except ObjectDecodeError as error:
             return self.settled.append(case.step("blocked", error.message))
         case = replace(case, ref=case.ref._replace(api_version=versions[0].api_version))
+        if case.resource.name == "secrets" and case.new and _is_unfinished_release(Field(case.read(case.old))):
+            case = replace(case, old=None)  # the span begins inside of the upgrade that has created it
         if case.old and (unknown := versions[0].unknown):
             detail = f"this version of dcos-etcd can't decode {list_some(unknown)}; use a newer one"
             self.settled.append(case.step("blocked", detail))
-        elif case.old and case.new and not fields.find_changes(case.resource, case.read(case.old), case.read(case.new)):
-            self.settled.append(case.step("skip", "only controllers have changed it"))
+        elif case.old and case.new and (step := self._settle_change(case)):
+            self.settled.append(step)
         elif reason and not (case.old and (case.new or advice.find_settings(Field(case.read(case.old))))):
             self.settled.append(case.step("skip", reason))
         else:
             self.cases.append(case)
+        return None
+
+    def _settle_change(self, case: Case) -> RevertStep | None:
+        """Return the step of a changed object that needs no write."""
+        old, new = case.read(case.old), case.read(case.new)
+        if Field(old)["metadata.uid"].text != Field(new)["metadata.uid"].text:
+            return None
+        if not fields.find_changes(case.resource, old, new):
+            if fields.keeps_disk(old, new):
+                return case.step("keep", KEPT_POLICY)
+            return case.step("skip", "only controllers have changed it")
+        if advice.is_release(Field(new)) and not self._request.delete_created:
+            return case.step("keep", f"Helm keeps its newest revision; {switch('delete_created')} takes that back too")
+        # A span of time moves on, and can then have only the writes of an earlier revert.
+        if self._request.is_by_time and is_rollback(old, new):
+            return case.step(
+                "conflict", f"it was already taken back; to undo that, choose it with {option('revisions')}"
+            )
         return None
 
     def find_definition(self, name: str) -> Case | None:
@@ -182,6 +205,10 @@ class Casebook:
             if (one.group, one.kind) == (group, kind):
                 return Ref(api_version, one.plural, namespace if one.namespaced else None, owner["name"].text)
         return None
+
+
+def _is_unfinished_release(secret: Field) -> bool:
+    return advice.is_release(secret) and secret["metadata.labels.status"].text.startswith("pending-")
 
 
 def _find_claim_namespace(case: Case) -> str | None:

@@ -28,6 +28,10 @@ _CONTROLLERS = (
     "k3s",
 )
 _FINALIZERS = ("metadata", "finalizers")
+_POLICY = "spec.persistentVolumeReclaimPolicy"
+# Where controllers remove their own fields.
+_TIDIED = ("persistentvolumes", "persistentvolumeclaims", "pods", "jobs.batch", "serviceaccounts", "endpoints")
+_TIDIED_FIELDS = ("spec.taints", "metadata.annotations", "metadata.finalizers")
 _IGNORED = (*BOOKKEEPING, ("metadata", "annotations", "deployment.kubernetes.io/revision"))
 
 
@@ -44,21 +48,46 @@ def to_manifest(resource: Resource, version: Object) -> Object:
 
 
 def split_differences(resource: Resource, old: Object, new: Object) -> tuple[list[Difference], list[Difference]]:
-    """Return the fields that people have changed from `old` to `new`, and those that controllers have changed."""
+    """Return the fields that people have changed from `old` to `new`, and those that must stay as they are."""
     found: tuple[list[Difference], list[Difference]] = [], []
-    has_managers = bool(Field(new)["metadata.managedFields"])
     for one in compare(to_manifest(resource, old), to_manifest(resource, new), ignore=_IGNORED):
         owners = list_owners(old, one.old_at) if one.new is ABSENT else list_owners(new, one.new_at)
-        # The API server adds defaults, and leaves out empty fields.
-        is_default = one.old is ABSENT and has_managers and all(owner["manager"].text == MANAGER for owner in owners)
-        if is_default or all(side is ABSENT or side in (None, {}, []) for side in (one.old, one.new)):
-            continue
-        if one.new_at == _FINALIZERS and set(Field(one.old).texts()) <= set(Field(one.new).texts()):
-            found[True].append(one)  # a controller that has added one needs it
-            continue
-        is_other_volume = one.path == "spec.volumeName" and one.old is not ABSENT
-        found[bool(owners) and all(map(is_controller, owners)) and not is_other_volume].append(one)
+        if not _is_normalized(one, owners, has_managers=bool(Field(new)["metadata.managedFields"])):
+            found[_must_stay(resource, old, new, one, owners)].append(one)
     return found
+
+
+def _is_normalized(one: Difference, owners: list[Field], *, has_managers: bool) -> bool:
+    """Return whether the API server has added a default, or has left out an empty field."""
+    owners = [owner for owner in owners if owner["manager"].text != MANAGER]
+    if all(side in (ABSENT, None, {}, []) for side in (one.old, one.new)):
+        # An empty rule or selector can mean everything.
+        is_meant = isinstance(one.new_at[-1], int) or not has_managers or not all(map(is_controller, owners))
+        return None in (one.old, one.new) or not is_meant
+    # The `data` of a Secret has no owner if it was written as `stringData`.
+    return one.old is ABSENT and has_managers and not owners and one.new_at[0] != "data"
+
+
+def _must_stay(resource: Resource, old: Object, new: Object, one: Difference, owners: list[Field]) -> bool:
+    if one.new_at == _FINALIZERS and set(Field(one.old).texts()) <= set(Field(one.new).texts()):
+        return True  # the controller that has added one needs it
+    if one.path == _POLICY and keeps_disk(old, new):
+        return True
+    if one.path == "spec.volumeName" and one.old is not ABSENT:
+        return False
+    is_same_object = Field(old)["metadata.uid"].text == Field(new)["metadata.uid"].text
+    if one.new is ABSENT and is_same_object:
+        # A removal leaves no trace of its author, unless it has changed the owner of the rest of a list.
+        if isinstance(one.new_at[-1], int) and (rest := list_owners(new, one.new_at[:-1])):
+            owners = rest
+        elif resource.name not in _TIDIED and not one.path.startswith(_TIDIED_FIELDS):
+            return False
+    return bool(owners) and all(map(is_controller, owners))
+
+
+def keeps_disk(old: Object, new: Object) -> bool:
+    """Return whether a volume has got the policy Retain. With its old one, it could be deleted at once."""
+    return Field(new)[_POLICY].text == "Retain" and Field(old)[_POLICY].text in ("Delete", "Recycle")
 
 
 def find_changes(resource: Resource, old: Object, new: Object) -> list[Difference]:

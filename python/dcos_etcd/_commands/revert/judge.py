@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._commands.revert import fields
-from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES
+from dcos_etcd._commands.revert.cases import CLAIMS, KEPT_POLICY, NAMESPACES
 from dcos_etcd._commands.revert.kubectl import MANAGER, RefusedError
 from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.kubernetes._field import Field
@@ -67,7 +67,7 @@ def _judge_different(case: Case, old: Object, live: Object, changes: tuple[str, 
     if case.new:
         new = case.read(case.new)
         if uid(live) == uid(new) and not fields.find_changes(case.resource, new, live):
-            return case.step("update", "", changes)
+            return case.step("update", KEPT_POLICY * fields.keeps_disk(old, live), changes)
         return case.step("conflict", "it was changed again later", changes)
     if uid(live) == uid(old):
         # Helm only marks a release if it keeps the history. Any other object has survived the deletion of its parent.
@@ -95,10 +95,16 @@ def needs_managers(old: Field, live: Field) -> bool:
 
 def list_lost_owners(case: Case, old: Field, live: Field) -> list[Field]:
     """Return the old owners that an object lacks, if it was created again."""
-    if case.new or uid(old.value) == uid(live.value):
+    if uid(old.value) == uid(live.value):
         return []
     present = {(one["kind"].text, one["name"].text) for one in live["metadata.ownerReferences"]}
-    return [one for one in old["metadata.ownerReferences"] if (one["kind"].text, one["name"].text) not in present]
+    lost = (one for one in old["metadata.ownerReferences"] if (one["kind"].text, one["name"].text) not in present)
+    return [one for one in lost if not is_doomed_by(case, one)]
+
+
+def is_doomed_by(case: Case, owner: Field) -> bool:
+    """A StatefulSet that shrinks gives a claim to its pod, so that both are deleted."""
+    return case.resource.name == CLAIMS and owner["kind"].text == "Pod"
 
 
 def _is_loose(case: Case, old: Field, live: Field) -> bool:

@@ -25,11 +25,13 @@ class Request:
 
     Attributes:
         source: The path and its keys, as words of a shell command.
+        is_by_time: True if no revision fixes the start of the span.
         find_etcd: Returns the access to etcd. Most Kubernetes objects need none, so it is called late.
         timeout: The seconds for which to wait for Kubernetes.
     """
 
     source: str
+    is_by_time: bool
     decoder: _core.KubernetesDecoder
     etcd_prefix: Key | None
     namespaces: tuple[str, ...]

@@ -117,7 +117,7 @@ class Run:
                 volumes.protect(self._api, volume)
                 self._protected.append(step)
             except RefusedError as error:  # noqa: PERF203
-                self.warnings.append(f"URGENT: the volume {volume.name} can't get the policy Retain: {error}")
+                self.warnings.append(f"URGENT: the volume {volume.name} must get the policy Retain, but: {error}")
         return list(dying)
 
     def _rescue(self, dying: dict[Case, int]) -> bool:
@@ -276,7 +276,7 @@ class Run:
     def _note(self, case: Case, step: RevertStep) -> None:
         self._written[case] = step
         count = format_large_count(len(self._written), "object")
-        self._scene.caller.note = f"{count} written so far; the same command does the rest"
+        self._scene.caller.note = f"{count} written so far; {self._scene.way_on}"
 
     def _sleep(self, seconds: float) -> None:
         deadline = time.monotonic() + seconds

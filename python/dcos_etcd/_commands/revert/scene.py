@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._commands.revert import volumes
 from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
-from dcos_etcd._commands.revert.judge import judge, uid
+from dcos_etcd._commands.revert.judge import is_doomed_by, judge, uid
 from dcos_etcd._commands.revert.keys import plan_keys
 from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests import advice, rules
+from dcos_etcd.models.revert import advise_repeating
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator
@@ -39,6 +41,11 @@ class Scene:
     book: Casebook
     api: Api
     caller: Caller
+
+    @cached_property
+    def way_on(self) -> str:
+        found = self.span.properties()
+        return advise_repeating(found["first"], found["last"])
 
     def identify(self) -> tuple[str, list[str]]:
         """Return the UID of the live `kube-system`, and a warning if the data has another one and that is allowed."""
@@ -82,11 +89,16 @@ class Scene:
 
         A pod has lost its containers, and the garbage collector would again delete an object whose owner is gone.
         """
-        owners = {case: set(Field(case.read(case.old))["metadata.ownerReferences"].texts("uid")) for case in dying}
+        owners = {case: list(Field(case.read(case.old))["metadata.ownerReferences"]) for case in dying}
         gone: set[str] = set()
         if any(owners.values()):
             gone = {uid(one.read(one.old)) for one in self.book.cases if not one.new and one not in dying}
-        chosen = [one for one in dying if one.resource.name != "pods" and not owners[one] & gone]
+        chosen = [
+            case
+            for case in dying
+            if case.resource.name != "pods"
+            and not any(one["uid"].text in gone or is_doomed_by(case, one) for one in owners[case])
+        ]
         if not chosen:
             return None, set(), ""
         rescued = [(one.key, one.revision, dying[one]) for one in chosen]

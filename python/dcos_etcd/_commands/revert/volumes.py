@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
 from dcos_etcd._commands.revert.judge import needs_volume, uid
-from dcos_etcd._commands.revert.kubectl import Ref
+from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests import advice
 from dcos_etcd.models import RevertStep
@@ -28,7 +28,7 @@ def _locate(claim: Object) -> Ref:
 
 
 def _list_bound(cases: Iterable[Case]) -> dict[Ref, Case]:
-    claims = ((case, case.read(case.old)) for case in cases if case.resource.name == CLAIMS and not case.new)
+    claims = ((case, case.read(case.old)) for case in cases if case.resource.name == CLAIMS and case.old)
     return {_locate(old): case for case, old in claims if needs_volume(case, Field(old))}
 
 
@@ -45,6 +45,8 @@ def warn_about_lost(api: Api, steps: dict[Case, RevertStep]) -> None:
     claims = _list_bound(case for case, step in steps.items() if step.action in ("create", "link"))
     for ref, live in api.read(claims):
         detail = describe_loss(ref.name) if live is None and ref not in coming else f"it gets its volume {ref.name}"
+        if isinstance(live, RefusedError):
+            detail = f"its volume {ref.name} may be gone, and can't be read: {live}"
         steps[claims[ref]] = replace(steps[claims[ref]], detail=detail)
 
 
@@ -56,8 +58,8 @@ def list_endangered(
     claims = _list_bound(case for case in cases if case in waiting or case.home in dying)
     for ref, live in api.read(claims):
         policy = Field(live)["spec.persistentVolumeReclaimPolicy"].text
-        if policy in ("Delete", "Recycle"):
-            detail = f"URGENT: its policy {policy} becomes Retain, so that the disk outlives the claim. It stays so"
+        if policy in ("Delete", "Recycle") or isinstance(live, RefusedError):
+            detail = "URGENT: its policy becomes Retain, so that the disk outlives the claim. It stays so"
             key = store.key(store.resource(VOLUMES), None, ref.name or "")
             yield RevertStep(key=key, action="protect", resource=VOLUMES, name=ref.name, detail=detail), ref
 

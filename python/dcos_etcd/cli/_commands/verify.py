@@ -41,9 +41,7 @@ def _run(flags: argparse.Namespace) -> int:
 def _verify(path: str, flags: argparse.Namespace) -> int:
     """Verify a snapshot, print the result or the error, and return the exit status."""
     try:
-        report = verify(
-            path, skip_hash_check=flags.skip_hash_check, identity=flags.identity, progress=flags.progress
-        )
+        report = verify(path, skip_hash_check=flags.skip_hash_check, identity=flags.identity, progress=flags.progress)
     except CorruptSnapshotError as error:
         # The defects are printed to stdout, because they are the result of the command `verify`.
         if flags.write_out == "json":
