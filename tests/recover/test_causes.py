@@ -131,8 +131,12 @@ def test_a_wrong_owner_is_repaired_in_place(site):
     check_whole(site)
 
 
-def test_a_failed_unit_shows_the_fatal_line_of_its_log(site):
+def test_a_failed_unit_shows_the_fatal_line_of_its_log(own_site):
+    site = own_site
     member = site.members[2]
+    # The fatal line comes after more lines than are read.
+    member.write(f"/etc/systemd/system/{member.unit}.service.d/lines.conf", "[Service]\nExecStartPre=/usr/bin/seq 1100\n")
+    member.systemctl("daemon-reload")
     member.configure({"heartbeat-interval": "5000"})
     member.systemctl("reset-failed", member.unit)  # the starts of earlier tests count for systemd's limit
     member.machine.run("systemctl", "restart", member.unit)
@@ -266,7 +270,7 @@ def test_certificates_that_break_the_next_restart_are_named(own_site):
 @on_sites("kubeadm")
 def test_a_damaged_static_pod_is_replaced(site):
     member = site.members[2]
-    member.run(f"truncate -s 10000 {member.data_dir}/member/snap/db; pkill -KILL -x etcd || :")
+    member.run(f"pkill -STOP -x etcd; truncate -s 10000 {member.data_dir}/member/snap/db; pkill -KILL -x etcd || :")
 
     follow(member, "data-dir-damaged", "replace-member")
 

@@ -42,10 +42,21 @@ def unit_state(root: Path, unit: str) -> str | None:
 
 def read_unit_log(unit: str, since: float, count: int) -> list[tuple[int, str]]:
     """Return the last lines that the programs of a unit have logged since a Unix time, with their priorities."""
-    words = (f"--unit={unit}", f"--since=@{int(since)}", f"--lines={count}", "--output=json", "--all", "--no-pager")
+    words: tuple[str, ...] = (
+        f"--unit={unit}",
+        f"--since=@{int(since)}",
+        f"--lines={count}",
+        "--output=json",
+        "--all",
+        "--no-pager",
+    )
+    # With `--since`, `--lines` counts from that time on, unless the order is reversed.
+    words += ("--reverse",)
     try:
         entries = [json.loads(line) for line in _run(Path("/"), words, "journalctl").stdout.split("\n") if line]
-        return [(int(one.get("PRIORITY", 6)), str(one.get("MESSAGE"))) for one in entries if one.get("_PID") != "1"]
+        return [
+            (int(one.get("PRIORITY", 6)), str(one.get("MESSAGE"))) for one in entries[::-1] if one.get("_PID") != "1"
+        ]
     except (DiscoveryError, ValueError, TypeError):
         return []
 
