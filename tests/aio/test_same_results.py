@@ -27,11 +27,9 @@ def test_coroutines_have_the_same_arguments_and_documentation(name: str) -> None
 
 
 def test_every_blocking_function_has_a_coroutine() -> None:
-    from dcos_etcd import api, change_log, comparing, putting_back, recovering  # noqa: PLC0415
+    functions = {name for name in dcos_etcd.__all__ if hasattr(getattr(dcos_etcd, name), "__wrapped__")}
 
-    functions = {*api.__all__, *change_log.__all__, *comparing.__all__, *putting_back.__all__, *recovering.__all__}
-
-    assert {*aio.__all__} == {*functions, "apply", "Repository"} - {"PutBackPlan", "RecoveryPlan", "ReplacementPlan"}
+    assert {*aio.__all__} == {*functions, "apply", "Repository"} - {"open"}
 
 
 def test_repositories_have_the_same_methods() -> None:

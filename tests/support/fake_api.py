@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from dcos_etcd import api
+from dcos_etcd._commands import verify
 
 
 class FakeApiFunction:
@@ -25,5 +26,6 @@ class FakeApiFunction:
 
 def replace_api_function(monkeypatch: pytest.MonkeyPatch, name: str, answer: object) -> FakeApiFunction:
     function = FakeApiFunction(answer)
-    monkeypatch.setattr(api, name, function)
+    # The commands that must start quickly do not import all of `api`.
+    monkeypatch.setattr(verify if name in ("status", "verify") else api, name, function)
     return function

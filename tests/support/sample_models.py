@@ -237,6 +237,7 @@ REPORTS: dict[str, Any] = {
         done=(),
         left=(RevertStep(key=b"/<b>\x1b", action="conflict", detail="changed <again>"),),
         warnings=(),
+        revisions=(5, 7),
     ),
     "drill": FAILED_DRILL,
     "check": RepositoryCheck(

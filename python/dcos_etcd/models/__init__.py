@@ -4,8 +4,6 @@
 
 Ids of members and clusters are lower-case hexadecimal text, as etcd prints them. Sizes are in bytes, and durations in
 seconds. Times are `datetime` values in UTC.
-
-Each class is imported when it is first used. Building all of them would take half of the time of a short command.
 """
 
 from importlib import import_module
@@ -135,6 +133,7 @@ __all__ = [
     "VerifyReport",
 ]
 
+# Each class is imported when it is first used. Building all of them would take half of the time of a short command.
 _NAMES_OF_MODULE = {
     "exceptions": ("DataDefect",),
     "models.arguments": ("DataDirMoveHooks", "Progress", "Tls"),

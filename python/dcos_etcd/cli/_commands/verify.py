@@ -5,7 +5,7 @@ import argparse
 from dcos_etcd._base.compat import add_old_keys
 from dcos_etcd._base.output.formats import escape_text, format_count, to_json_value
 from dcos_etcd._calls.arguments import read_identities
-from dcos_etcd._commands.verify import verify
+from dcos_etcd._commands import verify
 from dcos_etcd.cli._output import (
     DONE,
     FAILED,
@@ -41,7 +41,9 @@ def _run(flags: argparse.Namespace) -> int:
 def _verify(path: str, flags: argparse.Namespace) -> int:
     """Verify a snapshot, print the result or the error, and return the exit status."""
     try:
-        report = verify(path, skip_hash_check=flags.skip_hash_check, identity=flags.identity, progress=flags.progress)
+        report = verify.verify(
+            path, skip_hash_check=flags.skip_hash_check, identity=flags.identity, progress=flags.progress
+        )
     except CorruptSnapshotError as error:
         # The defects are printed to stdout, because they are the result of the command `verify`.
         if flags.write_out == "json":
