@@ -118,6 +118,7 @@ def test_helm_uninstall(scene, plane) -> None:
     helm("upgrade", "proxy", make.CHART, "--set=tag=3")
     assert read_history() == ["superseded", "superseded", "deployed"]
     plane.wait_for_rollout("helm", "deployment/proxy")
+    helm("uninstall", "proxy")  # the chart has objects without a namespace, so a cluster can have it only once
 
 
 @pytest.mark.parametrize(("name", "count"), [("few", 2), ("many", 24)])

@@ -135,7 +135,9 @@ def test_a_failed_unit_shows_the_fatal_line_of_its_log(own_site):
     site = own_site
     member = site.members[2]
     # The fatal line comes after more lines than are read.
-    member.write(f"/etc/systemd/system/{member.unit}.service.d/lines.conf", "[Service]\nExecStartPre=/usr/bin/seq 1100\n")
+    member.write(
+        f"/etc/systemd/system/{member.unit}.service.d/lines.conf", "[Service]\nExecStartPre=/usr/bin/seq 1100\n"
+    )
     member.systemctl("daemon-reload")
     member.configure({"heartbeat-interval": "5000"})
     member.systemctl("reset-failed", member.unit)  # the starts of earlier tests count for systemd's limit
