@@ -78,8 +78,8 @@ def test_the_other_commands_read_through_the_plugin(plugin, tmp_path):
 def test_log_sees_that_an_encrypted_claim_comes_back_with_its_pod(plugin, tmp_path):
     owner = {"apiVersion": "v1", "kind": "Pod", "name": "web", "controller": True}
     metadata = {"ownerReferences": [owner], "deletionTimestamp": "2026-01-01T00:00:00Z"}
-    key = "/registry/persistentvolumeclaims/shop/a"
-    value = Seed().encrypt(key, json_value("v1", "PersistentVolumeClaim", "a", "shop", metadata=metadata))
+    key = "/registry/persistentvolumeclaims/shop/web-tmp"
+    value = Seed().encrypt(key, json_value("v1", "PersistentVolumeClaim", "web-tmp", "shop", metadata=metadata))
     make_snapshot(path := tmp_path / "etcd.db", NAMESPACE | {key: [value, value, None]})
 
     assert dcos_etcd.log(path).undo
