@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from dcos_etcd import _core
 from dcos_etcd.kubernetes._changes import FieldChange
+from dcos_etcd.kubernetes._resources import LAST_APPLIED
 from dcos_etcd.kubernetes._secrets import HIDDEN, hide
 
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ BOOKKEEPING: Final[tuple[Steps, ...]] = (
     REVISION,
     ("metadata", "generation"),
     ("metadata", "managedFields"),
-    ("metadata", "annotations", "kubectl.kubernetes.io/last-applied-configuration"),
+    ("metadata", "annotations", LAST_APPLIED),
 )
 """The fields that only repeat a change of other fields."""
 

@@ -10,6 +10,8 @@ from dcos_etcd import _core
 
 Object: TypeAlias = dict[str, Any]
 
+LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+
 _CATEGORIES = {
     "all": (
         "pods", "replicationcontrollers", "services", "daemonsets", "deployments", "replicasets", "statefulsets",

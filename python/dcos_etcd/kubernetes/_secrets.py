@@ -1,12 +1,12 @@
 """Hides the values of Secrets, for tables, logs and histories."""
 
-from dcos_etcd.kubernetes._resources import Object
+from dcos_etcd.kubernetes._resources import LAST_APPLIED, Object
 
 HIDDEN = "(hidden)"
 
 # Annotations in which tools keep a copy of the values.
 _COPIES = (
-    "kubectl.kubernetes.io/last-applied-configuration",
+    LAST_APPLIED,
     "banzaicloud.com/last-applied",
     "kapp.k14s.io/original",
     "kapp.k14s.io/original-diff",

@@ -20,7 +20,7 @@ _MAX_LISTED = 5
 
 
 def build_mistakes(log: dict[str, Any], groups: Sequence[ChangeGroup], request: Request) -> tuple[list[Mistake], int]:
-    """Return the changes and then the deletions, each in the order of their end, and the number of further ones."""
+    """Return the changes and then the deletions, each oldest first, and the number of further ones."""
     plain = [(found, group) for found, group in zip(log["groups"], groups, strict=True) if found["subject"] is None]
     deletions = [(found, group) for found, group in plain if found["kind"] == "deletion"]
     mistakes = [_of_keys(found, group, log["groups"], request) for found, group in deletions if found["runs"] == 1]
@@ -57,7 +57,7 @@ def _of_objects(found: Found, subjects: list[dict[str, Any]], request: Request) 
     count = sum(mistake["counts"].values()) + sum(
         one["teardown"]["objects"] + one["teardown"]["is_finished"] for one in teardowns
     )
-    namespaces, pending = mistake["namespaces"], sorted(mistake["pending"], key=str)
+    namespaces, pending = mistake["namespaces"], mistake["pending"]
     words = ["--deleted"] * mistake["is_deletion"]
     words += objects.choose(namespaces[0] if len(namespaces) == 1 else None, mistake["root"], request)
     notes = [found["obstacle"]] if found["obstacle"] else [*_warn(pending, teardowns, subjects, request)]

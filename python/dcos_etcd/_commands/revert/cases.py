@@ -173,7 +173,7 @@ class Casebook:
     def _settle_change(self, case: Case) -> RevertStep | None:
         """Return the step of a changed object that needs no write."""
         old, new = case.read(case.old), case.read(case.new)
-        if Field(old)["metadata.uid"].text != Field(new)["metadata.uid"].text:
+        if fields.uid(old) != fields.uid(new):
             return None
         if not fields.find_changes(case.resource, old, new):
             if fields.keeps_disk(old, new):

@@ -35,6 +35,10 @@ _TIDIED_FIELDS = ("spec.taints", "metadata.annotations", "metadata.finalizers")
 _IGNORED = (*BOOKKEEPING, ("metadata", "annotations", "deployment.kubernetes.io/revision"))
 
 
+def uid(version: Object) -> str:
+    return Field(version)["metadata.uid"].text
+
+
 def is_controller(entry: Field) -> bool:
     """Return whether an item of `managedFields` is that of a controller."""
     return entry["manager"].text in _CONTROLLERS or entry["subresource"].text == "status"
@@ -75,8 +79,7 @@ def _must_stay(resource: Resource, old: Object, new: Object, one: Difference, ow
         return True
     if one.path == "spec.volumeName" and one.old is not ABSENT:
         return False
-    is_same_object = Field(old)["metadata.uid"].text == Field(new)["metadata.uid"].text
-    if one.new is ABSENT and is_same_object:
+    if one.new is ABSENT and uid(old) == uid(new):
         # A removal leaves no trace of its author, unless it has changed the owner of the rest of a list.
         if isinstance(one.new_at[-1], int) and (rest := list_owners(new, one.new_at[:-1])):
             owners = rest

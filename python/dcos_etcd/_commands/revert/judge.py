@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._commands.revert import fields
 from dcos_etcd._commands.revert.cases import CLAIMS, KEPT_POLICY, NAMESPACES
+from dcos_etcd._commands.revert.fields import uid
 from dcos_etcd._commands.revert.kubectl import MANAGER, RefusedError
 from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.kubernetes._field import Field
@@ -78,10 +79,6 @@ def _judge_different(case: Case, old: Object, live: Object, changes: tuple[str, 
         return case.step("skip", "created again by its holder")
     way = "; for the old volume, delete it and repeat this" * (case.resource.name == CLAIMS)
     return case.step("conflict", f"it was created again, with other content{way}", changes)
-
-
-def uid(version: Object) -> str:
-    return Field(version)["metadata.uid"].text
 
 
 def needs_volume(case: Case, old: Field) -> bool:

@@ -17,7 +17,8 @@ from dcos_etcd._base.output.formats import dump_json, format_large_count
 from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.revert import fields, links, volumes
 from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
-from dcos_etcd._commands.revert.judge import needs_volume, uid
+from dcos_etcd._commands.revert.fields import uid
+from dcos_etcd._commands.revert.judge import needs_volume
 from dcos_etcd._commands.revert.kubectl import RefusedError
 from dcos_etcd.exceptions import EtcdError, KubectlError
 from dcos_etcd.kubernetes._field import Field

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._commands.revert import volumes
 from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
-from dcos_etcd._commands.revert.judge import is_doomed_by, judge, uid
+from dcos_etcd._commands.revert.fields import uid
+from dcos_etcd._commands.revert.judge import is_doomed_by, judge
 from dcos_etcd._commands.revert.keys import plan_keys
 from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
@@ -18,7 +19,7 @@ from dcos_etcd.kubernetes._manifests import advice, rules
 from dcos_etcd.models.revert import advise_repeating
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
+    from collections.abc import Iterable, Iterator
 
     from dcos_etcd import _core
     from dcos_etcd._calls.job import Caller
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
     from dcos_etcd.kubernetes._resources import Object
     from dcos_etcd.models import RevertStep
 
+_COMING = ("create", "rescue", "wait")
 _URGENT = "URGENT: its disk can be deleted as soon as its pod ends"
 
 
@@ -147,6 +149,3 @@ class Scene:
             if case.ref.namespace in dead:
                 detail = "its namespace is missing or being deleted; choose revisions that include that deletion"
                 steps[case] = replace(steps[case], action="blocked", detail=detail)
-
-
-_COMING: Collection[str] = ("create", "rescue", "wait")

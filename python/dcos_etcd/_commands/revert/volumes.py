@@ -6,7 +6,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
-from dcos_etcd._commands.revert.judge import needs_volume, uid
+from dcos_etcd._commands.revert.fields import uid
+from dcos_etcd._commands.revert.judge import needs_volume
 from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests import advice

@@ -13,7 +13,8 @@ from dcos_etcd._base.output.formats import dump_json
 from dcos_etcd.exceptions import ObjectDecodeError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests.result import Advice
-from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS, LAST_APPLIED
+from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS
+from dcos_etcd.kubernetes._resources import LAST_APPLIED
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

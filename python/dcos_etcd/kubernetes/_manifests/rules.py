@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dcos_etcd.kubernetes._field import Field
+from dcos_etcd.kubernetes._resources import LAST_APPLIED
 
 if TYPE_CHECKING:
     from dcos_etcd.kubernetes._resources import Object, Resource
@@ -38,8 +39,6 @@ _LAST = (
     "mutatingwebhookconfigurations.admissionregistration.k8s.io",
     "validatingwebhookconfigurations.admissionregistration.k8s.io",
 )
-
-LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 _JOB_LABELS = ("controller-uid", "job-name", "batch.kubernetes.io/controller-uid", "batch.kubernetes.io/job-name")
 SERVER_METADATA = (
