@@ -49,6 +49,11 @@ def erase(database, pages):
     return b"".join(bytes(PAGE_SIZE) if at in pages else page for at, page in enumerate(list_pages(database)))
 
 
+def find_root(database):
+    """Returns the root page of the last commit."""
+    return max(struct.unpack_from("<32xQ24xQ", database, meta)[::-1] for meta in (0, PAGE_SIZE))[1]
+
+
 def lose_last_commit(history, at):
     """Returns the database in which only the meta page of the last commit was written."""
     old, new = (history.moments[index].database for index in (at - 1, at))
@@ -62,13 +67,14 @@ def read_files(directory):
 @pytest.mark.parametrize("line", LINES)
 def test_a_lost_last_commit_is_saved_exactly(line, tmp_path):
     history = record(line)
-    ways = Counter()
     for at in range(30, 150, 8):
-        found, report = salvage(history.write(tmp_path, lose_last_commit(history, at), history.wal_at(at)))
+        database = history.moments[at].database
+        for damaged in (lose_last_commit(history, at), erase(database, {find_root(database)})):
+            found, report = salvage(history.write(tmp_path, damaged, history.wal_at(at)))
 
-        assert (found, report.is_exact) == (served(history.moments[at]), True), (at, report)
-        ways[report.way] += 1
-    assert ways["earlier-commit"] > 0
+            assert (found, report.is_exact) == (served(history.moments[at]), True), (at, report)
+        # An old page can be a valid root, depending on which free page bbolt took. Zeros never are.
+        assert report.way == "earlier-commit", at
 
 
 @pytest.mark.parametrize("line", LINES)
@@ -90,7 +96,7 @@ def test_an_old_root_page_is_not_trusted(tmp_path):
     history = record("3.4", kubernetes_writes)
     for at in range(30, 150):
         database = bytearray(history.moments[at].database)
-        _, root = max(struct.unpack_from("<32xQ24xQ", database, meta)[::-1] for meta in (0, PAGE_SIZE))
+        root = find_root(database)
         page = slice(root * PAGE_SIZE, (root + 1) * PAGE_SIZE)
         older = (moment.database[page] for moment in reversed(history.moments[:at]))
         database[page] = next((one for one in older if one and one != database[page]), bytes(PAGE_SIZE))

@@ -63,7 +63,8 @@ def make_single(site):
 
 
 DAMAGE = {
-    "database-truncated": "truncate -s 10000 snap/db",
+    # Leaves only the two meta pages. The next page can hold all of a small database.
+    "database-truncated": "truncate -s 8192 snap/db",
     "database-missing": "rm snap/db",
     "wal-": "dd if=/dev/urandom of=$(ls wal/*.wal) bs=100 seek=3 count=1 conv=notrunc",
     "wal-missing": "rm -r wal",
@@ -272,7 +273,7 @@ def test_certificates_that_break_the_next_restart_are_named(own_site):
 @on_sites("kubeadm")
 def test_a_damaged_static_pod_is_replaced(site):
     member = site.members[2]
-    member.run(f"pkill -STOP -x etcd; truncate -s 10000 {member.data_dir}/member/snap/db; pkill -KILL -x etcd || :")
+    member.run(f"cd {member.data_dir}/member; pkill -STOP -x etcd; {DAMAGE['database-truncated']}; pkill -9 -x etcd")
 
     follow(member, "data-dir-damaged", "replace-member")
 

@@ -99,7 +99,7 @@ def replace_damaged_data(bed: DcosTestBed) -> None:
     """The advice on the other masters first starts etcd, and then has the same commands."""
     broken = bed.masters[2]
     broken.kill()
-    os.truncate(broken.path(f"{DATA_DIR}/member/snap/db"), 10_000)
+    os.truncate(broken.path(f"{DATA_DIR}/member/snap/db"), 8192)
     local = list_commands(wait_for_finding(broken, "data-dir-damaged", MOVE_DATA_DIR)["advice"])
     finding = wait_for_finding(bed.leader, "member-unreachable", MOVE_DATA_DIR)
 
@@ -121,7 +121,7 @@ def replace_the_data_on_a_volume(bed: DcosTestBed) -> None:
     broken = bed.masters[2]
     broken.kill()
     broken.mount_data_dir("500m")
-    os.truncate(broken.path(f"{DATA_DIR}/member/snap/db"), 10_000)
+    os.truncate(broken.path(f"{DATA_DIR}/member/snap/db"), 8192)
     follow_advice(wait_for_finding(broken, "data-dir-damaged", f"mv {DATA_DIR}/member "), broken)
     wait_until_healthy(bed.leader)
 
