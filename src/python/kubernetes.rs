@@ -31,6 +31,10 @@ impl PyDecoder {
         Ok(Self(Decoder::new(keys).into()))
     }
 
+    fn for_cluster(&self, api_services: Vec<String>) -> Self {
+        Self(self.0.for_cluster(api_services.into_iter().collect()).into())
+    }
+
     #[pyo3(signature = (key, value, revision, *, managed_fields = true))]
     fn decode(
         &self,

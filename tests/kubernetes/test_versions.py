@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
+import yaml
 
 import dcos_etcd
 from dcos_etcd import _core
@@ -40,6 +41,33 @@ def test_serves_them_as_v1(tmp_path):
 
     with serve_file(path) as client:
         assert {client.get(old.path).status for old in OLD_OBJECTS} == {200}
+
+
+@pytest.mark.parametrize(
+    ("kind", "served", "expected"),
+    [
+        ("PodDisruptionBudget", ["v1beta1.policy"], "policy/v1beta1"),
+        ("PodDisruptionBudget", ["v1beta1.policy", "v1.policy"], "policy/v1"),
+        ("PodDisruptionBudget", ["v1.policy"], "policy/v1"),
+        ("ResourceClaim", ["v1beta1.resource.k8s.io", "v1beta2.resource.k8s.io"], "resource.k8s.io/v1beta1"),
+        ("Ingress", ["v1beta1.networking.k8s.io", "v1.networking.k8s.io"], "networking.k8s.io/v1beta1"),
+        ("Ingress", ["v1beta1.networking.k8s.io", "v1.certificates.k8s.io"], "networking.k8s.io/v1"),
+    ],
+)
+def test_an_old_cluster_gets_the_version_that_it_serves(kind, served, expected, tmp_path):
+    old = next(one for one in OLD_OBJECTS if json.loads(one.stored)["kind"] == kind)
+    services = {
+        f"/registry/apiregistration.k8s.io/apiservices/{name}": json_value(
+            "apiregistration.k8s.io/v1", "APIService", name
+        )
+        for name in served
+    }
+    make_snapshot(path := tmp_path / "etcd.db", services | {old.key: old.stored})
+
+    for flags in (["-o", "yaml"], ["--manifests"]):
+        done = call_main("objects", path, kind, old.key.rpartition("/")[2], "-n", "default", *flags)
+        assert yaml.safe_load(done.stdout)["apiVersion"] == expected, done.stderr
+    assert call_main("objects", path, kind, "-A", "-o", "wide").returncode == 0
 
 
 def test_warns_once_about_a_version_that_stays(tmp_path):

@@ -38,12 +38,15 @@ class Store:
 
     def __init__(self, snapshot: Keys, decoder: _core.KubernetesDecoder, etcd_prefix: Key | None) -> None:
         self.snapshot, self.revision = snapshot, snapshot.revision
-        self.decoder = decoder
         self._warned: set[str] = set()
-        self._clusters = _layout.find_roots(snapshot, self.decoder)
+        self._clusters = _layout.find_roots(snapshot, decoder)
         self._roots = _layout.choose_roots(self._clusters, etcd_prefix, snapshot.revision)
         self._root = self._roots[0]
         self._built_in = _resources.built_in(self._root)
+        services = self.resource("apiservices")
+        self.decoder = decoder.for_cluster(
+            [self.split_key(services, key)[1] for key in snapshot._keys(services.prefix)]
+        )
         self.etcd_prefix = escape_bytes(self._root or b"/")
         self.time = None if snapshot._at is None else datetime.fromtimestamp(min(snapshot._at, time()), timezone.utc)
 

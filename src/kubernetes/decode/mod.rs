@@ -15,12 +15,14 @@ mod tests;
 mod versions;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
 pub use self::encryption::{Encrypted, Keys};
 pub use self::failure::{Failure, KmsFailure};
 pub use self::print::Style;
+use self::versions::Served;
 use crate::base::budget::Budget;
 
 /// Maximum size of a stored object in bytes. etcd accepts 1.5 MiB by default, and advises at most 10 MiB.
@@ -101,18 +103,26 @@ impl Object {
 #[derive(Debug, Default)]
 pub struct Decoder {
     /// `None` if the user gave no configuration.
-    keys: Option<Keys>,
+    keys: Option<Arc<Keys>>,
+    served: Served,
 }
 
 impl Decoder {
     /// Creates a decoder that decrypts with `keys`.
     pub fn new(keys: Option<Keys>) -> Self {
-        Self { keys }
+        Self { keys: keys.map(Arc::new), served: Served::default() }
+    }
+
+    /// Returns a decoder for the cluster with APIService objects of these names. It converts to no version that this
+    /// cluster lacks.
+    #[must_use]
+    pub fn for_cluster(&self, api_services: BTreeSet<String>) -> Self {
+        Self { keys: self.keys.clone(), served: Served(api_services) }
     }
 
     /// Returns the keys, or `None` if the user gave no configuration.
     pub fn keys(&self) -> Option<&Keys> {
-        self.keys.as_ref()
+        self.keys.as_deref()
     }
 
     /// Returns whether decoding a value can wait for another program, which is the plugin of a KMS.
@@ -142,7 +152,7 @@ impl Decoder {
             Some(encrypted) if encrypted.provider == "kms" => parse(&encrypted.open_kms(self.keys(), key)?)?,
             Some(encrypted) => encrypted.open(self.keys().map(|keys| keys.all.as_slice()), key, parse)?,
         };
-        versions::convert(&mut fields, &mut budget)?;
+        versions::convert(&mut fields, &self.served, &mut budget)?;
         if let Some(Value::Object(metadata)) = fields.get_mut("metadata") {
             metadata.insert("resourceVersion".to_owned(), revision.to_string().into());
         }

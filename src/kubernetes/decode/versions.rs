@@ -5,6 +5,8 @@
 //!
 //! The results are those of `pkg/apis/GROUP/VERSION/conversion.go` in Kubernetes.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value, json};
 
 use super::protobuf::is_zero;
@@ -47,10 +49,33 @@ const FLOW_CONTROL: [&str; 4] = ["v1alpha1", "v1beta1", "v1beta2", "v1beta3"];
 
 type Fields = Map<String, Value>;
 
-pub(super) fn convert(object: &mut Fields, budget: &mut Budget) -> Result<(), Failure> {
+/// The names of a cluster's APIService objects, such as `v1.policy`. The API server stores one for each version of a
+/// group that it serves.
+#[derive(Debug, Default)]
+pub(super) struct Served(pub(super) BTreeSet<String>);
+
+impl Served {
+    /// Returns whether the cluster serves a stored version, and is too old to have the kind in `v1`.
+    fn needs(&self, group: &str, version: &str, kind: &str) -> bool {
+        let witness = match kind {
+            // Their groups had a `v1` before them. These groups got theirs in the same release as the kinds.
+            "Ingress" | "IngressClass" => "certificates.k8s.io",
+            "CronJob" => "policy",
+            // The names and columns of custom resources are read from `v1`.
+            "CustomResourceDefinition" => return false,
+            _ => group,
+        };
+        self.0.contains(&format!("{version}.{group}")) && !self.0.contains(&format!("v1.{witness}"))
+    }
+}
+
+pub(super) fn convert(object: &mut Fields, served: &Served, budget: &mut Budget) -> Result<(), Failure> {
     let text = |name| object.get(name).and_then(Value::as_str).unwrap_or_default();
     let (stored, kind) = (text("apiVersion"), text("kind"));
     let (group, version) = stored.split_once('/').unwrap_or_default();
+    if served.needs(group, version, kind) {
+        return Ok(());
+    }
     let is_flow_control = group == "flowcontrol.apiserver.k8s.io" && FLOW_CONTROL.contains(&version);
     let stable = format!("{}/v1", if group == "extensions" { "networking.k8s.io" } else { group });
     match (stored, kind) {

@@ -136,7 +136,7 @@ class Casebook:
             group=group, version="", kind="", plural=plural, namespaced=bool(namespace), prefix=b"", definition={}
         )
         ref = Ref(resource.api_version, plural, namespace, parts["name"])
-        old, new, decoder = found["before"], found["after"], self._request.decoder
+        old, new, decoder = found["before"], found["after"], self.store.decoder
         return Case(key, resource, ref, found["revision"], old, new, found["is_recreated"], decoder)
 
     def _is_chosen(self, case: Case) -> bool:
@@ -195,7 +195,7 @@ class Casebook:
         if entry is None or from_definition(b"", self.store.decode(entry).to_dict()) is None:
             return None
         ref, old = Ref(resource.api_version, resource.plural, None, name), (entry.value, entry.mod_revision)
-        return Case(entry.key, resource, ref, self.store.revision, old, None, False, self._request.decoder)
+        return Case(entry.key, resource, ref, self.store.revision, old, None, False, self.store.decoder)
 
     def locate(self, owner: Field, namespace: str | None) -> Ref | None:
         """Return the address of an item of `ownerReferences`, or `None` if its kind is unknown."""
