@@ -72,7 +72,6 @@ __all__ = [
     "parse_kubernetes_key",
     "parse_yaml",
     "place_member",
-    "plan_backup",
     "plan_drill",
     "plan_put_back",
     "promote_member",
@@ -204,16 +203,7 @@ def back_up_cluster(
     kind: str | None,
     recipients: list[str],
     allow_other_cluster: bool,
-) -> StartableTask: ...
-def plan_backup(
-    path: str,
-    *,
-    access: ClusterAccess,
-    stall_timeout: float,
-    max_rate: int | None,
-    kind: str | None,
-    recipients: list[str],
-    allow_other_cluster: bool,
+    dry_run: bool = False,
 ) -> StartableTask: ...
 def snapshot_status(path: str, *, identities: Identities) -> StartableTask: ...
 def compare_key_spaces(

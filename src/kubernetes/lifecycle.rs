@@ -8,6 +8,9 @@ use crate::base::progress::Progress;
 use crate::snapshot::read::SnapshotReader;
 use crate::snapshot::schema::KeyVersion;
 
+/// The kinds that a healthy cluster writes and deletes all the time.
+pub(super) const ROUTINE: [&str; 3] = ["Event", "Lease", "LeaseCandidate"];
+
 /// Maximum number of versions of one object that are searched for the beginning of its deletion.
 const MAX_SEARCHED_VERSIONS: usize = 1000;
 

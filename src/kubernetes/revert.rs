@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::layout::cluster_root;
-use super::lifecycle::{find_maker, find_whole};
+use super::lifecycle::{ROUTINE, find_maker, find_whole};
 use super::metadata::Metadata;
 use super::{Decoder, Form, Layout, ObjectKey};
 use crate::base::error::{Error, Result};
@@ -85,8 +85,7 @@ impl Division {
         for (key, touch) in touched {
             // The API server deletes one key at a time. What was deleted behind its back returns the same way.
             let parts = divider.parse(&key).filter(|_| !touch.is_bulk);
-            let is_routine =
-                parts.is_some_and(|parts| matches!(parts.kind, Some("Event" | "Lease" | "LeaseCandidate")));
+            let is_routine = parts.and_then(|parts| parts.kind).is_some_and(|kind| ROUTINE.contains(&kind));
             if is_routine || (found.layout.is_internal(&key) && !touch.is_bulk) {
                 found.routine += u64::from(!only_deleted || touch.deletion.is_some());
             } else if let Some(examined) =

@@ -18,9 +18,10 @@ use crate::storage::Location;
 /// limit. A task that gave up earlier could not report whether the archive or the last changes are saved.
 pub(super) const CLEANUP_TIME: Duration = Duration::MAX;
 
-/// Creates a task that saves a snapshot of a running cluster to a file.
+/// Creates a task that saves a snapshot of a running cluster to a file. With `dry_run`, it only makes the checks.
 #[pyfunction]
-#[pyo3(signature = (path, *, access, stall_timeout, max_rate, kind, recipients, allow_other_cluster))]
+#[pyo3(signature = (path, *, access, stall_timeout, max_rate, kind, recipients, allow_other_cluster, dry_run = false))]
+#[expect(clippy::too_many_arguments, reason = "each by its name")]
 pub(super) fn back_up_cluster(
     path: PathBuf,
     access: PyAccess,
@@ -29,34 +30,20 @@ pub(super) fn back_up_cluster(
     kind: Option<&str>,
     recipients: Vec<String>,
     allow_other_cluster: bool,
+    dry_run: bool,
 ) -> Result<PyStartableTask> {
     let stall_timeout = to_duration(STALL_TIMEOUT, stall_timeout)?;
     let access = access.into_access()?;
     let format = kind.map(SnapshotFileFormat::from_kind).transpose()?;
     let options = BackupOptions { access, stall_timeout, max_rate, format, recipients, allow_other_cluster };
+    if dry_run {
+        let work = |_: Arc<TaskReporter>| async move {
+            crate::commands::backup::plan(&Location::parse(&path)?, &options).await
+        };
+        return Ok(PyStartableTask::with_runtime(Duration::ZERO, work));
+    }
     let work = |reporter: Arc<TaskReporter>| async move {
         crate::commands::backup::backup(&Location::parse(&path)?, &options, reporter).await
     };
     Ok(PyStartableTask::with_runtime(CLEANUP_TIME, work))
-}
-
-/// Creates a task that finds out what [`back_up_cluster`] would do.
-#[pyfunction]
-#[pyo3(signature = (path, *, access, stall_timeout, max_rate, kind, recipients, allow_other_cluster))]
-pub(super) fn plan_backup(
-    path: PathBuf,
-    access: PyAccess,
-    stall_timeout: f64,
-    max_rate: Option<u64>,
-    kind: Option<&str>,
-    recipients: Vec<String>,
-    allow_other_cluster: bool,
-) -> Result<PyStartableTask> {
-    let stall_timeout = to_duration(STALL_TIMEOUT, stall_timeout)?;
-    let access = access.into_access()?;
-    let format = kind.map(SnapshotFileFormat::from_kind).transpose()?;
-    let options = BackupOptions { access, stall_timeout, max_rate, format, recipients, allow_other_cluster };
-    let work =
-        |_: Arc<TaskReporter>| async move { crate::commands::backup::plan(&Location::parse(&path)?, &options).await };
-    Ok(PyStartableTask::with_runtime(Duration::ZERO, work))
 }

@@ -45,7 +45,7 @@ mod _core {
     #[pymodule_export]
     use super::arrow::PySnapshotTable;
     #[pymodule_export]
-    use super::backup::{back_up_cluster, plan_backup};
+    use super::backup::back_up_cluster;
     #[pymodule_export]
     use super::bridge::{PyBridge, PyGate};
     #[pymodule_export]

@@ -25,7 +25,7 @@ from dcos_etcd.exceptions import EtcdError, SnapshotError
 
 def plan_backup(path: str, options: dict[str, Any], connection: dict[str, Any]) -> dict[str, Any]:
     """Make the checks of a backup. `options` and `connection` are the arguments of `dcos_etcd.backup`."""
-    task = _core.plan_backup(
+    task = _core.back_up_cluster(
         core_path(path),
         access=ClusterAccess(**{"endpoints": DEFAULT_ENDPOINTS, **connection}),
         stall_timeout=options["stall_timeout"],
@@ -33,6 +33,7 @@ def plan_backup(path: str, options: dict[str, Any], connection: dict[str, Any]) 
         kind="db" if options.get("as_database") else None,
         recipients=options["recipients"],
         allow_other_cluster=options["allow_other_cluster"],
+        dry_run=True,
     )
     plan: dict[str, Any] = run_task(StartableTask(task, dict))
     if _core.is_object_url(path):

@@ -23,10 +23,10 @@ def with_hints(error: _E, hint: str, shell_hint: str) -> _E:
     return error
 
 
-def list_some(names: Sequence[str]) -> str:
+def list_some(names: Sequence[str], limit: int = _MAX_LISTED) -> str:
     """Join names with commas. Of a long list, the rest is only counted."""
-    more = f" and {len(names) - _MAX_LISTED} more" if len(names) > _MAX_LISTED else ""
-    return ", ".join(names[:_MAX_LISTED]) + more
+    more = f" and {len(names) - limit:,} more" if len(names) > limit else ""
+    return ", ".join(names[:limit]) + more
 
 
 def deletion_hint(key: bytes) -> str:

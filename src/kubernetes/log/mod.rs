@@ -18,12 +18,11 @@ pub use self::mistakes::Mistake;
 use self::mistakes::{Act, Mistakes};
 use self::roots::Roots;
 use super::layout::cluster_root;
+use super::lifecycle::ROUTINE;
 use super::metadata::{Metadata, hash};
 use super::{Decoder, Form, ObjectKey};
 use crate::commands::log::{Change, DELETION_PAUSE, Group, Kind, Label, Namer, Stamp, WRITE_PAUSE, Window};
 use crate::snapshot::schema::KeyVersion;
-
-const ROUTINE: [&str; 3] = ["Event", "Lease", "LeaseCandidate"];
 
 /// Kinds that count as the work of controllers if no value of an object can be read.
 const DERIVED: [&str; 8] = [

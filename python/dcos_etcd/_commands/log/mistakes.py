@@ -8,6 +8,7 @@ from dcos_etcd._base.output.formats import escape_line, format_large_count
 from dcos_etcd._commands.log import objects
 from dcos_etcd._commands.log.groups import choose_prefixes, has_undo
 from dcos_etcd._commands.log.request import to_time
+from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.models import Mistake
 
 if TYPE_CHECKING:
@@ -80,7 +81,8 @@ def _summarize(
         yield objects.summarize_teardown(teardowns[0])
     elif teardowns:
         inside = format_large_count(sum(one["teardown"]["objects"] for one in teardowns), "object")
-        yield f"{len(teardowns):,} namespaces deleted with {inside}: {_list([one['namespace'] for one in teardowns])}"
+        names = list_some([one["namespace"] for one in teardowns], _MAX_LISTED)
+        yield f"{len(teardowns):,} namespaces deleted with {inside}: {names}"
     counts = sorted(mistake["counts"].items(), key=lambda item: -item[1])
     verb = "deleted" if mistake["is_deletion"] else "changed"
     if len(mistake["names"]) == 1:
@@ -92,7 +94,7 @@ def _summarize(
         place = f" in {named[0]}" if len(named) == 1 else f" in {len(named):,} namespaces" * bool(named)
         yield f"{', '.join(kinds)}{f' and {others:,} other objects' * bool(others)} {verb}{place}"
     if pending := sorted(_name(one, subjects) for one in mistake["pending"]):
-        yield f"still being deleted: {_list(pending)}"
+        yield f"still being deleted: {list_some(pending, _MAX_LISTED)}"
 
 
 def _warn(
@@ -108,7 +110,3 @@ def _warn(
 
 def _name(name: Sequence[Any], subjects: list[dict[str, Any]]) -> str:
     return f"{objects.name_kind(subjects[name[0]])} {'/'.join(filter(None, name[1:]))}"
-
-
-def _list(names: list[str]) -> str:
-    return ", ".join(names[:_MAX_LISTED]) + f" and {len(names) - _MAX_LISTED:,} more" * (len(names) > _MAX_LISTED)
