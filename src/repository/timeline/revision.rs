@@ -132,7 +132,7 @@ impl Timeline {
             let is_redundant = |backup| {
                 recordings.iter().any(|recording| {
                     self.base(recording, query, None).is_some_and(|base| {
-                        base != backup && !self.is_overtaken(Way { backup: base, recording: Some(recording) })
+                        base != backup && !self.is_suspect(Way { backup: base, recording: Some(recording) })
                     }) && self.guess(|| self.fit(backup, recording)) == Fit::Timely
                         && self.fit(backup, recording) == Fit::Timely
                 })
@@ -278,7 +278,7 @@ impl Timeline {
         }
         ways.into_iter().map(|(_, way)| way).min_by_key(|way| {
             let is_bad = self.is_incomplete(way.backup) || self.is_skipped(way.backup);
-            (is_bad, self.is_overtaken(*way), self.rank(way.backup, query, recorded_at))
+            (is_bad, self.is_suspect(*way), self.rank(way.backup, query, recorded_at))
         })
     }
 
@@ -320,6 +320,20 @@ impl Timeline {
         next.is_some_and(|next| next.last_arrival.max(next.first_arrival) + ROUNDING < stored.created_at)
     }
 
+    /// Returns whether the cluster may have been restored between the backup and the recording, with the same id.
+    ///
+    /// A recording begins with changes from before the recorder's own backup. An older backup that ends just before
+    /// them has no change in common with it, so nothing shows that both are of one history.
+    fn is_suspect(&self, way: Way<'_>) -> bool {
+        let stored = self.stored(way.backup);
+        let only_touches = |Recording { first, .. }: &Recording| {
+            stored.revision + 1 == first.first_revision
+                && stored.created_at + ROUNDING < first.first_arrival
+                && self.written_after(first, first.first_revision) == Some(0)
+        };
+        self.is_overtaken(way) || way.recording.is_some_and(only_touches)
+    }
+
     /// Returns a lower value for a backup that is preferred.
     fn rank(&self, backup: usize, query: Query, recorded_at: Option<u64>) -> (bool, bool, u64, i64) {
         let stored = self.stored(backup);
@@ -342,8 +356,8 @@ impl Timeline {
         });
         // The data of a backup with a wrong time is compared only if no timely backup is left.
         backups.sort_by_cached_key(|&backup| {
-            let is_overtaken = self.is_overtaken(Way { backup, recording: Some(recording) });
-            (is_overtaken, !self.is_timely(backup, recording, ROUNDING), self.rank(backup, query, recorded_at))
+            let is_suspect = self.is_suspect(Way { backup, recording: Some(recording) });
+            (is_suspect, !self.is_timely(backup, recording, ROUNDING), self.rank(backup, query, recorded_at))
         });
         let mut fallback = None;
         for backup in backups {

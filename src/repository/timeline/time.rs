@@ -191,8 +191,21 @@ impl Timeline {
     fn plan_reading(&self, reading: &Reading<'_>, way: Way<'_>, at: u64) -> Plan {
         let (recording, mut plan) = (reading.recording, self.plan(way, reading.revision));
         plan.warnings.extend(self.warn_about_rival(|| self.cluster(recording), recording.first.first_arrival, at));
+        plan.warnings.extend(self.warn_about_unread_rival(recording, at));
         plan.warnings.extend(self.warn_about_clock(reading, at));
         plan
+    }
+
+    /// Returns a warning if a file that can't be read, for example without a key, may be of a second cluster.
+    fn warn_about_unread_rival(&self, recording: &Recording, at: u64) -> Option<String> {
+        let (_, flaw) = self.flawed_files().rfind(|(file, flaw)| {
+            !flaw.is_damage()
+                && file.first_arrival < at
+                && file.last_arrival > recording.first.first_arrival
+                && file.last_arrival + MAX_CLOCK_DIFFERENCE >= at
+                && !recording.has_copy_of(file)
+        })?;
+        Some(format!("a file that can't be used was recorded at this time too, perhaps from another cluster: {flaw}"))
     }
 
     /// Returns a warning if a second cluster was recorded shortly before a time, and still after the `start` of the chosen
@@ -300,14 +313,14 @@ impl Timeline {
             let is_missing = file.first_revision > wanted
                 && (was_recording || (next.reason == GapReason::FilesDeleted && !has_backup_between));
             // The first changes of a recording are older than the recording, and have no time at all.
-            let is_late = self
-                .written_after(&file, wanted)
-                .is_some_and(|time| time <= at.saturating_mul(1000) && (was_recording || time > 0));
+            let written_after = self.written_after(&file, wanted);
+            let is_late =
+                written_after.is_some_and(|time| time <= at.saturating_mul(1000) && (was_recording || time > 0));
             if is_missing || is_late {
                 let mut flaws = self.flawed_files().filter(|(flawed, _)| flawed.contains(wanted));
                 return Err(self.refuse_time(known.revision, at, flaws.next().map(|(_, flaw)| flaw)));
             }
-            if file.first_revision == wanted {
+            if file.first_revision == wanted && written_after != Some(0) {
                 return Ok(None);
             }
         }
