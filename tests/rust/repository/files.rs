@@ -121,7 +121,9 @@ impl Stored {
             // Some bits of a zstd frame have no effect.
             Damage::FlippedBit => loop {
                 let mut flipped = self.content.clone();
-                flipped[dice.index(len)] ^= 1 << dice.index(8);
+                // The header of age has a random length, and a changed one can look like that for another key.
+                let offset = dice.index(if self.is_encrypted() { 64 } else { len });
+                flipped[if self.is_encrypted() { len - 1 - offset } else { offset }] ^= 1 << dice.index(8);
                 if self.is_encrypted() || zstd::decode_all(&*flipped).ok() != zstd::decode_all(&*self.content).ok() {
                     self.content = flipped;
                     break;

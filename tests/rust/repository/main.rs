@@ -33,6 +33,10 @@ use crate::world::{World, random_rewrite};
 
 const DEFAULT_SEEDS: Range<u64> = 0..20;
 
+/// Worlds with rare coincidences: a first change without a time, a second cluster whose files need a key, and a
+/// recording that begins right after a backup of another history.
+const RARE_SEEDS: [u64; 3] = [202, 226, 303];
+
 /// Number of revisions, and of seconds, that a trial asks for.
 const SAMPLES: usize = 12;
 
@@ -41,10 +45,10 @@ const EXHAUSTIVE_EVERY: u64 = 20;
 
 type Faults = BTreeMap<&'static str, String>;
 
-fn seeds() -> Range<u64> {
-    let Ok(text) = std::env::var("DCOS_ETCD_TEST_SEEDS") else { return DEFAULT_SEEDS };
+fn seeds() -> Vec<u64> {
+    let Ok(text) = std::env::var("DCOS_ETCD_TEST_SEEDS") else { return DEFAULT_SEEDS.chain(RARE_SEEDS).collect() };
     let parse = |text: &str| text.parse::<u64>().unwrap();
-    text.split_once("..").map_or_else(|| parse(&text)..parse(&text) + 1, |(start, end)| parse(start)..parse(end))
+    text.split_once("..").map_or_else(|| vec![parse(&text)], |(start, end)| (parse(start)..parse(end)).collect())
 }
 
 /// Runs a test with the world of each seed. Prints the story and the faults of each seed that fails.
@@ -62,7 +66,7 @@ fn for_each_world(test: impl Fn(u64, &mut World, &Product) -> Faults) {
             eprintln!("  seed {seed} breaks \"{property}\": {example}");
             failed.entry(property).or_default().push(seed);
         }
-        if seeds().count() == 1 {
+        if seeds().len() == 1 {
             eprintln!("  the repository is kept in {}", product.keep().display());
         }
     }
