@@ -176,6 +176,16 @@ def test_a_scan_names_the_revisions_and_keys_that_it_may_have_wrong(workload, tm
     assert losses > 0
 
 
+def test_a_scan_survives_a_small_bucket_whose_keys_are_out_of_order(tmp_path):
+    history = record()
+    moment = history.moments[149]
+    shutil.rmtree(history.write(tmp_path, moment.database.replace(b"confState", b"zonfState"), b"") / "member/wal")
+
+    found, report = salvage(tmp_path)
+
+    assert (found, report.way, report.is_exact) == (served(moment), "scan", False)
+
+
 def test_etcd_starts_with_a_scan_and_the_later_writes_of_the_wal(etcd_cluster, tmp_path):
     history = record()
     wal, database = history.wal_at(149), history.moments[140].database

@@ -125,7 +125,9 @@ impl<'a> Rebuilt<'a> {
             if name != buckets::KEY {
                 let found = self.commits.iter().find_map(|one| buckets::bucket_entries(&one.database, name).ok());
                 lost.extend(found.is_none().then(|| String::from_utf8_lossy(name)));
-                found.iter().flatten().try_for_each(|(key, value)| writer.write_entry(key, value)).map_err(failed)?;
+                // A damaged key can be empty, or out of order.
+                let sorted: EntryMap = found.into_iter().flatten().filter(|(key, _)| !key.is_empty()).collect();
+                sorted.iter().try_for_each(|(key, value)| writer.write_entry(key, value)).map_err(failed)?;
                 continue;
             }
             for (done, entry) in entries.iter().enumerate() {
