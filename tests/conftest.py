@@ -7,6 +7,7 @@ import dataclasses
 import functools
 import os
 import random
+import re
 import shutil
 import signal
 from collections import Counter
@@ -17,7 +18,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.models import _convert
-from dcos_etcd.testing import Cluster, EtcdBinaries
+from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries
 from support.etcd.flags import GO_VARIABLES
 from support.etcd.releases import SUFFIXES, find_etcd
 from support.etcd.sample_cluster import SampleSnapshot, make_sample_snapshot
@@ -26,7 +27,7 @@ from support.shared_files import SharedFiles
 from support.stores.cloud_settings import isolate
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Generator, Iterator
     from pathlib import Path
 
     from support.stores.object_stores import ObjectStore
@@ -73,9 +74,27 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         metafunc.parametrize("object_store_server", stores, indirect=True)
 
 
+MISSING_ETCD = re.compile(r"(no etcd \S+) in .*", re.DOTALL)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call() -> Generator[None]:
+    """Skips a test that needs a release which is not installed. CI installs all of them first."""
+    try:
+        return (yield)
+    except BinariesNotFoundError as error:
+        if MISSING_ETCD.match(str(error)):
+            pytest.skip(str(error))
+        raise
+
+
+pytest_runtest_setup = pytest_runtest_call
+
+
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Lists each reason for skipped tests once."""
-    reasons = Counter(report.longrepr[2] for report in terminalreporter.stats.get("skipped", []))
+    skipped = terminalreporter.stats.get("skipped", [])
+    reasons = Counter(MISSING_ETCD.sub(r"\1: run make etcd-binaries", report.longrepr[2]) for report in skipped)
     if reasons:
         terminalreporter.section("skipped tests")
     for reason, count in reasons.most_common():

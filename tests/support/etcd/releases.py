@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from dcos_etcd.testing import BinariesNotFoundError, EtcdBinaries
+from dcos_etcd.testing import EtcdBinaries
 
 LINES = ("3.4", "3.5", "3.6", "3.7")
 """The etcd release lines that the tests cover."""
@@ -24,11 +24,8 @@ oldest_and_newest = pytest.mark.etcd(version=[LINES[0], LINES[-1]])
 
 
 def find_etcd(release_line: str) -> EtcdBinaries:
-    """Returns the newest installed etcd of a release line. Skips the test if there is none."""
-    try:
-        return EtcdBinaries.find(AT_LEAST.get(release_line, release_line))
-    except BinariesNotFoundError as error:
-        pytest.skip(f"{error}; make etcd-binaries, or: python tools/etcd_binaries.py {release_line}")
+    """Returns the newest installed etcd of a release line. Without one, the test is skipped."""
+    return EtcdBinaries.find(AT_LEAST.get(release_line, release_line))
 
 
 def create_fake_releases(directory: Path, *versions: str) -> Path:
