@@ -98,7 +98,9 @@ docs: $(MODULE) ## Build the documentation in target/docs. A warning is an error
 rust-test: $(TOOLS) ## Run the Rust tests
 	cargo test --workspace --release --config profile.release.package.dcos-etcd.opt-level=0 -- --test-threads=$(WORKERS)
 
+# The etcd from PyPI is not enough: it can lose data, so each backup of it has a warning.
 py-test: $(MODULE) target/old-pytest ## Run the Python tests in WORKERS processes. ARGS are arguments for pytest
+	$(BIN)/python tools/etcd_binaries.py --any
 	@tools/machine_images.sh || echo "The tests that need machines are skipped"
 	$(BIN)/python -m pytest --numprocesses=$(WORKERS) $(ARGS)
 

@@ -15,13 +15,13 @@ Releases that are in the cache already are not fetched again.
 3.6, 3.7  built from the Go modules that ``tools/etcd/v3.6`` and ``tools/etcd/v3.7`` pin
 ========  =====================================================================================
 
-``--any`` installs one release for the demo, from the first source that works: Debian sid, the Go modules, or
-conda-forge, whose etcd is the oldest.
+``--any`` installs one release for the demo and the tests, unless the cache has 3.5 or a later one. It takes the first
+source that works: Debian sid, the Go modules, or conda-forge, whose etcd is the oldest.
 
 apt downloads Debian's packages from the mirror that this machine uses, with a temporary state directory. It installs
 nothing and does not change the system's package lists. It does not need root.
 
-Exit status: 0, or 1 if ``--require-all`` is given and a release is missing, or if ``--any`` has installed none.
+Exit status: 0, or 1 if ``--require-all`` is given and a release is missing, or if ``--any`` finds none.
 """
 
 from __future__ import annotations
@@ -283,7 +283,9 @@ def install_release(release: EtcdRelease, cache: Path) -> str:
 
 
 def install_any(cache: Path) -> bool:
-    """Installs a release from the first source that works on this machine. Returns whether one has worked."""
+    """Installs a release from the first source that works on this machine. Returns whether there is one."""
+    if any(cache.glob("3.[5-9].*/etcd")):
+        return True
     for origin, fetch in (
         ("Debian sid", debian_fetcher("sid")),
         ("Go modules", go_fetcher("3.6")),
