@@ -273,7 +273,8 @@ def test_certificates_that_break_the_next_restart_are_named(own_site):
 @on_sites("kubeadm")
 def test_a_damaged_static_pod_is_replaced(site):
     member = site.members[2]
-    member.run(f"cd {member.data_dir}/member; pkill -STOP -x etcd; {DAMAGE['database-truncated']}; pkill -9 -x etcd")
+    damage = DAMAGE["database-truncated"]
+    member.run(f"cd {member.data_dir}/member; pkill -STOP -x etcd; {damage}; pkill -KILL -x etcd || :")
 
     follow(member, "data-dir-damaged", "replace-member")
 
