@@ -52,7 +52,6 @@ def last_identity(machine):
         ({"other": f"[default]\n{keys('a')}", "AWS_SHARED_CREDENTIALS_FILE": "${HOME}/other"}, "a"),
         ({"other": f"[default]\n{keys('a')}", "AWS_CONFIG_FILE": "$DIR/other", "DIR": "$HOME"}, "a"),
         ({"other": f"[Credentials]\n{keys('a')}", "BOTO_CONFIG": "${HOME}/other"}, "a"),
-        ({CREDENTIALS: f"[a]\n{keys('a')}[b]\n{keys('b')}", "AWS_PROFILE": "a", "AWS_DEFAULT_PROFILE": "b"}, "b"),
         ({CONFIG: f"[default]\n{keys('a')}[profile default]\n{keys('b')}"}, "b"),
         ({CONFIG: f"[profile default]\n{keys('a')}[default]\n{keys('b')}"}, "b"),
         ({CONFIG: f"[default]\nrole_arn = arn:aws:iam::1:role/a\n[profile default]\n{keys('b')}"}, "b"),
@@ -79,6 +78,12 @@ def test_has_the_identity_of_botocore(machine, settings, identity):
 
     assert last_identity(machine) == expected
     assert (role or key_id).removeprefix("arn:aws:iam::1:") == identity
+
+
+def test_aws_profile_comes_first_as_in_the_aws_cli_and_unlike_botocore(machine):
+    profiles = {CREDENTIALS: f"[a]\n{keys('a')}[b]\n{keys('b')}"}
+
+    assert machine.key_id(AWS_PROFILE="a", AWS_DEFAULT_PROFILE="b", **profiles) == "a"
 
 
 def test_keeps_the_keys_of_an_earlier_section_instead_of_those_of_the_machine(machine):
@@ -208,7 +213,7 @@ AZ_PROFILE = {"subscriptions": [{"isDefault": True, "user": {"name": "a@example.
         ("s3", {"AWS_SHARED_CREDENTIALS_FILE": "$HOME/absent"}, "AWS_SHARED_CREDENTIALS_FILE names .*absent"),
         ("s3", {CREDENTIALS: f"[DEFAULT]\n{keys('a')}"}, r"in \[DEFAULT\] .* write \[default\]"),
         ("s3", {"AWS_ROLE_ARN": "a"}, "AWS_ROLE_ARN has no effect"),
-        ("s3", {**KEYS, "AWS_PROFILE": "a", "AWS_DEFAULT_PROFILE": "b"}, "AWS_PROFILE is not used"),
+        ("s3", {**KEYS, "AWS_PROFILE": "a", "AWS_DEFAULT_PROFILE": "b"}, "AWS_DEFAULT_PROFILE is not used"),
         ("az", {**STOP_AZURE, ".azure/config": "[cloud]\nname = AzureChinaCloud"}, r"\[cloud\].* not supported"),
         ("az", {"AZURE_STORAGE_ACCOUNT": "a", ".azure/azureProfile.json": AZ_PROFILE}, "a@example.com is not used"),
         ("gs", {**STOP_GOOGLE, GCLOUD: "[core]\nuniverse_domain = example"}, "GOOGLE_BASE_URL=https://storage.example"),
@@ -228,4 +233,4 @@ def test_names_a_setting_that_is_not_followed(machine, monkeypatch, scheme, sett
 def test_prints_the_warning_once(machine, flags, count):
     machine.set(AWS_PROFILE="a", AWS_DEFAULT_PROFILE="b", **KEYS)
 
-    assert run("status", "s3://bucket/x", *flags).stderr.count("AWS_PROFILE is not used") == count
+    assert run("status", "s3://bucket/x", *flags).stderr.count("AWS_DEFAULT_PROFILE is not used") == count

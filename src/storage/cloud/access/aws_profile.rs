@@ -35,9 +35,9 @@ impl Profiles {
 
     /// Returns the name of the profile that the variables select.
     pub(super) fn selected() -> Option<Setting> {
-        let name = Setting::first(&["AWS_DEFAULT_PROFILE", "AWS_PROFILE"])?;
-        if let Some(other) = Setting::var("AWS_PROFILE").filter(|other| other.text != name.text) {
-            other.warn("is not used, because AWS_DEFAULT_PROFILE comes first, as in botocore; unset one of them");
+        let name = Setting::first(&["AWS_PROFILE", "AWS_DEFAULT_PROFILE"])?;
+        if let Some(other) = Setting::var("AWS_DEFAULT_PROFILE").filter(|other| other.text != name.text) {
+            other.warn("is not used, because AWS_PROFILE comes first, as in the AWS CLI 2; unset one of them");
         }
         Some(name)
     }
