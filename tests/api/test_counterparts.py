@@ -64,12 +64,14 @@ def damage(repository):
     return path
 
 
-def test_a_failed_drill_and_check_are_false(repository, call):
+def test_a_failed_drill_and_check_are_false_with_a_warning(repository, call):
     assert repository.check()
     damage(repository)
 
-    assert not call("drill", repository, members=1)
-    assert not repository.check()
+    for result in (call("drill", repository, members=1), repository.check()):
+        with pytest.warns(RuntimeWarning, match=f"this {type(result).__name__} has failed.*test `.ok`") as caught:
+            assert not result
+        assert [warning.filename for warning in caught] == [__file__]
 
 
 def test_a_listed_drill_stays_true_and_warns_if_it_has_failed(repository):

@@ -6,6 +6,7 @@ import argparse
 import inspect
 import re
 import shutil
+import warnings
 from collections import defaultdict
 from types import SimpleNamespace
 
@@ -279,7 +280,12 @@ def test_a_verdict_is_in_ok_and_is_the_truth_of_its_result(name, ok):
     # As released, `if comparison` asks for a difference, and `if plan.report` for a report.
     released = {"Comparison": not ok, "PutBackReport": True}
 
-    assert (result.ok, bool(result)) == (ok, released.get(name, ok))
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        assert (result.ok, bool(result)) == (ok, released.get(name, ok))
+
+    was_always_true = name in {"Diagnosis", "DrillResult", "RepositoryCheck", "dcos.Diagnostic"}
+    assert [warning.category for warning in caught] == ([RuntimeWarning] if was_always_true and not ok else [])
 
 
 def list_tables(cls):

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
+from dcos_etcd._base import compat
 from dcos_etcd._base.output.commands import (
     PROGRAM,
     Command,
@@ -57,7 +58,9 @@ class KnownCluster(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Diagnostic(ReportDisplay):
-    """The health of etcd on all masters. It is true if it is `healthy`.
+    """The health of etcd on all masters. The verdict is `ok`.
+
+    A failed result is false, and this test issues a `RuntimeWarning`.
 
     Attributes:
         address: This master's address.
@@ -94,7 +97,7 @@ class Diagnostic(ReportDisplay):
         return self.healthy
 
     def __bool__(self) -> bool:
-        return self.ok
+        return compat.judge(self, is_ok=self.ok)
 
     def to_pandas(self, table: str | None = None) -> Any:  # noqa: ANN401 - pandas has no types
         """Return a table of `diagnosis`, like `Diagnosis.to_pandas`."""

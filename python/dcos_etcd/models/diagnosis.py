@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
 
+from dcos_etcd._base import compat
 from dcos_etcd._base.output import charts
 from dcos_etcd._base.output.formats import (
     format_size,
@@ -40,7 +41,9 @@ class Finding:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Diagnosis(TabularReport):
-    """The status of a cluster, with all findings. It is true if it is `healthy`.
+    """The status of a cluster, with all findings. The verdict is `ok`.
+
+    A failed result is false, and this test issues a `RuntimeWarning`.
 
     Attributes:
         header: The header of the response with the member list, or `None` if no endpoint sent one.
@@ -65,7 +68,7 @@ class Diagnosis(TabularReport):
         return self.healthy
 
     def __bool__(self) -> bool:
-        return self.ok
+        return compat.judge(self, is_ok=self.ok)
 
     def plot(self, ax: Axes | None = None) -> Axes:
         """Draw a bar for each member with the size of its database, split into used and free space.

@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from pathlib import Path
 
+from dcos_etcd._base import compat
 from dcos_etcd._base.notes import warn_caller
 from dcos_etcd._base.output.formats import (
     format_age,
@@ -103,10 +104,9 @@ class StoredBackup:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class DrillResult(ReportDisplay):
-    """The result of a test restore. It is true if it is `ok`.
+    """The result of a test restore. The verdict is `ok`.
 
-    A result in a `BackupList` is always true, so that `if drill and drill.failure` finds a failed one. Such a test of a
-    failed one issues a `RuntimeWarning`: write `drill.ok` or `drill is not None`.
+    A test of a failed result for truth issues a `RuntimeWarning`. It is false, except in a `BackupList`.
 
     Attributes:
         backup: The name of the tested backup, or `None` if the recorded data of one revision was tested.
@@ -136,7 +136,7 @@ class DrillResult(ReportDisplay):
         if self._is_listed and not self.ok:
             message = f"the drill of {self.tested_data} has failed, but a listed result is always true"
             warn_caller(f"{message}: test `.ok`, or `is not None`", RuntimeWarning)
-        return self.ok or self._is_listed
+        return self._is_listed or compat.judge(self, is_ok=self.ok)
 
     @property
     def tested_data(self) -> str:
@@ -328,7 +328,9 @@ class RepositoryAlarm:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RepositoryCheck(TabularReport):
-    """The result of checking a repository. It is true if it is `healthy`.
+    """The result of checking a repository. The verdict is `ok`.
+
+    A failed result is false, and this test issues a `RuntimeWarning`.
 
     Attributes:
         healthy: True if there is no alarm. This says nothing about what is in `not_checked`.
@@ -365,7 +367,7 @@ class RepositoryCheck(TabularReport):
         return self.healthy
 
     def __bool__(self) -> bool:
-        return self.ok
+        return compat.judge(self, is_ok=self.ok)
 
     def _printable(self) -> PrintableReport:
         alarms = [FieldList((), f"alarm: {alarm.message} [{alarm.id}]", "critical") for alarm in self.alarms]
