@@ -25,6 +25,30 @@ def test_an_error_is_a_key_of_the_report(arguments):
     assert {"revision", "valid"} & set(report)
 
 
+@pytest.mark.parametrize("flags", [[], ["--unknown"]])
+@pytest.mark.parametrize(
+    ("arguments", "verdict", "reasons", "key"),
+    [
+        ("check missing/", "healthy", "alarms", "id"),
+        ("verify missing.db", "valid", "defects", "code"),
+        ("verify missing.db", "sound", "defects", "code"),
+        ("diagnostic --endpoints https://127.0.0.1:1 --cacert missing.crt", "healthy", "findings", "id"),
+    ],
+)
+def test_an_error_is_the_reason_of_a_failed_verdict(arguments, verdict, reasons, key, flags):
+    report = json.loads(call_main(*arguments.split(), *flags, "--json").stdout)
+
+    [reason] = report[reasons]
+    assert (report["ok"], report[verdict], reason[key]) == (False, False, report["error"]["id"])
+    assert report["error"]["message"] in reason.values()
+
+
+def test_an_error_is_the_failure_of_a_drill():
+    report = json.loads(call_main("drill", "missing.db", "--json").stdout)
+
+    assert report["failure"] == report["error"]["message"]
+
+
 def test_nothing_follows_the_json_of_kubectl():
     done = call_main("objects", "a.db", "cm", "settings", "other", "-n", "shop", "--json")
 

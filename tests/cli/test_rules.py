@@ -157,7 +157,9 @@ def test_a_usage_error_is_an_object(command):
 
     hint = done.stderr.splitlines()[-1].removeprefix("hint: ")
     error = {"id": "usage", "message": "unknown flag: --unknown", "hint": hint}
-    assert (done.returncode, json.loads(done.stdout)) == (2, {"ok": False, "error": error})
+    report = json.loads(done.stdout)
+    assert (done.returncode, report.pop("ok"), report.pop("error")) == (2, False, error)
+    assert bool(report) == (command in {"check", "diagnostic", "drill", "verify"})
 
 
 @pytest.mark.parametrize("command", FORMATTED)

@@ -195,7 +195,7 @@ def run_list(sample: Sample, _: Path) -> Outcome:
 
 def run_check(sample: Sample, _: Path) -> Outcome:
     process = call_main("check", sample.url, "-w", "json")
-    if "alarms" in json.loads(process.stdout):
+    if "error" not in json.loads(process.stdout):
         assert process.returncode == 1
         process.returncode = 0  # the alarm is the right result
 

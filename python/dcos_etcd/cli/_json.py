@@ -1,9 +1,10 @@
 """Formats the end of the output of `-w json`: the reports with their verdict `ok`, or an object for the error."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from errno import EDQUOT, ENOSPC
 from itertools import takewhile
+from typing import Any
 
 from dcos_etcd import exceptions
 from dcos_etcd._base.output.formats import dump_json, to_json_value
@@ -48,19 +49,28 @@ def error_id(error: type[BaseException]) -> str:
 
 
 def format_outcome(
-    reports: Sequence[object], failure: _Failure | None, skipped: Sequence[str], *, is_ok: bool
+    reports: Sequence[object],
+    failure: _Failure | None,
+    skipped: Sequence[str],
+    failed_report: Callable[[str, str], dict[str, object]] | None,
+    *,
+    is_ok: bool,
 ) -> list[str]:
     """Return the reports with `ok`. An error is a key of the last report, and is its own object only without one."""
     documents = [{**to_json_value(report), "ok": is_ok} for report in reports]
     if not is_ok and (failure or not documents):
-        documents = documents or [{"ok": False}]
-        documents[-1]["error"] = _describe(*failure or (exceptions.EtcdError, "the command has failed", None))
+        error = _describe(*failure or (exceptions.EtcdError, "the command has failed", None))
+        if documents:
+            documents[-1]["error"] = error
+        else:
+            verdict = failed_report(error["id"], error["message"]) if failed_report else {}
+            documents = [{"ok": False, "error": error, **to_json_value(verdict)}]
     if skipped and documents:
         documents[-1]["would"] = skipped
     return list(map(dump_json, documents))
 
 
-def _describe(cause: BaseException | type[BaseException], message: str, hint: str | None) -> dict[str, str | None]:
+def _describe(cause: BaseException | type[BaseException], message: str, hint: str | None) -> dict[str, Any]:
     if isinstance(cause, type):
         return {"id": error_id(cause), "message": message, "hint": hint}
     # `diff` replaces the hint of an error by raising a usage error from it.

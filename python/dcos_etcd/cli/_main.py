@@ -35,7 +35,7 @@ from dcos_etcd.cli._output import (
 )
 from dcos_etcd.cli._parsing.connection import read_user_flags
 from dcos_etcd.cli._parsing.env_file import load_env_files
-from dcos_etcd.cli._parsing.parser import find_env_files, parse_command_line
+from dcos_etcd.cli._parsing.parser import find_env_files, guess_spec, parse_command_line
 from dcos_etcd.cli._ping import ping_usage_error
 
 
@@ -116,6 +116,7 @@ def _run(arguments: Sequence[str], stack: ExitStack) -> int:
             outcome = current_outcome()
             outcome.is_json = getattr(flags, "write_out", None) == "json"
             outcome.has_archive = flags.spec.writes_archive and flags.path == "-"
+            outcome.failed_report = flags.spec.failed_report
             IS_QUIET.set(flags.quiet)
             USER_FLAGS.set(read_user_flags(flags))
             print_warnings(flags.given.warnings)
@@ -172,6 +173,8 @@ def _parse_flags(arguments: Sequence[str], stack: ExitStack) -> argparse.Namespa
         outcome = current_outcome()
         outcome.is_json = asks_for_json(arguments, os.environ)
         outcome.has_archive = "-" in arguments and not {"backup", "save"}.isdisjoint(arguments)
+        if outcome.is_json and (spec := guess_spec(arguments)):
+            outcome.failed_report = spec.failed_report
         if isinstance(error, UsageError):
             ping_usage_error(arguments)
         raise

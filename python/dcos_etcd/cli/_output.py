@@ -3,7 +3,7 @@
 import os
 import stat
 import sys
-from collections.abc import Generator, Iterable
+from collections.abc import Callable, Generator, Iterable
 from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
 from pathlib import Path
@@ -45,6 +45,9 @@ class Failure(NamedTuple):
     hint: str | None = None
 
 
+FailedReport = Callable[[str, str], dict[str, object]]
+
+
 class Outcome:
     """What a command leaves for the end of its JSON output, when the exit status is known.
 
@@ -55,6 +58,7 @@ class Outcome:
         failure: The last error.
         skipped: What `--dry-run` has left out.
         note: What the command has done, for an error while the reports are printed.
+        failed_report: As in `Spec`.
     """
 
     def __init__(self) -> None:
@@ -63,6 +67,7 @@ class Outcome:
         self.failure: Failure | None = None
         self.skipped: list[str] = []
         self.note: str | None = None
+        self.failed_report: FailedReport | None = None
 
 
 OUTCOME: ContextVar[Outcome] = ContextVar("OUTCOME")
@@ -85,7 +90,8 @@ def end_output(status: int) -> None:
 
         outcome.is_json = False
         with failure_note(outcome.note) if outcome.note else nullcontext():
-            for line in format_outcome(outcome.reports, outcome.failure, outcome.skipped, is_ok=status == DONE):
+            parts = (outcome.reports, outcome.failure, outcome.skipped, outcome.failed_report)
+            for line in format_outcome(*parts, is_ok=status == DONE):
                 (write_line if outcome.has_archive else print)(line)
     if sys.stdout is not None:
         sys.stdout.flush()

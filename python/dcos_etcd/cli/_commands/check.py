@@ -9,7 +9,7 @@ from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._ping import add_ping_flag, with_ping
 from dcos_etcd.cli._report import print_result
-from dcos_etcd.models import RepositoryCheck
+from dcos_etcd.models import RepositoryAlarm, RepositoryCheck
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -63,4 +63,13 @@ def _write_metrics(textfile: str | None, repository_path: str, outcome: Reposito
         print_stderr("error", failure)
 
 
-SPEC = Spec(_add_args, _run, dry_run="check, but leave out --accept-reset, --textfile and --ping-url")
+def _failed_report(error_id: str, message: str) -> dict[str, object]:
+    return {"healthy": False, "alarms": [RepositoryAlarm(id=error_id, message=message)]}
+
+
+SPEC = Spec(
+    _add_args,
+    _run,
+    dry_run="check, but leave out --accept-reset, --textfile and --ping-url",
+    failed_report=_failed_report,
+)

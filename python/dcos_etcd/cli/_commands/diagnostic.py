@@ -15,7 +15,7 @@ from dcos_etcd.cli._parsing.connection import given_connection_flags, read_conne
 from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._report import print_report, write_html
-from dcos_etcd.models import Diagnosis, EndpointFacts
+from dcos_etcd.models import Diagnosis, EndpointFacts, Finding
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -92,10 +92,22 @@ def _endpoint_json(endpoint: EndpointFacts) -> dict[str, Any]:
     return document | {"member_id": endpoint.member_id and int(endpoint.member_id, 16)}
 
 
+def _failed_report(error_id: str, message: str) -> dict[str, object]:
+    finding = Finding(
+        id=error_id,
+        severity="critical",
+        message="the diagnosis has failed, so the health of the cluster is unknown",
+        evidence=message,
+        advice="Remove the cause of the error, and repeat the command.",
+    )
+    return {"healthy": False, "keys_compared": False, "findings": [finding]}
+
+
 SPEC = Spec(
     _add_args,
     _run,
     has_repository=False,
     ignores_endpoints=None,
     dry_run="print the report, but do not write the file of --html",
+    failed_report=_failed_report,
 )

@@ -57,4 +57,9 @@ def _run(flags: argparse.Namespace) -> str | None:
     return failure
 
 
-SPEC = Spec(_add_args, _run, dry_run="say which data would be tested; start no etcd, and store no result")
+SPEC = Spec(
+    _add_args,
+    _run,
+    dry_run="say which data would be tested; start no etcd, and store no result",
+    failed_report=lambda _, message: {"failure": message},
+)

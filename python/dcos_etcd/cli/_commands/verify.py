@@ -17,7 +17,7 @@ from dcos_etcd.cli._output import (
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._report import print_result
-from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, SnapshotError
+from dcos_etcd.exceptions import CorruptSnapshotError, DataDefect, EtcdError, SnapshotError
 
 _CAUSES = ("free-list", "transfer", "zip")
 """Codes of the defects that explain all others, and say how to go on."""
@@ -80,4 +80,8 @@ def _maybe_mark_bad(error: SnapshotError, flags: argparse.Namespace) -> None:
         print_stderr("warning", warning)
 
 
-SPEC = Spec(_add_args, _run, dry_run="verify, but only say what --mark-bad would mark")
+def _failed_report(error_id: str, message: str) -> dict[str, object]:
+    return add_old_keys("verify", {"valid": False, "defects": [DataDefect(code=error_id, message=message)]})
+
+
+SPEC = Spec(_add_args, _run, dry_run="verify, but only say what --mark-bad would mark", failed_report=_failed_report)

@@ -112,9 +112,19 @@ def build_global_parser() -> CommandLineParser:
     return parser
 
 
+def _load_spec(command: str) -> Spec:
+    spec: Spec = import_module(f"dcos_etcd.cli._commands.{command.replace('-', '_')}").SPEC
+    return spec
+
+
+def guess_spec(arguments: Sequence[str]) -> Spec | None:
+    """Return the declaration of the first command in a line that can't be parsed."""
+    return next((_load_spec(word) for word in arguments if word in COMMANDS), None)
+
+
 def build_command_parser(command: str) -> CommandLineParser:
     """Create the parser for the arguments after a command, and import the module of the command."""
-    spec: Spec = import_module(f"dcos_etcd.cli._commands.{command.replace('-', '_')}").SPEC
+    spec = _load_spec(command)
     parser = CommandLineParser(prog=f"{PROGRAM} {command}", description=(COMMANDS | HIDDEN_COMMANDS)[command])
     parser.set_defaults(spec=spec, run=spec.run)
     spec.add_args(parser)

@@ -4,7 +4,7 @@ import argparse
 from collections.abc import Callable
 from typing import NamedTuple
 
-from dcos_etcd.cli._output import FAILED
+from dcos_etcd.cli._output import FAILED, FailedReport
 
 
 class Spec(NamedTuple):
@@ -22,6 +22,8 @@ class Spec(NamedTuple):
         is_service: True if the command prints its log without `--verbose`.
         dry_run: The help of `--dry-run`, or `None` if the command changes nothing.
         writes_archive: True if the path `-` reserves stdout for an archive.
+        failed_report: Makes the keys of the command's verdict from the id and the message of an error. They are added
+            to the JSON of an error that leaves no report, because jq counts a missing list of reasons as an empty one.
     """
 
     add_args: Callable[[argparse.ArgumentParser], None]
@@ -35,3 +37,4 @@ class Spec(NamedTuple):
     is_service: bool = False
     dry_run: str | None = None
     writes_archive: bool = False
+    failed_report: FailedReport | None = None
