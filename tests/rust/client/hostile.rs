@@ -265,10 +265,7 @@ fn count_outcomes_of_damage(bytes: &[u8], fields: &[Field], meta: Option<usize>)
 
 #[test]
 fn accepted_databases_with_a_damaged_field_can_be_read() {
-    let Some(program) = etcd_programs().pop() else {
-        eprintln!("skipped the sweep of a real database: no etcd, set DCOS_ETCD_BIN or run `make etcd-binaries`");
-        return;
-    };
+    let program = etcd_programs().pop().unwrap();
     let real = run(back_up_real_database(&program));
     let mut damaged_fields = 0;
     for flags in [BRANCH_PAGE_FLAG, LEAF_PAGE_FLAG] {
@@ -296,10 +293,7 @@ fn accepted_databases_with_a_damaged_field_can_be_read() {
 
 #[test]
 fn accepted_databases_with_a_damaged_meta_or_freelist_can_be_read() {
-    let Some(program) = etcd_programs().pop() else {
-        eprintln!("skipped the sweep of metas: no etcd, set DCOS_ETCD_BIN or run `make etcd-binaries`");
-        return;
-    };
+    let program = etcd_programs().pop().unwrap();
     let database = with_freelist(&run(back_up_real_database(&program)));
     for page in 0..2 {
         let mut fields = header_fields(page * PAGE);

@@ -26,7 +26,7 @@ fn has_finding(diagnosis: &Diagnosis, id: &str) -> bool {
 
 #[test]
 fn backs_up_a_live_cluster() {
-    with_each_etcd("backs_up_a_live_cluster", |program| {
+    with_each_etcd(|program| {
         run(async {
             let cluster = Cluster::start(program, 1).await;
             let mut client = cluster.client().await;
@@ -57,7 +57,7 @@ fn backs_up_a_live_cluster() {
 
 #[test]
 fn diagnosis_finds_all_members_and_dead_ones() {
-    with_each_etcd("diagnosis_finds_all_members_and_dead_ones", |program| {
+    with_each_etcd(|program| {
         run(async {
             let mut cluster = Cluster::start(program, 3).await;
             let mut client = cluster.client().await;
@@ -107,7 +107,7 @@ fn diagnosis_finds_all_members_and_dead_ones() {
 
 #[test]
 fn explains_why_access_is_denied() {
-    with_each_etcd("explains_why_access_is_denied", |program| {
+    with_each_etcd(|program| {
         run(async {
             let cluster = Cluster::start(program, 1).await;
             let mut client = cluster.client().await;
@@ -145,7 +145,7 @@ fn explains_why_access_is_denied() {
 
 #[test]
 fn diagnosis_finds_alarms() {
-    with_each_etcd("diagnosis_finds_alarms", |program| {
+    with_each_etcd(|program| {
         run(async {
             let cluster = Cluster::start(program, 1).await;
             let mut client = cluster.client().await;

@@ -28,17 +28,14 @@ pub(crate) fn etcd_programs() -> Vec<PathBuf> {
     let releases = dir.and_then(|dir| std::fs::read_dir(dir).ok()).into_iter().flatten().flatten();
     let mut programs: Vec<PathBuf> =
         releases.map(|release| release.path().join("etcd")).filter(|program| program.is_file()).collect();
+    assert!(!programs.is_empty(), "no etcd is installed: run `make etcd-binaries`, or set DCOS_ETCD_BIN");
     programs.sort();
     programs
 }
 
-/// Runs a test with every etcd program, or prints that there is none.
-pub(crate) fn with_each_etcd(test: &str, run: impl Fn(&Path)) {
-    let programs = etcd_programs();
-    if programs.is_empty() {
-        eprintln!("skipped {test}: no etcd, set DCOS_ETCD_BIN or run `make etcd-binaries`");
-    }
-    for program in programs {
+/// Runs a test with every etcd program.
+pub(crate) fn with_each_etcd(run: impl Fn(&Path)) {
+    for program in etcd_programs() {
         run(&program);
     }
 }
