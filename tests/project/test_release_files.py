@@ -20,7 +20,7 @@ from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 
 RELEASES = Path(__file__).parent / "releases"
-FORMATS = {"c5b336fce0": 1, "205dcd449a": 2, "6e4d08471a": 2}
+FORMATS = {"c5b336fce0": 1, "205dcd449a": 2, "6e4d08471a": 2, "7ecba264bf": 2}
 """The archive format of each release."""
 
 ARCHIVES = sorted(RELEASES.glob("*/etcd.tar.*"))
@@ -61,7 +61,7 @@ def serve(path, **options):
 def test_each_release_has_small_files():
     assert {path.parent.name for path in ARCHIVES} == set(FORMATS)
     assert {path.name for path in REPOSITORIES} == {"repository", "encrypted-repository"}
-    assert {path.parent.name for path in JOURNALS} == {"6e4d08471a"}
+    assert {path.parent.name for path in JOURNALS} == {"6e4d08471a", "7ecba264bf"}
     assert sum(path.stat().st_size for path in RELEASES.rglob("*") if path.is_file()) <= 100_000 * len(FORMATS)
 
 
