@@ -5,6 +5,7 @@ from unittest import mock
 
 import pytest
 
+import dcos_etcd
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main
 from support.kubernetes.values import config_map
@@ -16,11 +17,14 @@ def snapshot(tmp_path, monkeypatch):
     make_snapshot("a.db", config_map("settings"))
 
 
-@pytest.mark.parametrize("arguments", ["stats a.db --html missing/a.html", "verify missing.db a.db"])
-def test_an_error_is_a_key_of_the_report(arguments):
+@pytest.mark.parametrize(
+    ("arguments", "count"), [("stats a.db --html missing/a.html", 1), ("verify missing.db a.db", 2)]
+)
+def test_an_error_is_a_key_of_the_last_report(arguments, count):
     done = call_main(*arguments.split(), "--json")
 
-    report = json.loads(done.stdout)
+    report = json.loads(done.stdout.splitlines()[-1])
+    assert len(done.stdout.splitlines()) == count
     assert (done.returncode, report["ok"], report["error"]["id"]) == (1, False, "file-not-found")
     assert {"revision", "valid"} & set(report)
 
@@ -30,8 +34,6 @@ def test_an_error_is_a_key_of_the_report(arguments):
     ("arguments", "verdict", "reasons", "key"),
     [
         ("check missing/", "healthy", "alarms", "id"),
-        ("verify missing.db", "valid", "defects", "code"),
-        ("verify missing.db", "sound", "defects", "code"),
         ("diagnostic --endpoints https://127.0.0.1:1 --cacert missing.crt", "healthy", "findings", "id"),
     ],
 )
@@ -41,6 +43,35 @@ def test_an_error_is_the_reason_of_a_failed_verdict(arguments, verdict, reasons,
     [reason] = report[reasons]
     assert (report["ok"], report[verdict], reason[key]) == (False, False, report["error"]["id"])
     assert report["error"]["message"] in reason.values()
+
+
+def read_verdicts(done):
+    reports = map(json.loads, done.stdout.splitlines())
+    return [(one.get("path"), one["valid"], [defect["code"] for defect in one.get("defects", ())]) for one in reports]
+
+
+def test_verify_reports_each_file_and_calls_no_unread_one_invalid(tmp_path):
+    (tmp_path / "empty.db").touch()
+
+    assert read_verdicts(call_main("verify", "missing.db", "a.db", "empty.db", "--json")) == [
+        ("missing.db", None, ["file-not-found"]),
+        ("a.db", True, []),
+        ("empty.db", False, ["not-a-snapshot"]),
+    ]
+    assert read_verdicts(call_main("verify", "a.db", "--unknown", "--json")) == [(None, None, ["usage"])]
+
+
+def test_verify_does_not_repeat_a_url_with_a_password():
+    done = call_main("verify", "https://user:secret@127.0.0.1:1/a.db", "--json")
+
+    assert (read_verdicts(done), "secret" in done.stdout) == ([(None, None, ["invalid-argument"])], False)
+
+
+def test_verify_reports_the_file_at_which_it_is_ended():
+    with mock.patch("dcos_etcd._commands.verify.verify", side_effect=[dcos_etcd.verify("a.db"), SystemExit(143)]):
+        done = call_main("verify", "a.db", "b.db", "--json")
+
+    assert read_verdicts(done) == [("a.db", True, []), ("b.db", None, ["terminated"])]
 
 
 def test_an_error_is_the_failure_of_a_drill():

@@ -9,6 +9,7 @@ from dcos_etcd._commands import verify
 from dcos_etcd.cli._output import (
     DONE,
     FAILED,
+    describe_error,
     print_error,
     print_json,
     print_stderr,
@@ -17,7 +18,7 @@ from dcos_etcd.cli._output import (
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._report import print_result
-from dcos_etcd.exceptions import CorruptSnapshotError, DataDefect, EtcdError, SnapshotError
+from dcos_etcd.exceptions import CorruptSnapshotError, DataDefect, EtcdError, InvalidArgumentError, SnapshotError
 
 _CAUSES = ("free-list", "transfer", "zip")
 """Codes of the defects that explain all others, and say how to go on."""
@@ -58,13 +59,26 @@ def _verify(path: str, flags: argparse.Namespace) -> int:
         print_error(error, error.message if is_over_limit or has_advice else f"{error.path} is damaged: {summary}")
         _maybe_mark_bad(error, flags)
         return FAILED
-    except (EtcdError, OSError) as error:
+    except BaseException as error:
+        _print_failure(path, error)
+        if not isinstance(error, (EtcdError, OSError)):
+            raise
         status = report_error(error)
         if isinstance(error, SnapshotError):
             _maybe_mark_bad(error, flags)
         return status
     print_result(report, flags.write_out, add_old_keys("verify", {"valid": True, **to_json_value(report)}))
     return DONE
+
+
+def _print_failure(path: str, error: BaseException) -> None:
+    """Give a file that was not verified its own report, so that the last report is not that of a good file."""
+    from dcos_etcd.cli._json import error_id  # noqa: PLC0415 - needed only after an error
+
+    message, _ = (isinstance(error, Exception) and describe_error(error)) or (f"{path} was not verified", None)
+    # A URL that is refused can contain keys.
+    shown = None if isinstance(error, InvalidArgumentError) else path
+    print_json({"path": shown, **_failed_report(error_id(type(error)), message)})
 
 
 def _maybe_mark_bad(error: SnapshotError, flags: argparse.Namespace) -> None:
@@ -81,7 +95,9 @@ def _maybe_mark_bad(error: SnapshotError, flags: argparse.Namespace) -> None:
 
 
 def _failed_report(error_id: str, message: str) -> dict[str, object]:
-    return add_old_keys("verify", {"valid": False, "defects": [DataDefect(code=error_id, message=message)]})
+    """A file that could not be read may be whole, and scripts delete those whose `valid` is false."""
+    valid = False if error_id == "not-a-snapshot" else None
+    return add_old_keys("verify", {"valid": valid, "defects": [DataDefect(code=error_id, message=message)]})
 
 
 SPEC = Spec(_add_args, _run, dry_run="verify, but only say what --mark-bad would mark", failed_report=_failed_report)
