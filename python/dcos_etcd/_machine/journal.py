@@ -76,6 +76,11 @@ class Log:
     write: tuple[int, int] = (0, 0)
     committed: int = 0
 
+    @property
+    def has_positions(self) -> bool:
+        """False if the WAL was not read, so that only the revision can be compared."""
+        return self.end != (0, 0)
+
     def is_overruled_by(self, other: Log) -> bool:
         """Return whether a later leader may have replaced the last write of this log."""
         return other.end[0] > self.end[0] and self.write[1] > self.committed and other.write != self.write

@@ -42,17 +42,20 @@ class RecoveryMember:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RecoveryRisk:
-    """A choice in the plan of a recovery that is dangerous, but can be intended.
+    """A choice in the plan of a recovery or a replacement that is dangerous, but can be intended.
 
     Attributes:
         code: `other-cluster`: the data is from a cluster that these members have never been. `own-member-left-out`: the
             default hosts lack the member of this machine. `survivor-behind`: another member has newer data than the
             survivor. `emptied-cluster`: the cluster had lost its data before this backup. `salvage-inexact`: the
-            data of a damaged member could not be saved exactly.
+            data of a damaged member could not be saved exactly. `older-agent`: a member has an older release, so
+            checks are missing.
         message: The evidence, and the other choice.
     """
 
-    code: Literal["other-cluster", "own-member-left-out", "survivor-behind", "emptied-cluster", "salvage-inexact"]
+    code: Literal[
+        "other-cluster", "own-member-left-out", "survivor-behind", "emptied-cluster", "salvage-inexact", "older-agent"
+    ]
     message: str
 
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd._commands.recover.backward import add_warnings, go_back
 from dcos_etcd._commands.recover.forward import compare_staged, go_forward, stage
-from dcos_etcd._commands.recover.hosts import Fleet
+from dcos_etcd._commands.recover.hosts import OTHER_RELEASE, Fleet
 from dcos_etcd._commands.recover.run import Run
 from dcos_etcd.exceptions import RecoveryError
 
@@ -45,7 +45,8 @@ def go_on(access: Access, pending: Pending, caller: Caller) -> RecoveryReport:
 
 
 def _release(host: Host) -> None:
-    host.require_current()
+    if not host.is_current:
+        raise RecoveryError(OTHER_RELEASE)
     host.call("release")
 
 

@@ -45,7 +45,7 @@ _MAX_LOSSES = 3
 _GREETING_TIME = 60.0
 _EXIT_TIME = 2.0
 
-_OTHER_VERSION = (
+OTHER_RELEASE = (
     f"its dcos-etcdctl is from another release; install the build of this machine ({_core.__version__}) there"
 )
 
@@ -132,11 +132,7 @@ class Host:
         try:
             return build_model(model, answer)
         except (TypeError, ValueError, AttributeError):
-            raise RecoveryError(_OTHER_VERSION) from None
-
-    def require_current(self) -> None:
-        if not self.is_current:
-            raise RecoveryError(_OTHER_VERSION)
+            raise RecoveryError(OTHER_RELEASE) from None
 
     def report(self, step: Step, done: int = 0, total: int | None = None) -> None:
         self._step = step

@@ -50,7 +50,7 @@ def count_planned(recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo:
 
 def count_kept(recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bool) -> Loss:
     """Count what the members have lost, in the data that was put aside."""
-    logs = {host: one.side_log for host, one in surveys.items() if one.before and one.has_new_data != is_undo}
+    logs = {host: one.kept_log for host, one in surveys.items() if one.before and one.has_new_data != is_undo}
     return _count(recovery, surveys, logs, is_undo=is_undo)
 
 
@@ -99,7 +99,7 @@ def _count_member(recovery: Recovery, name: str, log: Log) -> int | None:
     if target.base is None or target.cluster_id != log.cluster_id:
         return None
     survivor = recovery.survivor_log
-    if survivor is not None and survivor.cluster_id == log.cluster_id:
+    if survivor is not None and survivor.cluster_id == log.cluster_id and log.has_positions:
         if log.write <= survivor.end:
             return 0
         if survivor.is_overruled_by(log):

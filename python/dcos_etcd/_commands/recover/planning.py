@@ -16,7 +16,7 @@ from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._commands.recover import identity, loss, membership, risks
 from dcos_etcd._commands.recover.export import Export, export_snapshot
-from dcos_etcd._commands.recover.hosts import describe_failures
+from dcos_etcd._commands.recover.hosts import OTHER_RELEASE, describe_failures
 from dcos_etcd._commands.recover.peers import Chains, Peer, Probe
 from dcos_etcd._commands.recover.survey import WAL_SPACE, Survey
 from dcos_etcd._commands.recover.transport import check_host
@@ -69,9 +69,7 @@ def survey_hosts(
     fleet: Fleet, hosts: Iterable[str], unit: str | None = None, recovery_id: str | None = None
 ) -> tuple[dict[str, Survey], dict[str, str]]:
     def survey(host: Host) -> Survey:
-        if recovery_id is None:
-            host.require_current()
-        return host.ask(Survey, "survey", unit=unit, recovery_id=recovery_id)
+        return replace(host.ask(Survey, "survey", unit=unit, recovery_id=recovery_id), is_older=not host.is_current)
 
     return fleet.attempt(hosts, survey)
 
@@ -89,13 +87,17 @@ def ask_peer(fleet: Fleet, surveys: Mapping[str, Survey], peer_urls: Sequence[st
 
 
 def check_peers(fleet: Fleet, surveys: Mapping[str, Survey], urls: Mapping[str, tuple[str, ...]], subject: str) -> None:
-    """Refuse hosts that could not listen, or could not talk to each other at these peer URLs."""
-    chains = fleet.run(urls, lambda host: host.ask(Chains, "chains", setup=surveys[host.name].setup))
+    """Refuse hosts that could not listen, or could not talk to each other at these peer URLs.
+
+    A host with an older agent tries nothing itself, but the others still try to reach it.
+    """
+    current = [host for host in urls if not surveys[host].is_older]
+    chains = fleet.run(current, lambda host: host.ask(Chains, "chains", setup=surveys[host.name].setup))
     peers = [
         Peer(
             host=host,
             urls=urls[host],
-            chains=chains[host],
+            chains=chains.get(host, Chains()),
             is_running=surveys[host].status.answers,
             cluster_id=surveys[host].status.cluster_id or surveys[host].cluster_id,
         )
@@ -106,7 +108,7 @@ def check_peers(fleet: Fleet, surveys: Mapping[str, Survey], urls: Mapping[str, 
         others = [peer for peer in peers if peer.host != host.name]
         return ". ".join(host.call("check_peers", setup=surveys[host.name].setup, others=others)[:1])
 
-    if faults := {host: text for host, text in fleet.run(urls, check).items() if text}:
+    if faults := {host: text for host, text in fleet.run(current, check).items() if text}:
         raise RecoveryError(
             f"{subject} could not start. {describe_failures(faults)}. If etcd accepts this, or connects in a way that "
             f"this check can't try, such as through a proxy, add {switch('skip_peer_check')}"
@@ -290,11 +292,14 @@ class _Planner:
         return host
 
     def _export_survivor(self, survivor: str) -> Export:
+        request, survey = self._request, self._surveys[survivor]
+        if request.salvage and survey.is_older:
+            raise RecoveryError(f"{survivor} can't do {switch('salvage')}: {OTHER_RELEASE}")
+        salvage = {"salvage": request.salvage} if request.salvage else {}
+
         def fetch(host: Host) -> Export:
             host.report("reading")
-            changes = self._request.changes.to_json()
-            setup = self._surveys[survivor].setup
-            export = host.ask(Export, "export", setup=setup, changes=changes, salvage=self._request.salvage)
+            export = host.ask(Export, "export", setup=survey.setup, changes=request.changes.to_json(), **salvage)
             self._file.seek(0)
             self._file.truncate()
             while chunk := host.call("fetch", offset=self._file.tell()):
@@ -394,4 +399,4 @@ class _Planner:
         warnings += risks.warn_about_members(surveys)
         own = risks.check_own_member(surveys, request.without, request.unit) if request.hosts is None else ()
         data = risks.check_survivor(survivor, surveys, warnings) if survivor else risks.check_source(export, surveys)
-        return [*own, *data, *risks.check_salvage(export)]
+        return [*own, *data, *risks.check_salvage(export), *risks.check_agents(surveys, risks.OLDER_RECOVERY)]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from dcos_etcd import _core
 from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.recover import identity, membership
 from dcos_etcd._machine.system import is_loopback
@@ -14,6 +15,23 @@ if TYPE_CHECKING:
 
     from dcos_etcd._commands.recover.export import Export
     from dcos_etcd._commands.recover.survey import Survey
+    from dcos_etcd._machine.journal import Log
+
+OLDER_RECOVERY = (
+    "whether etcd can listen and reach the other members, which services stop with it, and whether it gets writes "
+    "after this plan. Its data is compared only by revision, and not by term and index"
+)
+"""What a recovery can't check on a member with an older agent."""
+
+
+def check_agents(surveys: Mapping[str, Survey], unchecked: str) -> Iterator[RecoveryRisk]:
+    """Name the hosts whose agents lack calls, and what is `unchecked` there."""
+    if older := ", ".join(host for host, survey in surveys.items() if survey.is_older):
+        yield RecoveryRisk(
+            code="older-agent",
+            message=f"dcos-etcdctl is from an older release on {older}. So this is not checked there: {unchecked}. For "
+            f"all checks, first install version {_core.__version__} there",
+        )
 
 
 def check_source(export: Export, surveys: Mapping[str, Survey]) -> Iterator[RecoveryRisk]:
@@ -68,9 +86,24 @@ def check_survivor(survivor: str, surveys: Mapping[str, Survey], warnings: list[
             )
             yield RecoveryRisk(code="survivor-behind", message=message)
             return
-    ahead = {host: log for host, log in logs.items() if log.cluster_id == own.cluster_id and log.end > own.end}
     # A member that has just confirmed a read with the majority has all acknowledged writes.
-    if not ahead or surveys[survivor].status.has_quorum:
+    if not surveys[survivor].status.has_quorum:
+        related = {host: log for host, log in logs.items() if log.cluster_id == own.cluster_id}
+        placed = {host: log for host, log in related.items() if log.has_positions and own.has_positions}
+        others = {host: log for host, log in related.items() if host not in placed}
+        yield from _compare_positions(survivor, own, placed, warnings)
+        yield from _compare_revisions(survivor, own, others)
+
+
+def _compare_revisions(survivor: str, own: Log, logs: Mapping[str, Log]) -> Iterator[RecoveryRisk]:
+    if ahead := {host: log.revision for host, log in logs.items() if log.revision > own.revision}:
+        host = max(ahead, key=ahead.__getitem__)
+        evidence = f"{host} has up to revision {ahead[host]}, and {survivor} up to {own.revision}"
+        yield _survivor_behind(survivor, ahead, host, evidence)
+
+
+def _compare_positions(survivor: str, own: Log, logs: Mapping[str, Log], warnings: list[str]) -> Iterator[RecoveryRisk]:
+    if not (ahead := {host: log for host, log in logs.items() if log.end > own.end}):
         return
     host, log = max(ahead.items(), key=lambda pair: pair[1].end)
     ends = (
@@ -79,11 +112,15 @@ def check_survivor(survivor: str, surveys: Mapping[str, Survey], warnings: list[
     )
     if log.write <= own.end and not own.is_overruled_by(log):
         warnings.append(f"{ends}; the later entries have no writes")
-        return
-    yield RecoveryRisk(
+    else:
+        yield _survivor_behind(survivor, ahead, host, ends)
+
+
+def _survivor_behind(survivor: str, ahead: Collection[str], best: str, evidence: str) -> RecoveryRisk:
+    return RecoveryRisk(
         code="survivor-behind",
-        message=f"{', '.join(ahead)} has newer data than {survivor}: {ends}. To keep the acknowledged writes, use "
-        f"{option('from_member', host)}, unless {host} was started without data and has another history",
+        message=f"{', '.join(ahead)} has newer data than {survivor}: {evidence}. To keep the acknowledged writes, use "
+        f"{option('from_member', best)}, unless {best} was started without data and has another history",
     )
 
 

@@ -78,6 +78,7 @@ class Survey:
         terms: As in `DataDirInspection`, like `database_size`.
         defects: The codes of the defects that were found without a check of all pages.
         replacement: The journal of the last replacement of a member.
+        is_older: True if the agent lacks the calls and the fields of this release. The coordinator sets it.
     """
 
     setup: MemberSetup
@@ -108,6 +109,7 @@ class Survey:
     database_size: int = 0
     defects: tuple[str, ...] = ()
     replacement: Replacement | None = None
+    is_older: bool = False
 
     @property
     def own(self) -> Member | None:
@@ -136,6 +138,14 @@ class Survey:
             return None
         log = self.log or Log(cluster_id=self.cluster_id, member_id=self.member_id, revision=0)
         return replace(log, revision=self.revision)
+
+    @property
+    def kept_log(self) -> Log | None:
+        """The log of the `member` that is put aside. An older agent reports only its revision."""
+        if not self.is_older or self.journal is None or self.side_revision is None:
+            return self.side_log
+        kept = self.before if self.has_new_data else self.journal.staged
+        return Log(cluster_id=kept.cluster_id if kept else None, member_id=None, revision=self.side_revision)
 
     @property
     def origin(self) -> Recovery | None:

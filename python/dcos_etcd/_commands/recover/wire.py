@@ -25,7 +25,7 @@ PROTOCOL = 1
 LEVEL = 2
 """Rises when calls or fields are added within one `PROTOCOL`. A side that names none has level 1.
 
-A new recovery needs agents of this level. An older agent can only finish or undo one.
+A plan leaves out the checks for which an agent lacks the calls, and names them in the risk `older-agent`.
 """
 
 CHUNK_SIZE = 4 << 20

@@ -18,7 +18,7 @@ from dcos_etcd._commands.replace import checks
 from dcos_etcd._commands.replace.finding import Finder, Request
 from dcos_etcd._commands.replace.run import carry_out
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models.recovery import RecoveryMember, recovery_table
+from dcos_etcd.models.recovery import RecoveryMember, RecoveryRisk, recovery_table
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -42,7 +42,8 @@ class ReplacementPlan(TabularReport):
         removed: The ids of the members that are removed.
         summary: What `apply` does, as text.
         members: The machine of the new member, and those of the members that serve.
-        warnings: The warnings. Read them before you apply the plan.
+        warnings: The warnings, which begin with the messages of `risks`. Read them before you apply the plan.
+        risks: The checks that are missing, because a member has an older release.
     """
 
     name: str
@@ -53,6 +54,7 @@ class ReplacementPlan(TabularReport):
     summary: str
     members: tuple[RecoveryMember, ...]
     warnings: tuple[str, ...]
+    risks: tuple[RecoveryRisk, ...] = ()
     _work: Callable[[Caller], ReplacementReport] = field(repr=False, compare=False, metadata={"json": False})
 
     @make_blocking
@@ -70,6 +72,7 @@ class ReplacementPlan(TabularReport):
     def _printable(self) -> PrintableReport:
         stopping = next(one.dependents for one in self.members if one.host == self.host)
         pairs = [
+            *(("risk", risk.code) for risk in self.risks),
             ("member", f"{self.name} at {', '.join(self.peer_urls)}"),
             ("cluster", self.cluster_id),
             ("removes", ", ".join(self.removed) or "no member"),
@@ -144,5 +147,6 @@ def _plan(access: Access, request: Request, caller: Caller) -> ReplacementPlan:
         summary=f"go on with the new member: {rest}" if is_joining else f"stop etcd, and move its data aside; {rest}",
         members=tuple(survey.describe(host, "") for host, survey in scene.surveys.items()),
         warnings=tuple(warnings),
+        risks=checks.find_risks(scene),
         _work=partial(carry_out, access, request, scene),
     )

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import switch
-from dcos_etcd._commands.recover import membership
+from dcos_etcd._commands.recover import membership, risks
 from dcos_etcd._commands.recover.forward import advise_leaving
 from dcos_etcd._commands.recover.hosts import describe_failures
 from dcos_etcd._commands.recover.planning import check_peers
@@ -20,6 +20,7 @@ from dcos_etcd.exceptions import RecoveryError
 if TYPE_CHECKING:
     from dcos_etcd._commands.recover.hosts import Fleet
     from dcos_etcd._commands.replace.finding import Request, Scene
+    from dcos_etcd.models import RecoveryRisk
 
 _DIAGNOSE = Command(PROGRAM, "diagnostic", Need.MEMBERS)
 
@@ -28,12 +29,11 @@ def check(fleet: Fleet, request: Request, scene: Scene) -> list[str]:
     """Return the warnings of a replacement that can be carried out."""
     _check_journals(fleet, scene)
     _check_place(scene)
-    setups = {host: one.setup for host, one in scene.surveys.items()}
-    if failures := compare_members(fleet, scene.others, setups).failures:
+    if failures := compare_members(fleet, scene.helpers, scene.setups).failures:
         raise RecoveryError(
             f'the other members must have the same keys. {describe_failures(failures)}. Run "{_DIAGNOSE}"'
         )
-    if _seems_healthy(scene) and not compare_members(fleet, scene.surveys, setups).failures:
+    if _seems_healthy(scene) and not compare_members(fleet, scene.setups, scene.setups).failures:
         raise RecoveryError(
             f"{scene.target.setup.name} is healthy: it serves the same keys as the others. To replace it anyway, first "
             "stop its etcd"
@@ -43,7 +43,13 @@ def check(fleet: Fleet, request: Request, scene: Scene) -> list[str]:
         check_peers(fleet, scene.surveys, urls | {scene.host: scene.peer_urls}, "the new member")
     # A member that still runs is ahead of a survey of the others, so it is compared after its stop.
     is_following = scene.target.status.leader is not None and scene.target.status.cluster_id == scene.cluster_id
-    return [*(() if is_following else check_writes(request, scene)), *_warn(scene)]
+    writes = () if is_following else check_writes(request, scene)
+    return [*(risk.message for risk in find_risks(scene)), *writes, *_warn(scene)]
+
+
+def find_risks(scene: Scene) -> tuple[RecoveryRisk, ...]:
+    unchecked = "whether etcd has the same keys as the other members, and whether it can reach the new member"
+    return tuple(risks.check_agents(scene.others, unchecked))
 
 
 def check_writes(request: Request, scene: Scene) -> list[str]:

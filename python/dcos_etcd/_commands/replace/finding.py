@@ -5,15 +5,16 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.recover import membership
-from dcos_etcd._commands.recover.hosts import describe_failures
+from dcos_etcd._commands.recover.hosts import OTHER_RELEASE, describe_failures
 from dcos_etcd._commands.recover.planning import survey_hosts
 from dcos_etcd._commands.recover.transport import check_host
 from dcos_etcd._machine.system import is_loopback
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-from dcos_etcd.models import Member, RecoveryProgress
+from dcos_etcd.models import Member, MemberSetup, RecoveryProgress
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -41,6 +42,7 @@ class Scene:
     Attributes:
         host: The machine of the new member, which `target` describes.
         others: The other machines whose members have a vote and a quorum.
+            An agent of an older release among them can neither change the members nor report a hash.
         members: The members of the cluster.
         old: Those of them that the new member replaces. An interrupted replacement may have left none, or a learner.
     """
@@ -54,6 +56,16 @@ class Scene:
     @property
     def cluster_id(self) -> str:
         return next(iter(self.others.values())).status.cluster_id or ""
+
+    @property
+    def helpers(self) -> dict[str, Survey]:
+        """Those of the `others` whose agents have all calls."""
+        return {host: one for host, one in self.others.items() if not one.is_older}
+
+    @property
+    def setups(self) -> dict[str, MemberSetup]:
+        """The settings of the members whose hashes can be compared."""
+        return {host: one.setup for host, one in self.surveys.items() if not one.is_older}
 
     @property
     def peer_urls(self) -> tuple[str, ...]:
@@ -92,6 +104,8 @@ class Finder:
             way_on = "" if request.host else f". If it is gone, name a new machine with {option('host')}"
             raise RecoveryError(describe_failures({host: self._failures[host]}) + way_on)
         target = self._surveys[host]
+        if target.is_older:
+            raise RecoveryError(f"{host} can't take the new member: {OTHER_RELEASE}")
         urls = set(membership.choose_peer_urls(target, is_alone=False))
         # A learner has no name before its first start.
         old = named + [one for one in members if not one.name and one not in named and urls & set(one.peer_urls)]
@@ -99,6 +113,7 @@ class Finder:
             raise _unknown(request.name, members)
         others = self._serving(without={one.id for one in old})
         self._check_quorum(members, others)
+        _find_helper(others)
         return Scene(host=host, target=target, others=others, members=members, old=tuple(old))
 
     def _add(self, hosts: Iterable[str]) -> None:
@@ -155,7 +170,7 @@ class Finder:
         if len(clusters) > 1:
             listed = ", ".join(f"{host} in {cluster_id}" for cluster_id, host in clusters.items())
             raise RecoveryError(f"the others are in different clusters ({listed}); name one with {option('hosts')}")
-        return list_members(self._fleet, *next(iter(serving.items())))
+        return list_members(self._fleet, *_find_helper(serving))
 
     def _find_host(self, named: list[Member], members: tuple[Member, ...]) -> str:
         """Return the machine of the old member. A member that the cluster has removed is searched."""
@@ -191,6 +206,17 @@ class Finder:
             f"{self._request.name} can't be replaced, because {cause} ({describe_failures(states | self._failures)}). "
             f'Run "{diagnose}" on each member, which names the repair, or name other machines with {option("hosts")}'
         )
+
+
+def _find_helper(serving: dict[str, Survey]) -> tuple[str, Survey]:
+    """Return a member through whose agent the list of members can be read and changed."""
+    for host, survey in serving.items():
+        if not survey.is_older:
+            return host, survey
+    raise RecoveryError(
+        f"dcos-etcdctl is from an older release on {', '.join(serving)}, and can't change the members; install version "
+        f"{_core.__version__} on one of them, and on the machine of the new member"
+    )
 
 
 def _remote_hosts(urls: Iterable[str]) -> list[str]:

@@ -56,7 +56,7 @@ class _Run:
         self.outcome = "unfinished"
         self._fleet.caller.note = f"the others still serve, and {name} may be stopped. To go on, repeat this command"
         self._call(scene.host, "begin", host=scene.host, cluster_id=scene.cluster_id)
-        for host in scene.others:
+        for host in scene.helpers:
             self._call(host, "note", name=name, host=scene.host, cluster_id=scene.cluster_id)
         if checks.is_joining(scene):
             [new] = scene.old
@@ -102,7 +102,7 @@ class _Run:
         """Try a step on one serving member after the other, until it succeeds or the time is up."""
         deadline = time.monotonic() + self._fleet.access.timeout
         while True:
-            for host in self._scene.others:
+            for host in self._scene.helpers:
                 try:
                     return step(host)
                 except _NotYetError as error:
@@ -170,10 +170,10 @@ class _Run:
         raise _NotYetError(f"etcd does not answer on {self._scene.host} ({status.error}); {cause}")
 
     def _prove(self, new: Member) -> HashKv:
-        status, surveys = self._probe(), self._scene.surveys
+        status, setups = self._probe(), self._scene.setups
         if not status.has_quorum or (status.cluster_id, status.member_id) != (self._scene.cluster_id, new.id):
             raise _NotYetError(f"the new member does not serve this cluster ({status.error})")
-        proof = compare_members(self._fleet, surveys, {host: one.setup for host, one in surveys.items()})
+        proof = compare_members(self._fleet, setups, setups)
         if proof.key_space is None:
             raise _NotYetError(describe_failures(proof.failures))
         return proof.key_space
