@@ -4,10 +4,13 @@
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
+BUILDER := $(VENV)/.stamp-builder
 TOOLS := $(VENV)/.stamp-tools
-MODULE := $(VENV)/.stamp-module
+# The environment has one of two builds of the module, so each of these stamps deletes the other.
+MODULE := $(VENV)/.stamp-dev
+RELEASE_MODULE := $(VENV)/.stamp-release
 DIST := dist/.stamp
-CRATE := Cargo.toml Cargo.lock $(shell find src crates -name '*.rs' -o -name '*.txt' -o -name Cargo.toml 2>/dev/null)
+CRATE := .cargo/config.toml Cargo.toml Cargo.lock $(shell find src crates -name '*.rs' -o -name '*.txt' -o -name Cargo.toml 2>/dev/null)
 PACKAGE := pyproject.toml $(shell find python -name '*.py')
 SCRIPTS = $(shell grep -rlIE '^.!/.*[/ ](ba)?sh$$' --exclude='*.py' --exclude='*.rs' .ci deploy tests tools 2>/dev/null)
 OTHER_TARGETS := $(filter-out $(shell uname -m)-unknown-linux-gnu, \
@@ -23,6 +26,11 @@ MICROMAMBA := micromamba create --yes --quiet --channel conda-forge
 ARGS ?=
 # Number of tests that run at the same time. Most tests wait for servers, so it can exceed the number of cores.
 WORKERS ?= 3
+# An expression of the marks in tests/support/suites.py, which chooses the tests of `py-test`.
+MARKS ?=
+# With NO_SKIPS=1, a test that would be skipped fails, and so does a release of etcd that can't be installed.
+STRICT := $(if $(NO_SKIPS),-p no_skips)
+PYTEST := $(BIN)/python -m pytest $(STRICT)
 # Seed of the property tests in Rust. It is fixed, so that each run of the tests has the same result.
 export PROPTEST_RNG_SEED ?= 1
 # Gives sets of strings the same order in each run.
@@ -31,6 +39,7 @@ export PYTHONHASHSEED ?= 1
 export MATURIN_NO_MISSING_BUILD_BACKEND_WARNING := 1
 # Run time of each target of `make fuzz`.
 SECONDS ?= 60
+COLD_BUILD := about 4 minutes on two cores the first time
 # Number of rounds of `make campaign`.
 ROUNDS ?= 150
 
@@ -38,50 +47,80 @@ ROUNDS ?= 150
 export PATH := $(CURDIR)/$(BIN):$(PATH)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo test check check-rust check-python check-shell rust-test py-test machines campaign soak fuzz kubernetes-fields etcd-binaries bench bench-small bench-large bench-reading bench-kubernetes bench-loop bench-changes bench-log bench-salvage bench-recovery bench-libraries bench-stores docs dist dist-all bundle image test-wheels test-bundle test-portable test-stores test-kubernetes stored-cluster clean
+.PHONY: help setup build build-release demo quick test test-ci test-all test-machines test-releases check lint-rust check-rust check-python check-shell rust-test py-test machines campaign soak fuzz kubernetes-fields etcd-binaries bench bench-small bench-large bench-reading bench-kubernetes bench-loop bench-changes bench-log bench-salvage bench-recovery bench-libraries bench-stores docs dist dist-all bundle image test-wheels test-bundle test-portable test-stores test-kubernetes stored-cluster clean
 
 help: ## Show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 setup: $(TOOLS) ## Install the development tools in .venv
 
-$(TOOLS): pyproject.toml
+$(BUILDER): pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.version_info >= (3, 10) or sys.exit("$(PYTHON) is older than 3.10: choose another one with make PYTHON=...")'
-	$(PYTHON) -m venv $(VENV)
-	$(BIN)/python -m pip install --quiet --upgrade 'pip>=25.1'
-	$(BIN)/python -m pip install --quiet --group dev
+	@command -v cargo > /dev/null || { echo "Rust is missing: install it from https://rustup.rs" >&2; exit 1; }
+	@command -v $(CC) > /dev/null || { echo "a C compiler is missing: install gcc or clang" >&2; exit 1; }
+	@echo "==> Installing maturin and protoc in $(VENV): a few seconds. Then the Rust core is compiled: $(COLD_BUILD)"
+	@$(PYTHON) -m venv $(VENV)
+	@$(BIN)/python -m pip install --quiet --upgrade 'pip>=25.1'
+	@$(BIN)/python -m pip install --quiet --group build
 	@touch $@
 
-build: $(MODULE) ## Build the Rust module, and install the package in .venv as editable
+$(TOOLS): $(BUILDER)
+	@echo "==> Installing the tools for checks and tests in $(VENV): 1.3 GB, about a minute"
+	@$(BIN)/python -m pip install --quiet --group dev
+	@touch $@
 
-$(MODULE): $(TOOLS) $(CRATE)
-	PIP_QUIET=1 $(BIN)/maturin develop --release --quiet
+build: $(MODULE) ## Build the Rust module for development, and install the package in .venv as editable
+
+build-release: $(RELEASE_MODULE) ## Do the same with full optimization, as each benchmark does
+
+# Without a group, maturin would install all development tools.
+DEVELOP := PIP_QUIET=1 $(BIN)/maturin develop --group build
+
+$(MODULE): $(BUILDER) $(CRATE)
+	@echo "==> Compiling the Rust core for development: $(COLD_BUILD), and seconds after an edit"
+	@rm -f $(RELEASE_MODULE)
+	@$(DEVELOP)
+	@touch $@
+
+$(RELEASE_MODULE): $(BUILDER) $(CRATE)
+	@echo "==> Compiling the Rust core with full optimization: some minutes, also after an edit"
+	@rm -f $(MODULE)
+	@$(DEVELOP) --release
 	@touch $@
 
 demo: $(MODULE) ## Back up, destroy and restore a real 3-member etcd on loopback, step by step
-	$(BIN)/python demo/demo.py
+	@echo "==> Running the demo: less than a minute"
+	@$(BIN)/python demo/demo.py
 
-test: ## Run all checks and tests, as CI does
-	@tools/timed_make.sh build check rust-test py-test
+test: ## Run all checks, all tests without machines, and a covering part of those with machines
+	@tools/timed_make.sh setup build check rust-test
+	@$(MAKE) --no-print-directory machines || echo "The tests that need machines are skipped"
+	@tools/timed_make.sh py-test
 
-check: $(MODULE) ## Check the formatting, lints, types and documentation
+check: $(TOOLS) $(MODULE) ## Check the formatting, lints, types and documentation
 	$(MAKE) --no-print-directory --jobs=2 --output-sync=target check-rust check-python check-shell docs
 
 # All workspaces use one profile and one directory, so that they share the dependencies that they have in common.
 # `fuzz` builds the crate without features.
-CLIPPY := cargo clippy --release --locked --all-targets --target-dir target
+CLIPPY := cargo clippy --locked --all-targets --target-dir target
 
-check-rust: $(TOOLS) ## Check the formatting, lints, dead code and doc links of Rust
+# With other values than those of maturin, PyO3 would be compiled again for each check, and again for the next build.
+check-rust lint-rust: export PYO3_BUILD_EXTENSION_MODULE = 1
+check-rust lint-rust: export PYO3_CONFIG_FILE = $(abspath $(shell ls -t target/maturin/pyo3-config-*.txt | head -n 1))
+
+lint-rust: $(MODULE)
 	cargo fmt --all --check
+	$(CLIPPY) --workspace --features python -- -D warnings
+
+check-rust: lint-rust ## Check the formatting, lints, dead code and doc links of Rust
 	cargo fmt --check --manifest-path fuzz/Cargo.toml
 	cargo fmt --check --manifest-path benches/libraries/Cargo.toml
-	$(CLIPPY) --workspace --features python -- -D warnings
-	cargo clippy --release --locked --lib --features python -- --cfg private_modules -D warnings
+	cargo clippy --locked --lib --features python -- --cfg private_modules -D warnings
 	$(CLIPPY) --manifest-path fuzz/Cargo.toml -- -D warnings
 	$(CLIPPY) --manifest-path benches/libraries/Cargo.toml -- -D warnings
-	RUSTDOCFLAGS='-D warnings' cargo doc --workspace --release --no-deps --document-private-items --features python
+	RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --document-private-items --features python
 
-check-python: $(MODULE) ## Check the formatting, lints and types of Python, and the stub of the Rust module
+check-python: $(TOOLS) $(MODULE) ## Check the formatting, lints and types of Python, and the stub of the Rust module
 	$(BIN)/ruff format --check
 	$(BIN)/ruff check
 	$(BIN)/mypy
@@ -90,19 +129,17 @@ check-python: $(MODULE) ## Check the formatting, lints and types of Python, and 
 check-shell: $(TOOLS) ## Check the shell scripts
 	$(BIN)/shellcheck $(SCRIPTS)
 
-docs: $(MODULE) ## Build the documentation in target/docs. A warning is an error
+docs: $(TOOLS) $(MODULE) ## Build the documentation in target/docs. A warning is an error
 	$(BIN)/sphinx-build --quiet -W --nitpicky --keep-going -b html -d target/doctrees docs target/docs
 
-# The tests share the optimized dependencies of the module. Optimizing this crate too would take four more minutes, and
-# the tests would not be faster.
-rust-test: $(TOOLS) ## Run the Rust tests
-	cargo test --workspace --release --config profile.release.package.dcos-etcd.opt-level=0 -- --test-threads=$(WORKERS)
+rust-test: $(BUILDER) ## Run the Rust tests
+	$(BIN)/python tools/etcd_binaries.py --any
+	cargo test --workspace -- --test-threads=$(WORKERS)
 
 # The etcd from PyPI is not enough: it can lose data, so each backup of it has a warning.
-py-test: $(MODULE) target/old-pytest ## Run the Python tests in WORKERS processes. ARGS are arguments for pytest
+py-test: $(TOOLS) $(MODULE) target/old-pytest ## Run the Python tests in WORKERS processes. ARGS are arguments for pytest
 	$(BIN)/python tools/etcd_binaries.py --any
-	@tools/machine_images.sh || echo "The tests that need machines are skipped"
-	$(BIN)/python -m pytest --numprocesses=$(WORKERS) $(ARGS)
+	$(PYTEST) --numprocesses=$(WORKERS) $(if $(MARKS),-m '$(MARKS)') $(ARGS)
 
 # The oldest pytest that runs on Python 3.10. The plugin must not break the tests of its users.
 target/old-pytest: | $(TOOLS)
@@ -113,13 +150,13 @@ target/old-pytest: | $(TOOLS)
 machines: ## Build the Debian systems of the test machines in ~/.cache/dcos-etcd. Needs root
 	tools/machine_images.sh
 
-campaign: $(MODULE) etcd-binaries machines ## Run ROUNDS recoveries with two faults each. Needs root
-	DCOS_ETCD_TEST_ROUNDS=$(ROUNDS) $(BIN)/python -m pytest --numprocesses=$(WORKERS) -rP $(ARGS) tests/recover/test_campaign.py
+campaign: $(TOOLS) $(MODULE) etcd-binaries machines ## Run ROUNDS recoveries with two faults each. Needs root
+	DCOS_ETCD_TEST_ROUNDS=$(ROUNDS) $(PYTEST) --numprocesses=$(WORKERS) -rP $(ARGS) tests/recover/test_campaign.py
 
-soak: $(MODULE) etcd-binaries ## Record and restore a failing cluster, and compare the results. ARGS='--help' lists the options
+soak: $(TOOLS) $(MODULE) etcd-binaries ## Record and restore a failing cluster, and compare the results. ARGS='--help' lists the options
 	PYTHONPATH=tests $(BIN)/python -m record.soak $(ARGS)
 
-fuzz: $(MODULE) ## Run each fuzz target for SECONDS. ARGS are names of targets
+fuzz: $(TOOLS) $(MODULE) ## Run each fuzz target for SECONDS. ARGS are names of targets
 	$(BIN)/python fuzz/run.py --seconds $(SECONDS) $(ARGS)
 
 kubernetes-fields: ## Generate the table of the decoder from k8s.io/api, and test it with that module's samples. Needs Go
@@ -164,10 +201,10 @@ test-wheels: dist etcd-binaries ## Install the wheels and the sdist in clean env
 	$(BIN)/python tools/distributions.py test
 
 test-bundle: bundle target/centos7 ## Build the bundle, and run it as on CentOS 7
-	$(BIN)/python -m pytest $(ARGS) tests/project/check_portable.py -k 'not image'
+	$(PYTEST) $(ARGS) tests/project/check_portable.py -k 'not image'
 
 test-portable: test-bundle image ## Also build the container image, and run it as in a cluster
-	$(BIN)/python -m pytest $(ARGS) tests/project/check_portable.py -k image
+	$(PYTEST) $(ARGS) tests/project/check_portable.py -k image
 
 target/centos7:
 	rm -rf $@.new
@@ -175,10 +212,10 @@ target/centos7:
 	mv $@.new $@
 
 # moto also stands in for Google Cloud Storage, whose XML API has the same requests and answers as S3.
-test-stores: $(MODULE) target/stores ## Run the tests of object stores with MinIO and Azurite
+test-stores: $(TOOLS) $(MODULE) target/stores ## Run the tests of object stores with MinIO and Azurite
 	DCOS_ETCD_TEST_STORES='minio azurite moto_as_google_storage' \
-		$(BIN)/python -m pytest -m any_store -k 'not directory' $(ARGS) tests/repository
-	$(BIN)/python -m pytest tests/repository/check_object_stores.py
+		$(PYTEST) -m any_store -k 'not directory' $(ARGS) tests/repository
+	$(PYTEST) tests/repository/check_object_stores.py
 
 target/stores:
 	rm -rf $@.new
@@ -187,10 +224,10 @@ target/stores:
 	mv $@.new $@
 
 # One process, because all tests share one control plane.
-test-kubernetes: $(MODULE) etcd-binaries target/kubernetes ## Run the tests that need a real Kubernetes control plane
-	$(BIN)/python -m pytest $(ARGS) tests/kubernetes/check_*.py
+test-kubernetes: $(TOOLS) $(MODULE) etcd-binaries target/kubernetes ## Run the tests that need a real Kubernetes control plane
+	$(PYTEST) $(ARGS) tests/kubernetes/check_*.py
 
-stored-cluster: $(MODULE) etcd-binaries target/kubernetes ## Write the Kubernetes data in tests/kubernetes/stored again
+stored-cluster: $(TOOLS) $(MODULE) etcd-binaries target/kubernetes ## Write the Kubernetes data in tests/kubernetes/stored again
 	PYTHONPATH=tests $(BIN)/python -m support.kubernetes.control_plane.store
 
 target/kubernetes:
@@ -199,43 +236,43 @@ target/kubernetes:
 	mv $@.new $@
 
 etcd-binaries: $(TOOLS) ## Download the etcd releases for the tests to ~/.cache/dcos-etcd
-	$(BIN)/python tools/etcd_binaries.py
+	$(BIN)/python tools/etcd_binaries.py $(if $(NO_SKIPS),--require-all)
 
 BENCH := PYTHONPATH=tests $(BIN)/python
 
-bench: $(MODULE) etcd-binaries ## Compare backups and restores with those of etcdctl, etcdutl and cp. Needs zstd
+bench: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Compare backups and restores with those of etcdctl, etcdutl and cp. Needs zstd
 	$(BENCH) benches/bench.py $(ARGS)
 
-bench-small: $(MODULE) etcd-binaries ## Do the same with a tenth of the data
+bench-small: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Do the same with a tenth of the data
 	$(BENCH) benches/bench.py --keys 50000 --rounds 2 $(ARGS)
 
-bench-large: $(MODULE) etcd-binaries ## Measure memory and time with 8 GiB
+bench-large: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Measure memory and time with 8 GiB
 	cargo build --release --quiet --no-default-features --example large_database
 	$(BENCH) benches/memory.py $(ARGS)
 
-bench-reading: $(MODULE) etcd-binaries ## Measure how fast Python reads the keys of a backup
+bench-reading: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Measure how fast Python reads the keys of a backup
 	$(BENCH) benches/reading.py $(ARGS)
 
-bench-kubernetes: $(MODULE) etcd-binaries target/kubernetes ## Measure `objects` and `revert` with many Kubernetes objects
+bench-kubernetes: $(TOOLS) $(RELEASE_MODULE) etcd-binaries target/kubernetes ## Measure `objects` and `revert` with many Kubernetes objects
 	$(BENCH) benches/kubernetes_objects.py $(filter-out --repositories=%,$(ARGS))
 	$(BENCH) benches/revert.py $(ARGS)
 
-bench-loop: $(MODULE) etcd-binaries ## Measure delays of the event loop during each coroutine
+bench-loop: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Measure delays of the event loop during each coroutine
 	$(BENCH) benches/event_loop.py $(ARGS)
 
-bench-stores: $(MODULE) etcd-binaries target/stores ## Compare S3 with the local disk, and measure encryption
+bench-stores: $(TOOLS) $(RELEASE_MODULE) etcd-binaries target/stores ## Compare S3 with the local disk, and measure encryption
 	$(BENCH) benches/object_store.py $(ARGS)
 
-bench-changes: $(MODULE) etcd-binaries ## Measure `record` and restores of recorded changes
+bench-changes: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Measure `record` and restores of recorded changes
 	$(BENCH) benches/change_log.py $(ARGS)
 
-bench-log: $(MODULE) etcd-binaries ## Measure `log` with a million recorded revisions
+bench-log: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Measure `log` with a million recorded revisions
 	$(BENCH) benches/find_change.py $(ARGS)
 
-bench-salvage: $(MODULE) etcd-binaries ## Compare `--salvage` by a scan with a normal restore
+bench-salvage: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Compare `--salvage` by a scan with a normal restore
 	$(BENCH) benches/salvage.py $(ARGS)
 
-bench-recovery: $(MODULE) etcd-binaries machines ## Measure the time without service during `recover`. Needs root
+bench-recovery: $(TOOLS) $(RELEASE_MODULE) etcd-binaries machines ## Measure the time without service during `recover`. Needs root
 	$(BENCH) benches/recovery.py $(ARGS)
 
 bench-libraries: $(TOOLS) ## Compare codecs and checksums on the database in FILE

@@ -15,6 +15,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from dcos_etcd import _core
 from dcos_etcd.testing import BinariesNotFoundError
 from fill import KEYS, write_aged_database
 from report import MIB, Run, Step
@@ -116,6 +117,8 @@ def open_benchmark(parser: argparse.ArgumentParser, *, gib: float) -> Generator[
         gib: Free disk space that the benchmark needs with the default number of keys.
     """
     options = parser.parse_args()
+    if _core.IS_DEV_BUILD:
+        parser.exit(1, "the installed module is the slow development build: run 'make build-release' first\n")
     # Exit normally on Ctrl-C and SIGTERM, so that the temporary directory is deleted.
     for ending in (signal.SIGINT, signal.SIGTERM):
         signal.signal(ending, lambda number, _: sys.exit(128 + number))

@@ -10,6 +10,7 @@ from dcos_etcd._calls.arguments import ClusterAccess, StrPath
 
 __all__ = [
     "ENCRYPTED_EXTENSION",
+    "IS_DEV_BUILD",
     "LATEST",
     "USUAL_BUMP",
     "Bridge",
@@ -101,6 +102,7 @@ __all__ = [
 
 __version__: str
 ENCRYPTED_EXTENSION: str
+IS_DEV_BUILD: bool
 LATEST: int
 USUAL_BUMP: int
 

@@ -119,6 +119,8 @@ mod _core {
     #[pymodule_export]
     const ENCRYPTED_EXTENSION: &str = crate::storage::encryption::EXTENSION;
     #[pymodule_export]
+    const IS_DEV_BUILD: bool = cfg!(debug_assertions);
+    #[pymodule_export]
     #[expect(non_upper_case_globals, reason = "Python's name for it")]
     const __version__: &str = env!("CARGO_PKG_VERSION");
 }

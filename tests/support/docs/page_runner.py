@@ -332,8 +332,8 @@ def check_requirement(requirement: str, location: str) -> None:
     """Fails unless a pip requirement names this project and existing extras, or a package that the project uses."""
     settings = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
     project = settings["project"]
-    groups = [*project["optional-dependencies"].values(), settings["dependency-groups"]["dev"]]
-    optional_packages = {re.split("[<>=]", dependency)[0] for group in groups for dependency in group}
+    groups = [*project["optional-dependencies"].values(), *settings["dependency-groups"].values()]
+    optional_packages = {re.split("[<>=]", one)[0] for group in groups for one in group if isinstance(one, str)}
     if requirement in optional_packages:
         return
     found = re.fullmatch(r"(?P<name>[\w-]+|\.)(\[(?P<extras>[\w,-]+)\])?", requirement)
