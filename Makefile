@@ -92,10 +92,16 @@ demo: $(MODULE) ## Back up, destroy and restore a real 3-member etcd on loopback
 	@echo "==> Running the demo: less than a minute"
 	@$(BIN)/python demo/demo.py
 
+quick: $(TOOLS) $(MODULE) ## Before a commit: run the linters, and the tests that are neither slow nor need machines or a store
+	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target lint-rust check-python check-shell
+	@# The sweeps that damage every byte or field take half of the time.
+	cargo test --workspace --lib --quiet -- --skip _every_
+	@$(MAKE) --no-print-directory py-test MARKS='not slow and not machines'
+
 test: ## Run all checks, all tests without machines, and a covering part of those with machines
 	@tools/timed_make.sh setup build check rust-test
 	@$(MAKE) --no-print-directory machines || echo "The tests that need machines are skipped"
-	@tools/timed_make.sh py-test
+	@MARKS='covering or not machines' tools/timed_make.sh py-test
 
 check: $(TOOLS) $(MODULE) ## Check the formatting, lints, types and documentation
 	$(MAKE) --no-print-directory --jobs=2 --output-sync=target check-rust check-python check-shell docs
@@ -140,6 +146,9 @@ rust-test: $(BUILDER) ## Run the Rust tests
 py-test: $(TOOLS) $(MODULE) target/old-pytest ## Run the Python tests in WORKERS processes. ARGS are arguments for pytest
 	$(BIN)/python tools/etcd_binaries.py --any
 	$(PYTEST) --numprocesses=$(WORKERS) $(if $(MARKS),-m '$(MARKS)') $(ARGS)
+
+test-machines: etcd-binaries machines ## Run the tests with machines that `test` leaves out. Needs root
+	@$(MAKE) --no-print-directory py-test MARKS='machines and not covering'
 
 # The oldest pytest that runs on Python 3.10. The plugin must not break the tests of its users.
 target/old-pytest: | $(TOOLS)

@@ -19,6 +19,7 @@ import pytest
 import dcos_etcd
 from dcos_etcd.models import _convert
 from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries
+from support import suites
 from support.etcd.flags import GO_VARIABLES
 from support.etcd.releases import SUFFIXES, find_etcd
 from support.etcd.sample_cluster import SampleSnapshot, make_sample_snapshot
@@ -39,6 +40,8 @@ def pytest_configure(config: pytest.Config) -> None:
     signal.signal(signal.SIGINT, signal.default_int_handler)
     config.addinivalue_line("markers", "damages: the test leaves databases that it damaged on purpose")
     config.addinivalue_line("markers", "any_store: the test runs with each server in $DCOS_ETCD_TEST_STORES")
+    for name, meaning in suites.MARKS.items():
+        config.addinivalue_line("markers", f"{name}: {meaning}")
     # With PYTHONDONTWRITEBYTECODE, every command that a test runs would compile the package again.
     compileall.compile_dir(dcos_etcd.__path__[0], quiet=2)
     refuse_unknown_keys()
@@ -74,6 +77,11 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         metafunc.parametrize("object_store_server", stores, indirect=True)
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    suites.add_marks(config, items)
+
+
 MISSING_ETCD = re.compile(r"(no etcd \S+) in .*", re.DOTALL)
 
 
@@ -93,6 +101,8 @@ pytest_runtest_setup = pytest_runtest_call
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Lists each reason for skipped tests once."""
+    reports = (one for group in terminalreporter.stats.values() for one in group)
+    suites.update_slow_list([one for one in reports if isinstance(one, pytest.TestReport)])
     skipped = terminalreporter.stats.get("skipped", [])
     reasons = Counter(MISSING_ETCD.sub(r"\1: run make etcd-binaries", report.longrepr[2]) for report in skipped)
     if reasons:
