@@ -31,6 +31,10 @@ MARKS ?=
 # With NO_SKIPS=1, a test that would be skipped fails, and so does a release of etcd that can't be installed.
 STRICT := $(if $(NO_SKIPS),-p no_skips)
 PYTEST := $(BIN)/python -m pytest $(STRICT)
+# The releases whose tests `test-releases` runs: new, all, or a commit.
+RELEASES ?= new
+# The last release whose agent lacks calls.
+OLDER_AGENT := target/releases/6e4d08471a/built
 # Seed of the property tests in Rust. It is fixed, so that each run of the tests has the same result.
 export PROPTEST_RNG_SEED ?= 1
 # Gives sets of strings the same order in each run.
@@ -149,6 +153,14 @@ py-test: $(TOOLS) $(MODULE) target/old-pytest ## Run the Python tests in WORKERS
 
 test-machines: etcd-binaries machines ## Run the tests with machines that `test` leaves out. Needs root
 	@$(MAKE) --no-print-directory py-test MARKS='machines and not covering'
+
+test-releases: $(TOOLS) $(MODULE) etcd-binaries machines target/old-pytest target/kubernetes $(OLDER_AGENT) ## Run the tests of the newest release, or with RELEASES=all of each one, against this package. Needs root
+	$(BIN)/python tools/release_tests.py $(RELEASES) $(STRICT) --numprocesses=$(WORKERS) $(ARGS)
+	$(PYTEST) tests/recover/check_older_agents.py
+
+$(OLDER_AGENT): | $(MODULE)
+	$(BIN)/python tools/release_tests.py build $(notdir $(@D))
+	@touch $@
 
 # The oldest pytest that runs on Python 3.10. The plugin must not break the tests of its users.
 target/old-pytest: | $(TOOLS)

@@ -1,0 +1,112 @@
+"""A plugin for pytest that lets the tests of a release import private names which today's package has moved.
+
+A name is taken from the one module that defines it today. If there is none, the import still succeeds, and each test
+that uses the name is an expected failure. So is a test whose own code misses a private attribute.
+"""
+
+import ast
+import re
+import sys
+import traceback
+import warnings
+from collections.abc import Generator, Iterator
+from importlib import import_module
+from pathlib import Path
+from types import ModuleType
+from typing import NoReturn
+
+import pytest
+
+import dcos_etcd
+
+PACKAGE = Path(dcos_etcd.__file__).parent
+
+RENAMED = {
+    "spawn": "spawn_process",
+    "environment": "clean_environ",
+    "get_environment_without_etcd_variables": "clean_environ",
+    "cache_dirs": "release_dirs",
+    "list_default_release_dirs": "release_dirs",
+    "to_text": "format_blocks",
+    "format_blocks_as_text": "format_blocks",
+    "run_core_task_without_progress": "run_quietly",
+}
+"""Today's names of helpers that many old tests need."""
+
+PRIVATE_ATTRIBUTE = re.compile(r"has no attribute '_|dcos_etcd[\w.]*\._.* has no attribute|^_\w+$")
+
+
+class Gone:
+    """Stands for a private name that the package lacks."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __call__(self, *_arguments: object, **_options: object) -> NoReturn:
+        """Ends the test."""
+        pytest.xfail(f"private name: {self._name}")
+
+    def __getattr__(self, attribute: str) -> NoReturn:
+        if attribute.startswith("_"):  # pytest examines each global of a test file
+            raise AttributeError(attribute)
+        self()
+
+
+def list_imports(tests: Path) -> Iterator[tuple[str, str]]:
+    """Yields the module and the name of each import from the package. Other tests guard the public names."""
+    for path in sorted(tests.rglob("*.py")):
+        for node in ast.walk(ast.parse(path.read_bytes())):
+            if isinstance(node, ast.ImportFrom) and node.module and node.module.startswith("dcos_etcd"):
+                yield from ((node.module, one.name) for one in node.names)
+
+
+def find_today(module: str, name: str, sources: dict[Path, str]) -> object:
+    """Returns the only definition or module of this name. Of several, that in a file like `module` counts."""
+    name = RENAMED.get(name, name)
+    definition = re.compile(rf"^((def|class) {name}\b|{name}(: .*)? = )", re.MULTILINE)
+    defining = [path for path, text in sources.items() if definition.search(text)]
+    match [path for path in defining if module.endswith(path.stem)] or defining:
+        case [path]:
+            return getattr(load(path), name)
+    match [path for path in sources if path.stem.lstrip("_") == name.lstrip("_")]:
+        case [path]:
+            return load(path)
+    return Gone(name)
+
+
+def load(path: Path) -> ModuleType:
+    """Imports a file of the package."""
+    return import_module(".".join(path.relative_to(PACKAGE.parent).with_suffix("").parts).removesuffix(".__init__"))
+
+
+def provide(name: str) -> ModuleType:
+    """Returns a module of the package, which is created empty if it is gone."""
+    try:
+        return import_module(name)
+    except ModuleNotFoundError:
+        return sys.modules.setdefault(name, ModuleType(name))
+
+
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    """Adds the missing names before the first file of the release is imported."""
+    sources = {path: path.read_text() for path in PACKAGE.rglob("*.py")}
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", DeprecationWarning)
+        for module, name in list_imports(early_config.rootpath / "tests"):
+            if not hasattr(__import__(provide(module).__name__, fromlist=[name]), name):
+                setattr(sys.modules[module], name, find_today(module, name, sources))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call() -> Generator[None]:
+    """Expects the failure of a test that misses a private attribute. In the package itself, this would be a bug."""
+    try:
+        return (yield)
+    except AttributeError as error:
+        place = Path(traceback.extract_tb(error.__traceback__)[-1].filename)
+        if PRIVATE_ATTRIBUTE.search(str(error)) and not place.is_relative_to(PACKAGE):
+            pytest.xfail(f"private name: {error}")
+        raise
+
+
+pytest_runtest_setup = pytest_runtest_call
