@@ -107,6 +107,12 @@ test: ## Run all checks, all tests without machines, and a covering part of thos
 	@$(MAKE) --no-print-directory machines || echo "The tests that need machines are skipped"
 	@MARKS='covering or not machines' tools/timed_make.sh py-test
 
+test-ci: ## Run what CI runs. A skipped test is an error. Needs root, micromamba, and what .ci/run installs
+	@NO_SKIPS=1 tools/timed_make.sh setup etcd-binaries machines test test-kubernetes test-stores test-releases
+
+test-all: ## Run everything but the fuzzers and the benchmarks. Takes hours, and also needs buildah
+	@NO_SKIPS=1 RELEASES=all tools/timed_make.sh test-ci test-machines campaign test-wheels test-portable
+
 check: $(TOOLS) $(MODULE) ## Check the formatting, lints, types and documentation
 	$(MAKE) --no-print-directory --jobs=2 --output-sync=target check-rust check-python check-shell docs
 
