@@ -51,7 +51,7 @@ ROUNDS ?= 150
 export PATH := $(CURDIR)/$(BIN):$(PATH)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build build-release demo quick test test-ci test-all test-machines test-releases check lint-rust check-rust check-python check-shell rust-test py-test machines campaign soak fuzz kubernetes-fields etcd-binaries bench bench-small bench-large bench-reading bench-kubernetes bench-loop bench-changes bench-log bench-salvage bench-recovery bench-libraries bench-stores docs dist dist-all bundle image test-wheels test-bundle test-portable test-stores test-kubernetes stored-cluster clean
+.PHONY: help setup build build-release demo quick quick-rust test test-ci test-all test-machines test-releases check lint-rust check-rust check-python check-shell rust-test py-test machines campaign soak fuzz kubernetes-fields etcd-binaries bench bench-small bench-large bench-reading bench-kubernetes bench-loop bench-changes bench-log bench-salvage bench-recovery bench-libraries bench-stores docs dist dist-all bundle image test-wheels test-bundle test-portable test-stores test-kubernetes stored-cluster clean
 
 help: ## Show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -98,9 +98,11 @@ demo: $(MODULE) ## Back up, destroy and restore a real 3-member etcd on loopback
 
 quick: $(TOOLS) $(MODULE) ## Before a commit: run the linters, and the tests that are neither slow nor need machines or a store
 	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target lint-rust check-python check-shell
-	@# The sweeps that damage every byte or field take half of the time.
-	cargo test --workspace --lib --quiet -- --skip _every_
-	@$(MAKE) --no-print-directory py-test MARKS='not slow and not machines'
+	@$(MAKE) --no-print-directory --jobs=2 quick-rust py-test MARKS='not slow and not machines'
+
+# The sweeps of damage and the extraction of large archives take two thirds of the time.
+quick-rust:
+	cargo test --workspace --lib --quiet -- --skip _every_ --skip sweep:: --skip read::storage::
 
 test: ## Run all checks, all tests without machines, and a covering part of those with machines
 	@tools/timed_make.sh setup build check rust-test

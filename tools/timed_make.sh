@@ -3,7 +3,6 @@
 set -euo pipefail
 
 for goal; do
-    SECONDS=0
-    make --no-print-directory "$goal"
-    echo "make $goal took $SECONDS s"
+    TIMEFORMAT="make $goal took %0R s, with %0U + %0S s of CPU"
+    time make --no-print-directory "$goal"
 done

@@ -278,6 +278,7 @@ def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
 
 
 def test_refuses_repository_of_other_cluster(cluster: Cluster, tmp_path: Path) -> None:
+    cluster.put("key", "value")  # the backup of an empty cluster has a warning
     repository = dcos_etcd.Repository(tmp_path)
     name = add_fake_backup(tmp_path, timedelta(hours=1))
     urls = {"peer_urls": ["https://10.0.0.1:2380"], "client_urls": []}

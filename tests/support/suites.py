@@ -41,12 +41,17 @@ COVERING = (
     "recover/test_replace.py::test_refuses_a_member_that_has_the_only_new_writes",
 )
 
-STARTING_A_STORE = ("docs/test_docs.py::test_every_code_block_runs", "docs/test_docstrings.py")
-"""The tests that start an object store without its fixture."""
+STARTING_A_STORE = (
+    "docs/test_docs.py::test_every_code_block_runs",
+    "docs/test_docstrings.py",
+    "other_tools/test_directories.py::test_names_the_directories_below_a_path",
+    "other_tools/test_directories.py::test_reads_the_directory_of_each_tool",
+)
+"""The tests that start an object store without naming its fixture as an argument."""
 
 SLOW_LIST = TESTS / "slow.txt"
 
-MAX_SECONDS, MAX_SECONDS_PER_CASE = 3.0, 0.6
+MAX_SECONDS, MAX_SECONDS_PER_CASE = 2.0, 0.5
 """A test function that takes longer is written to `SLOW_LIST`."""
 
 
