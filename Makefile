@@ -43,7 +43,7 @@ export PYTHONHASHSEED ?= 1
 export MATURIN_NO_MISSING_BUILD_BACKEND_WARNING := 1
 # Run time of each target of `make fuzz`.
 SECONDS ?= 60
-COLD_BUILD := about 4 minutes on two cores the first time
+COLD_BUILD := about 5 minutes on two cores the first time
 # Number of rounds of `make campaign`.
 ROUNDS ?= 150
 
@@ -62,7 +62,7 @@ $(BUILDER): pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.version_info >= (3, 10) or sys.exit("$(PYTHON) is older than 3.10: choose another one with make PYTHON=...")'
 	@command -v cargo > /dev/null || { echo "Rust is missing: install it from https://rustup.rs" >&2; exit 1; }
 	@command -v $(CC) > /dev/null || { echo "a C compiler is missing: install gcc or clang" >&2; exit 1; }
-	@echo "==> Installing maturin and protoc in $(VENV): a few seconds. Then the Rust core is compiled: $(COLD_BUILD)"
+	@echo "==> Installing the build tools in $(VENV): a few seconds. Then the Rust core is compiled: $(COLD_BUILD)"
 	@$(PYTHON) -m venv $(VENV)
 	@$(BIN)/python -m pip install --quiet --upgrade 'pip>=25.1'
 	@$(BIN)/python -m pip install --quiet --group build
