@@ -1,0 +1,54 @@
+"""Tests the plugins with which CI refuses skipped tests, and failures of a release's tests that are not listed."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from support.paths import ROOT
+
+TESTS = """
+import pytest
+def test_passes(): pass
+def test_fails(): assert False
+def test_skips(): pytest.skip("the program is missing")
+@pytest.mark.skipif(True, reason="the program is missing")
+def test_is_marked(): pass
+"""
+
+
+@pytest.fixture
+def run_pytest(tmp_path):
+    (tmp_path / "test_a.py").write_text(TESTS)
+    variables = os.environ | {"PYTHONPATH": str(ROOT / "tools/pytest_plugins"), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+
+    def run(*arguments):
+        command = [sys.executable, "-m", "pytest", *arguments]
+        return subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)
+
+    return run
+
+
+def test_each_kind_of_skip_fails(run_pytest, tmp_path):
+    (tmp_path / "test_b.py").write_text("import pytest\npytest.importorskip('missing_module')")
+
+    done = run_pytest("-p", "no_skips", "-k", "not test_fails", "--continue-on-collection-errors")
+
+    assert done.returncode == 1
+    assert "1 failed, 1 passed, 1 deselected, 2 errors" in done.stdout
+
+
+@pytest.mark.parametrize(
+    ("listed", "status"),
+    [
+        ("wording test_a.py::test_fails", 0),
+        ("wording test_a.py::test_fail", 1),
+        ("wording test_a.py::test_fails\nwording test_a.py::test_passes", 1),
+        ("flaky test_a.py::test_fails", pytest.ExitCode.USAGE_ERROR),
+    ],
+)
+def test_exactly_the_listed_tests_may_fail(run_pytest, tmp_path, listed, status):
+    (tmp_path / "list.txt").write_text(listed)
+
+    assert run_pytest("-p", "expected_failures", "--expected-failures=list.txt").returncode == status
