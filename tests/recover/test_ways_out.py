@@ -71,8 +71,8 @@ def test_resume_ends_the_part_of_a_member_that_has_lost_its_new_data(own_site: S
     site.check_new()
 
 
-def test_a_new_recovery_names_the_loss_of_an_unfinished_one(own_site: Site) -> None:
-    site = own_site
+def test_a_new_recovery_names_the_loss_of_an_unfinished_one(new_site: Site) -> None:
+    site = new_site
     before = site.succeed(BACKUP, site.hosts)["plan"]
     kill_at(site, Point("start"), BACKUP)
     lose_data(site.members[0])
