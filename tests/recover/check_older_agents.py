@@ -64,6 +64,7 @@ def test_replaces_a_member_if_it_and_one_other_have_this_release(site, downgrade
     [message] = list_risks(done["plan"]).values()
     assert "older release on m1. So this is not checked there: whether etcd has the same keys" in message
     assert message in done["report"]["warnings"]
+    assert done["report"]["not_compared"] == ["m1"]
 
 
 def test_compares_survivors_by_revision(site, downgrade):

@@ -137,10 +137,11 @@ class ReplacementReport(TabularReport):
         cluster_id: The id of the cluster, which stays the same.
         member_id: The id of the new member.
         revision: The revision at which the members were compared.
-        hash: The hash of the key space that they have all reported.
+        hash: The hash of the key space that they have all reported, except those in `not_compared`.
         kept: The directory on the host with the old data, or `None` if it had none.
         members: The members that were reached.
         warnings: The warnings.
+        not_compared: The hosts whose hash is unknown, because they have an older release.
     """
 
     name: str
@@ -152,10 +153,13 @@ class ReplacementReport(TabularReport):
     kept: Path | None
     members: tuple[RecoveryMember, ...]
     warnings: tuple[str, ...]
+    not_compared: tuple[str, ...] = ()
 
     def _printable(self) -> PrintableReport:
         pairs = [("member", f"{self.name} ({self.member_id})"), ("cluster", self.cluster_id)]
         proof = f"{self.name} votes, and has the hash {self.hash} at revision {self.revision}, like the others"
+        if self.not_compared:
+            proof += f" that were compared; the hash of {', '.join(self.not_compared)} is unknown"
         kept = [("old data", f"{self.host}:{self.kept}")] if self.kept else []
         result = FieldList([*kept, ("replaced", proof)], highlight="good")
         return PrintableReport("Replacement", (FieldList(pairs), recovery_table(self.members), result), self.warnings)

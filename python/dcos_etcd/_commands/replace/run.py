@@ -194,6 +194,7 @@ class _Run:
             kept=target.replacement.kept if target and target.replacement else None,
             members=tuple(survey.describe(host, "") for host, survey in surveys.items()),
             warnings=tuple(dict.fromkeys(warnings)),
+            not_compared=tuple(host for host in scene.others if host not in scene.helpers),
         )
 
     def _report(self, step: Step) -> None:
