@@ -19,7 +19,7 @@ use crate::base::hex::hex_id;
 use crate::base::progress::Progress;
 use crate::base::version::EtcdVersion;
 use crate::snapshot::file::member_dir;
-use crate::snapshot::raft::wal::{self, WalSummary};
+use crate::snapshot::raft::wal::{self, Run, WalSummary};
 use crate::snapshot::raft::{ConfChange, snap};
 use crate::snapshot::schema::{MetaBucketContents, StoredMember, buckets, open_key_space};
 use crate::snapshot::verify::DatabaseSummary;
@@ -95,6 +95,12 @@ pub struct MemberInspection {
     pub end_term: Option<u64>,
     /// The terms in the WAL, each after the raft index from which on it holds.
     pub terms: Vec<(u64, u64)>,
+    /// The entries of the WAL, and the snapshots that it has in the place of entries.
+    pub runs: Vec<Run>,
+    /// Raft index of the last write of a client that is known to be committed.
+    pub committed_write_index: Option<u64>,
+    /// Raft term at `applied_index`. etcd 3.4 does not store it.
+    pub applied_term: Option<u64>,
     /// Number of live keys in the database. Deleted keys are not counted.
     pub total_key: Option<u64>,
     /// Size of the database file in bytes.
@@ -103,7 +109,7 @@ pub struct MemberInspection {
     /// that acknowledged writes are lost.
     pub defects: Vec<Defect>,
     /// Interrupted writes that etcd repairs at its next start, for example after a power failure. They can be at the
-    /// end of the WAL and in one of the two meta pages of the database.
+    /// end of the WAL, in one of the two meta pages of the database, and in a `.snap` file that is not needed.
     pub repaired_at_start: Vec<Defect>,
 }
 
@@ -135,6 +141,10 @@ pub fn inspect_member_dir(
     let snap_dir = data_dir.join("member").join("snap");
     found.inspect_database(&snap_dir.join("db"), check_pages, progress)?;
     found.inspect_raft(wal_dir, &snap_dir)?;
+    // A member that was added later publishes its name in an ordinary entry, so the raft files lack it.
+    for member in found.log_members.iter_mut().filter(|member| member.name.is_empty()) {
+        member.name.extend(found.members.iter().find(|one| one.id == member.id).map(|one| one.name.as_str()));
+    }
     found.name = found.member_id.as_ref().and_then(|id| {
         let known = found.members.iter().chain(&found.log_members).filter(|member| member.id == *id);
         known.map(|member| &member.name).find(|name| !name.is_empty()).cloned()
@@ -182,7 +192,7 @@ impl MemberInspection {
         self.members = members_by_id.into_values().collect();
         let mut meta = MetaBucketContents::default();
         entries(buckets::META)?.for_each(|(key, value)| drop(meta.set_field(&key, &value)));
-        self.applied_index = meta.consistent_index;
+        (self.applied_index, self.applied_term) = (meta.consistent_index, meta.term);
         let key_bucket = match open_key_space(&database) {
             Err(ReadError::Io(error)) => return Err(Error::io("reading", path)(error)),
             found => found.ok(),
@@ -236,15 +246,13 @@ impl MemberInspection {
         }
         let (raft_index, members) = self.read_snap(snap_dir, &wal)?;
         self.check_start(snap_dir, &wal, raft_index);
-        self.terms = wal.valid_snapshots().map(|one| (one.index, one.term)).chain(wal.terms.iter().copied()).collect();
-        self.terms.retain(|(index, _)| *index > 0);
-        self.terms.sort_unstable();
-        self.terms.dedup_by_key(|(_, term)| *term);
+        self.inspect_runs(&wal);
         let mut members: MembersById = members.into_iter().map(|member| (member.id, member.into())).collect();
         // The commit index in the WAL can be too low, because etcd writes it only together with later entries. The real
         // commit index is at least the last index that was applied to the database, because only committed entries are
         // applied.
         let committed = self.commit.max(self.applied_index).unwrap_or_default();
+        self.committed_write_index = wal.last_write_until(committed);
         for entry in wal.conf_changes.iter().filter(|entry| entry.index <= committed) {
             apply_conf_change(&mut members, &entry.change, entry.index > raft_index);
         }
@@ -252,12 +260,26 @@ impl MemberInspection {
         Ok(())
     }
 
+    fn inspect_runs(&mut self, wal: &WalSummary) {
+        let has_entry = |index| wal.runs.iter().any(|run| (run.first..=run.last).contains(&index));
+        let received = wal.valid_snapshots().filter(|one| one.index > 0 && !has_entry(one.index));
+        self.runs = received.map(|one| Run { first: one.index, last: one.index, term: one.term, mark: None }).collect();
+        self.runs.extend(&wal.runs);
+        self.runs.sort_unstable_by_key(|run| run.first);
+        self.terms = self.runs.iter().map(|run| (run.first, run.term)).collect();
+        self.terms.dedup_by_key(|(_, term)| *term);
+    }
+
+    /// The minor version of the storage. Only etcd 3.6 and later store it.
+    fn storage_minor(&self) -> Option<u64> {
+        self.storage_version.as_deref().and_then(EtcdVersion::parse).map(|version| version.minor.into())
+    }
+
     /// Compares the database and the WAL with the snapshot from which etcd starts. `snap_index` is that of its file.
     fn check_start(&mut self, snap_dir: &Path, wal: &WalSummary, snap_index: u64) {
         // etcd 3.7 takes the snapshot from the WAL.
-        let version = self.storage_version.as_deref().and_then(EtcdVersion::parse);
         let newest = wal.valid_snapshots().map(|one| one.index).max().unwrap_or_default();
-        let start = if version.is_some_and(|version| version.minor >= 7) { newest } else { snap_index };
+        let start = if self.storage_minor() >= Some(7) { newest } else { snap_index };
         if start == 0 && wal.entries > 0 && wal.snapshots.iter().all(|one| one.index > 0) {
             let message = format!(
                 "{}: no .snap file can be used, and the WAL begins only at index {}",
@@ -277,7 +299,9 @@ impl MemberInspection {
     }
 
     /// Returns the raft index and the members of the newest valid `.snap` file, or 0 and no members. A `.snap` file is
-    /// valid only if the WAL has a valid snapshot record for it. Adds the defects of all files that are read.
+    /// valid only if the WAL has a valid snapshot record for it.
+    ///
+    /// etcd skips a damaged file. [`Self::check_start`] finds out whether it can do without.
     fn read_snap(&mut self, snap_dir: &Path, wal: &WalSummary) -> Result<(u64, Vec<StoredMember>)> {
         for snapshot in wal.valid_snapshots().rev() {
             let name = snap::snap_file_name(snapshot.term, snapshot.index);
@@ -287,10 +311,14 @@ impl MemberInspection {
             file.take(snap::MAX_SNAP_LEN).read_to_end(&mut bytes).map_err(Error::io("reading", &path))?;
             match snap::parse_snap(&bytes) {
                 Ok(contents) => {
-                    self.defects.extend(contents.defects);
+                    if self.storage_minor() == Some(6) {
+                        self.defects.extend(contents.defects);
+                    }
                     return Ok((snapshot.index, contents.members));
                 }
-                Err(defect) => self.defects.push(Defect::new(defect.code, format!("{name}: {}", defect.message))),
+                Err(defect) => {
+                    self.repaired_at_start.push(Defect::new(defect.code, format!("{name}: {}", defect.message)));
+                }
             }
         }
         Ok((0, Vec::new()))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 from dcos_etcd import _core
@@ -9,7 +10,7 @@ from dcos_etcd.testing import ClusterFactory
 from support.etcd.diagnosing import ALLOW_EARLY_RECONFIG, diagnose_until, finding_ids, inspect_data_dir
 from support.etcd.flags import QUICK_START, STABLE_LEADER
 from support.etcd.gateway import connect, wait_until_writes_are_applied
-from support.etcd.releases import oldest_and_newest
+from support.etcd.releases import each_line, oldest_and_newest
 
 
 def find_user_process(data_dir: Path) -> str | None:
@@ -81,3 +82,47 @@ def test_removed_member_is_in_neither_member_list(etcd_cluster: ClusterFactory) 
     for listed in (found.members, found.log_members):
         assert len(listed) == 2
         assert gone not in {member.id for member in listed}
+
+
+@each_line
+def test_a_damaged_snap_file_is_no_defect_if_etcd_starts_without_it(etcd_cluster: ClusterFactory) -> None:
+    cluster = etcd_cluster(1, extra_args=[*QUICK_START, "--snapshot-count=5"])
+    cluster.start()
+    [member] = cluster.members
+    revision = [connect(cluster).put(b"key", b"%d" % number) for number in range(20)][-1]
+    cluster.stop()
+    max(member.data_dir.glob("member/snap/*.snap")).write_bytes(b"")
+
+    found = inspect_data_dir(member.data_dir)
+    cluster.start()
+
+    assert (found.defects, [one.code for one in found.repaired_at_start]) == ((), ["snap-empty"])
+    assert connect(cluster).read_revision() == revision
+
+
+@oldest_and_newest
+def test_two_clusters_with_the_same_terms_have_different_runs(etcd_cluster: ClusterFactory) -> None:
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
+    [member], found = cluster.members, []
+    for value in (b"first", b"second"):
+        cluster.start()
+        connect(cluster).put(b"key", value)
+        cluster.stop()
+        found.append(inspect_data_dir(member.data_dir))
+        shutil.rmtree(member.data_dir)
+
+    first, second = found
+    assert (first.cluster_id, first.terms) == (second.cluster_id, second.terms)
+    assert first.committed_write_index == first.last_write_index
+    assert first.runs[-1][3] != second.runs[-1][3]
+
+
+@oldest_and_newest
+def test_a_member_that_was_added_later_has_its_name(etcd_cluster: ClusterFactory) -> None:
+    cluster = etcd_cluster(1, extra_args=ALLOW_EARLY_RECONFIG)
+    cluster.start()
+    cluster.add_member()
+    wait_until_writes_are_applied(cluster)
+    cluster.stop()
+
+    assert sorted(one.name for one in inspect_data_dir(cluster.members[0].data_dir).members_at_start) == ["m1", "m2"]

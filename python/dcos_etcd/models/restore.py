@@ -156,6 +156,10 @@ class DataDirInspection(TabularReport):
         end_index: The raft index at which the log ends: that of its last entry, or of a later snapshot.
         end_term: The term at this index. Raft compares two logs by this term, and then by the index.
         terms: The terms in the log, each after the first index that is known to have it.
+        runs: The entries of each leader: the first index, the last one, the term, and a checksum of the first write.
+            The checksum is `None` if the log begins here.
+        committed_write_index: The raft index of the last write that is known to be committed.
+        applied_term: The term at `applied_index`, or `None` before etcd 3.5.
     """
 
     data_dir: Path
@@ -183,6 +187,9 @@ class DataDirInspection(TabularReport):
     end_index: int | None = None
     end_term: int | None = None
     terms: tuple[tuple[int, int], ...] = ()
+    runs: tuple[tuple[int, int, int, int | None], ...] = ()
+    committed_write_index: int | None = None
+    applied_term: int | None = None
 
     @property
     def members_at_start(self) -> tuple[Member, ...]:

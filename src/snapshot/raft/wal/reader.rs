@@ -473,8 +473,9 @@ impl WalReader<'_> {
         let previous_index = wal.end_index;
         // In raft, a new entry replaces all earlier entries with the same or a higher index.
         wal.conf_changes.truncate(wal.conf_changes.partition_point(|change| change.index < entry.index));
-        wal.update_writes(entry);
-        wal.update_terms(entry);
+        let is_write = entry.is_write();
+        wal.update_runs(entry, is_write);
+        wal.update_writes(entry, is_write);
         if wal.entries == 0 || entry.index < wal.first_index {
             wal.first_index = entry.index;
         }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bbolt::Defect;
+use serde::Serialize;
 
 use crate::snapshot::raft::messages::{ConfChange, HardState, RaftEntry, WalMetadata, WalSnapshotRecord};
 
@@ -29,6 +30,31 @@ pub struct ConfChangeEntry {
     pub change: ConfChange,
 }
 
+/// Consecutive entries of one term. A change of the members begins a new run, because `--force-new-cluster` writes such
+/// entries in the term of another leader.
+///
+/// In raft, two entries with the same index and term are equal. That is not so if a member has lost its data, because
+/// it can vote twice in one term. So a run also has a mark.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(into = "(u64, u64, u64, Option<u32>)")]
+pub struct Run {
+    /// Raft index of the first entry.
+    pub first: u64,
+    /// Raft index of the last entry.
+    pub last: u64,
+    /// Raft term of the entries.
+    pub term: u64,
+    /// The CRC of the first write, which contains the id of its request, or 0 if there is no write. `None` if the WAL
+    /// lacks the entry before `first`, so that the run may have begun earlier.
+    pub mark: Option<u32>,
+}
+
+impl From<Run> for (u64, u64, u64, Option<u32>) {
+    fn from(run: Run) -> Self {
+        (run.first, run.last, run.term, run.mark)
+    }
+}
+
 /// The contents and defects of a WAL directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WalSummary {
@@ -50,8 +76,8 @@ pub struct WalSummary {
     /// Raft indexes of the writes of clients ([`RaftEntry::is_write`]), as sorted ranges. Entries that were replaced by
     /// a later record are not included.
     pub writes: Vec<Range<u64>>,
-    /// The terms of the entries, as pairs of the first raft index of a term and the term, sorted by index.
-    pub terms: Vec<(u64, u64)>,
+    /// The entries, sorted by index. Entries that were replaced by a later record are not included.
+    pub runs: Vec<Run>,
     /// The last hard state in the log.
     pub hard_state: Option<HardState>,
     /// Snapshot records in the order in which they were written.
@@ -77,25 +103,43 @@ impl WalSummary {
         self.writes.last().map(|range| range.end.saturating_sub(1))
     }
 
+    /// Returns the raft index of the last write of a client up to `index`.
+    pub fn last_write_until(&self, index: u64) -> Option<u64> {
+        self.writes.iter().rfind(|range| range.start <= index).map(|range| range.end.saturating_sub(1).min(index))
+    }
+
     /// Returns the term of the entry with a raft index, also if a snapshot has replaced it.
     pub fn term_at(&self, index: u64) -> Option<u64> {
         let of_snapshot = self.snapshots.iter().rfind(|one| one.index == index && index > 0).map(|one| one.term);
-        let of_entry = self.terms.iter().rfind(|(first, _)| *first <= index).map(|(_, term)| *term);
+        let of_entry = self.runs.iter().rfind(|run| run.first <= index).map(|run| run.term);
         of_snapshot.or(of_entry.filter(|_| index <= self.last_index))
     }
 
-    /// Records the term of an entry, and forgets the terms of the entries that it replaces.
-    pub(super) fn update_terms(&mut self, entry: &RaftEntry) {
-        self.terms.truncate(self.terms.partition_point(|(first, _)| *first < entry.index));
-        if self.terms.last().is_none_or(|(_, term)| *term != entry.term) {
-            self.terms.push((entry.index, entry.term));
+    /// Adds an entry to the runs, and forgets the entries that it replaces. `writes` must not have the entry yet.
+    pub(super) fn update_runs(&mut self, entry: &RaftEntry, is_write: bool) {
+        let before = entry.index.saturating_sub(1);
+        let last_write = self.last_write_until(before).unwrap_or_default();
+        self.runs.truncate(self.runs.partition_point(|run| run.first < entry.index));
+        let mark = || if is_write { crc32c::crc32c(&entry.data) } else { 0 };
+        let mut follows = before == 0;
+        if let Some(run) = self.runs.last_mut().filter(|run| run.last >= before) {
+            let is_part = run.term == entry.term && entry.entry_type == RaftEntry::NORMAL;
+            if last_write < run.first {
+                run.mark = run.mark.map(|_| if is_part { mark() } else { 0 });
+            }
+            run.last = if is_part { entry.index } else { before };
+            if is_part {
+                return;
+            }
+            follows = true;
         }
+        self.runs.push(Run { first: entry.index, last: entry.index, term: entry.term, mark: follows.then(mark) });
     }
 
     /// Records whether an entry is a write, and forgets the writes that the entry replaces.
-    pub(super) fn update_writes(&mut self, entry: &RaftEntry) {
+    pub(super) fn update_writes(&mut self, entry: &RaftEntry, is_write: bool) {
         self.writes.truncate(self.writes.partition_point(|range| range.start < entry.index));
-        let end = entry.index.saturating_add(entry.is_write().into());
+        let end = entry.index.saturating_add(is_write.into());
         match self.writes.last_mut() {
             Some(last) if last.end >= entry.index => last.end = end,
             _ if end > entry.index => self.writes.push(entry.index..end),

@@ -60,7 +60,8 @@ fn forgets_writes_that_a_later_entry_replaces() {
     let put = [0x08, 1, 0x22, 0];
     let mut wal = WalSummary::default();
     let mut add = |index, data: &[u8]| {
-        wal.update_writes(&RaftEntry { entry_type: RaftEntry::NORMAL, term: 1, index, data: data.to_vec() });
+        let entry = RaftEntry { entry_type: RaftEntry::NORMAL, term: 1, index, data: data.to_vec() };
+        wal.update_writes(&entry, entry.is_write());
         wal.writes_after(0)
     };
 
@@ -72,7 +73,7 @@ fn forgets_writes_that_a_later_entry_replaces() {
 fn finds_the_term_of_an_entry_after_a_later_leader_has_replaced_it() {
     let mut wal = WalSummary::default();
     for (term, index) in [(1, 1), (2, 2), (2, 3), (3, 4), (3, 5), (4, 3)] {
-        wal.update_terms(&RaftEntry { entry_type: RaftEntry::NORMAL, term, index, data: Vec::new() });
+        wal.update_runs(&RaftEntry { entry_type: RaftEntry::NORMAL, term, index, data: Vec::new() }, false);
         wal.last_index = index;
     }
 
