@@ -228,6 +228,7 @@ def plan_put_back(
     revision: int | None,
     deleted_from: int | None,
     delete_extra: bool,
+    only_missing: bool,
     force: bool,
     encryption_config: str | None,
     shown_path: str,

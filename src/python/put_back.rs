@@ -37,7 +37,8 @@ pub(super) struct PyPutBackPlan {
 /// changes.
 #[pyfunction]
 #[pyo3(signature = (
-    snapshot, *, access, prefixes, revision, deleted_from, delete_extra, force, encryption_config, shown_path, skip_hash_check, apply_plan
+    snapshot, *, access, prefixes, revision, deleted_from, delete_extra, only_missing, force, encryption_config, shown_path,
+    skip_hash_check, apply_plan
 ))]
 #[expect(clippy::too_many_arguments, clippy::fn_params_excessive_bools, reason = "each by its name")]
 pub(super) fn plan_put_back(
@@ -48,6 +49,7 @@ pub(super) fn plan_put_back(
     revision: Option<i64>,
     deleted_from: Option<i64>,
     delete_extra: bool,
+    only_missing: bool,
     force: bool,
     encryption_config: Option<PathBuf>,
     shown_path: String,
@@ -56,7 +58,8 @@ pub(super) fn plan_put_back(
 ) -> PyResult<PyStartableTask> {
     let snapshot = snapshot.into_argument(py)?;
     let access = access.into_access()?;
-    let options = PutBackOptions { access, prefixes, revision, deleted_from, delete_extra, skip_hash_check };
+    let options =
+        PutBackOptions { access, prefixes, revision, deleted_from, delete_extra, only_missing, skip_hash_check };
     let work = move |reporter: Arc<TaskReporter>| async move {
         let decoder = Decoder::new(encryption_config.as_deref().map(Keys::read).transpose()?).into();
         let plan = PutBackPlan::new(snapshot.parse(&*reporter)?, &options, &*reporter).await?;

@@ -407,3 +407,13 @@ def test_command_line_asks_on_a_terminal(
     assert "Make 1 changes? [y/N] " in asked.stderr
     assert ("nothing was written" in asked.stdout) is (not expected)
     assert read_values(etcd_state) == expected
+
+
+def test_missing_creates_keys_and_changes_no_value(etcd_state: Cluster, tmp_path: Path) -> None:
+    saved = tmp_path / "saved.db"
+    make_snapshot(saved, {"/gone": "old", "/changed": "old"})
+    etcd_state.put("/changed", "new")
+
+    done = run("put-back", saved, "--prefix", "", "--missing", "--yes", *cluster_flags(etcd_state.access))
+
+    assert (done.returncode, read_values(etcd_state)) == (0, {"/gone": "old", "/changed": "new"})

@@ -53,6 +53,7 @@ def put_back(
     revisions: Revisions | None = None,
     deleted: bool | Revisions | None = False,
     delete_extra: bool = False,
+    missing: bool = False,
     force: bool = False,
     encryption_config: StrPath | None = None,
     skip_hash_check: bool = False,
@@ -76,6 +77,7 @@ def put_back(
         deleted: Create only the keys that `revisions` have deleted, with the values from before the first one. Keys
             that exist again or had a lease are left out. `deleted="38-45"` is short for both arguments.
         delete_extra: Delete keys with this prefix that are not in the snapshot. No prefix may then be inside another.
+        missing: Create only the keys that the cluster lacks, and change no value.
         force: Also make changes that would harm a Kubernetes cluster. Each refusal becomes a warning.
         encryption_config: The `EncryptionConfiguration` that the Kubernetes API servers use now. It proves that they
             can read the values, and lets encrypted objects be checked.
@@ -103,6 +105,7 @@ def put_back(
         revision=moment.revision,
         deleted_from=deleted_from,
         delete_extra=delete_extra,
+        only_missing=missing,
         force=force,
         encryption_config=None if encryption_config is None else core_path(encryption_config),
         shown_path=format_source(path, identity),
@@ -128,6 +131,7 @@ def plan_put_back(
     revisions: Revisions | None = None,
     deleted: bool | Revisions | None = False,
     delete_extra: bool = False,
+    missing: bool = False,
     force: bool = False,
     encryption_config: StrPath | None = None,
     skip_hash_check: bool = False,
@@ -153,6 +157,7 @@ def plan_put_back(
         revision=moment.revision,
         deleted_from=deleted_from,
         delete_extra=delete_extra,
+        only_missing=missing,
         force=force,
         encryption_config=None if encryption_config is None else core_path(encryption_config),
         shown_path=format_source(path, identity),

@@ -48,6 +48,8 @@ pub struct PutBackOptions {
     pub deleted_from: Option<i64>,
     /// If true, keys of the cluster that begin with one of `prefixes` and are not in the snapshot are deleted.
     pub delete_extra: bool,
+    /// If true, keys that the cluster has keep their values.
+    pub only_missing: bool,
     /// True if an uncompressed snapshot with a wrong SHA-256 is accepted.
     pub skip_hash_check: bool,
 }
@@ -186,7 +188,7 @@ impl PutBackPlan {
             while let Some(differences) = comparer.next_differences(progress).await? {
                 for difference in differences {
                     if deletion.as_mut().map_or(Ok(true), |deletion| deletion.selects(&difference, progress))? {
-                        plan.add(difference, options.delete_extra);
+                        plan.add(difference, options);
                     }
                 }
             }
@@ -242,19 +244,19 @@ impl PutBackPlan {
 
     /// Adds the change that a key needs if it differs between the cluster (A) and the snapshot (B). Only counts the key
     /// if it needs no change.
-    fn add(&mut self, difference: KeyDifference, delete_extra: bool) {
+    fn add(&mut self, difference: KeyDifference, options: &PutBackOptions) {
         let KeyDifference { key, change, a: live, b: stored, .. } = difference;
         let (mod_revision, lease) = live.map_or((0, 0), |live| (live.mod_revision, live.lease));
         let size = stored.map_or(0, |stored| stored.size);
         let action = match change {
             KeyChangeKind::Added => PlannedChangeKind::Create,
-            KeyChangeKind::Value => PlannedChangeKind::Update,
-            KeyChangeKind::Removed if delete_extra => PlannedChangeKind::Delete,
+            KeyChangeKind::Value if !options.only_missing => PlannedChangeKind::Update,
+            KeyChangeKind::Removed if options.delete_extra => PlannedChangeKind::Delete,
             KeyChangeKind::Removed => {
                 self.counts.extra += 1;
                 return;
             }
-            KeyChangeKind::Lease | KeyChangeKind::Rewritten => {
+            KeyChangeKind::Value | KeyChangeKind::Lease | KeyChangeKind::Rewritten => {
                 self.counts.unchanged += 1;
                 return;
             }

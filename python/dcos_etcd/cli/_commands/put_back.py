@@ -33,6 +33,9 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--delete-extra", action="store_true", help="delete keys with these prefixes that are not in the snapshot"
     )
+    parser.add_argument(
+        "--missing", action="store_true", help="create only the keys that the cluster lacks, and change no value"
+    )
     parser.add_argument("--force", action="store_true", help="also make changes that would harm a Kubernetes cluster")
     parser.add_argument(
         "--encryption-config",
@@ -64,6 +67,7 @@ def _run(flags: argparse.Namespace) -> int:
             at=flags.at,
             deleted=flags.deleted,
             delete_extra=flags.delete_extra,
+            missing=flags.missing,
             force=flags.force,
             encryption_config=flags.encryption_config,
             skip_hash_check=flags.skip_hash_check,
