@@ -4,6 +4,7 @@
 //! kill, and follows the rules that protect root (`storage/disk/pinned_dir.rs`).
 
 use std::io;
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
 use super::in_use::check_unused;
@@ -25,6 +26,8 @@ pub fn member_inode(dir: &Path) -> Result<Option<u64>> {
 /// Makes `member` in `data_dir` the directory with this `inode`, which is there already, or is `member` in the side
 /// directory. What was there goes to the side directory. With `None`, the data directory is left without a `member`.
 ///
+/// etcd must be able to write the data directory. So one of root, such as a new mount point, gets the owner of `member`.
+///
 /// # Errors
 /// [`Error::InUse`] if an etcd uses a directory that must move, or if a restore is running. [`Error::Io`] if the `inode`
 /// is in neither place.
@@ -40,11 +43,21 @@ pub fn place_member(data_dir: &Path, side_name: &str, inode: Option<u64>) -> Res
     let dir = lock_dir(data_dir)?;
     let placed = dir.open_dir(side_name.as_ref()).map_err(Error::io("opening", &side_path)).and_then(|side| {
         place(&dir, &side, inode).map_err(Error::io("replacing", &data_dir.join(MEMBER)))?;
+        inode.map_or(Ok(()), |_| share_owner(&dir)).map_err(Error::io("changing the owner of", data_dir))?;
         [&side, &dir].iter().try_for_each(|changed| sync_dir(&changed.proc_fd_path()))
     });
     // A process that another thread is starting can have a copy of the open directory, and so of its lock.
     let _ = dir.file().unlock();
     placed
+}
+
+fn share_owner(dir: &PinnedDir) -> io::Result<()> {
+    let (outer, inner) = (dir.file().metadata()?, dir.open_dir(MEMBER.as_ref())?.file().metadata()?);
+    let write_bit = if outer.gid() == inner.gid() { 0o020 } else { 0o002 };
+    if outer.uid() == 0 && inner.uid() != 0 && outer.mode() & write_bit == 0 {
+        fchown(dir.file(), Some(inner.uid()), Some(inner.gid()))?;
+    }
+    Ok(())
 }
 
 /// Deletes the side directory, and what a killed restore to it left. A missing directory is no error.

@@ -38,7 +38,7 @@ mod staged_member;
 
 pub use export::{Export, ExportOptions, export_member, export_snapshot};
 pub use from::restore;
-pub use join::stage_join;
+pub use join::{Seed, stage_join};
 pub use options::{OldDirPolicy, ResetOptions, RestoreOptions, RewriteOptions};
 pub use report::{NewDatabaseReport, NewMember, RestoreReport};
 pub use staged_member::{MoveHooks, NoMoveHooks};

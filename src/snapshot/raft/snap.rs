@@ -60,9 +60,24 @@ pub fn encode_snap(membership: &InitialMembership) -> (String, Vec<u8>) {
     let index = membership.last_index();
     let conf_state = ConfState::from_voters(membership.member_ids());
     let metadata = SnapshotMetadata { conf_state, index, term: RESTORED_TERM };
-    let snapshot = RaftSnapshot { data: encode_v2_store(&membership.members).into_bytes(), metadata }.encode_to_vec();
-    let file = SnapFile { crc: crc32c::crc32c(&snapshot).into(), snapshot };
-    (snap_file_name(RESTORED_TERM, index), file.encode_to_vec())
+    encode_file(metadata, &V2Cluster { members: &membership.members, ..V2Cluster::default() })
+}
+
+/// What the v2 store has about a cluster.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct V2Cluster<'a> {
+    /// The members, sorted by id, because etcd 3.4 and 3.5 write them in this order.
+    pub members: &'a [StoredMember],
+    /// The ids of the removed members.
+    pub removed: &'a [u64],
+    /// The version of the cluster. A new cluster has none.
+    pub version: Option<&'a str>,
+}
+
+fn encode_file(metadata: SnapshotMetadata, cluster: &V2Cluster<'_>) -> (String, Vec<u8>) {
+    let name = snap_file_name(metadata.term, metadata.index);
+    let snapshot = RaftSnapshot { data: encode_v2_store(cluster).into_bytes(), metadata }.encode_to_vec();
+    (name, SnapFile { crc: crc32c::crc32c(&snapshot).into(), snapshot }.encode_to_vec())
 }
 
 /// Writes the `.snap` file of a restored member into the existing directory `dir`, and syncs the file and the
@@ -71,7 +86,15 @@ pub fn encode_snap(membership: &InitialMembership) -> (String, Vec<u8>) {
 /// # Errors
 /// [`Error::Io`] if the file exists or can't be written.
 pub fn write_snap(dir: &Path, membership: &InitialMembership) -> Result<()> {
-    let (name, bytes) = encode_snap(membership);
+    write_file(dir, encode_snap(membership))
+}
+
+/// Writes the `.snap` file of a member that joins a running cluster, like [`write_snap`].
+pub fn write_join_snap(dir: &Path, metadata: SnapshotMetadata, cluster: &V2Cluster<'_>) -> Result<()> {
+    write_file(dir, encode_file(metadata, cluster))
+}
+
+fn write_file(dir: &Path, (name, bytes): (String, Vec<u8>)) -> Result<()> {
     let path = dir.join(name);
     let write = || -> io::Result<()> {
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
@@ -82,28 +105,39 @@ pub fn write_snap(dir: &Path, membership: &InitialMembership) -> Result<()> {
     sync_dir(dir)
 }
 
-/// Returns the v2 store of a new cluster as JSON, with the same bytes as etcd 3.4 and 3.5.
-///
-/// `members` must be sorted by id, because etcd 3.4 and 3.5 write the members in this order.
-fn encode_v2_store(members: &[StoredMember]) -> String {
+/// Returns the v2 store as JSON. For a new cluster, it has the same bytes as that of etcd 3.4 and 3.5.
+fn encode_v2_store(&V2Cluster { members, removed, version }: &V2Cluster<'_>) -> String {
     let mut events = Vec::new();
     // `nodes` is a sorted map, because Go's JSON encoder sorts the keys of a map.
     let mut nodes = BTreeMap::new();
     for (index, member) in (1..).zip(members) {
         let id = hex_id(member.id);
         let path = format!("/0/members/{id}");
-        let attributes = format!("{{\"peerURLs\":{}}}", to_go_json(&member.peer_urls));
-        let value = to_go_json(&attributes);
-        let attributes = encode_v2_node(&format!("{path}/raftAttributes"), index, &value, "null");
-        let children = format!("{{\"raftAttributes\":{attributes}}}");
+        let learner = if member.is_learner { ",\"isLearner\":true" } else { "" };
+        let value = to_go_json(&format!("{{\"peerURLs\":{}{learner}}}", to_go_json(&member.peer_urls)));
+        let mut children = vec![encode_v2_child(&path, "raftAttributes", index, &value, "null")];
+        // A member publishes these when it starts.
+        if !member.client_urls.is_empty() {
+            let (name, urls) = (to_go_json(&member.name), to_go_json(&member.client_urls));
+            let value = to_go_json(&format!("{{\"name\":{name},\"clientURLs\":{urls}}}"));
+            children.push(encode_v2_child(&path, "attributes", index, &value, "null"));
+        }
+        let children = format!("{{{}}}", children.join(","));
         nodes.insert(format!("\"{id}\":"), encode_v2_node(&path, index, "\"\"", &children));
         events.push(format!(
             r#"{{"action":"create","node":{{"key":"{path}/raftAttributes","value":{value},"modifiedIndex":{index},"createdIndex":{index}}}}}"#
         ));
     }
     let nodes: Vec<String> = nodes.into_iter().map(|(name, node)| name + &node).collect();
-    let members_node = encode_v2_node("/0/members", 1, "\"\"", &format!("{{{}}}", nodes.join(",")));
-    let cluster_node = encode_v2_node("/0", 0, "\"\"", &format!("{{\"members\":{members_node}}}"));
+    let directory =
+        |name, nodes: &[String]| encode_v2_child("/0", name, 1, "\"\"", &format!("{{{}}}", nodes.join(",")));
+    let mut children = vec![directory("members", &nodes)];
+    if !removed.is_empty() {
+        let encode = |id: &u64| encode_v2_child("/0/removed_members", &hex_id(*id), 1, "\"\"", "null");
+        children.push(directory("removed_members", &removed.iter().map(encode).collect::<Vec<_>>()));
+    }
+    children.extend(version.map(|version| encode_v2_child("/0", "version", 1, &to_go_json(&version), "null")));
+    let cluster_node = encode_v2_node("/0", 0, "\"\"", &format!("{{{}}}", children.join(",")));
     let user_node = encode_v2_node("/1", 0, "\"\"", "{}");
     let root = encode_v2_node("/", 0, "\"\"", &format!("{{\"0\":{cluster_node},\"1\":{user_node}}}"));
     let count = members.len();
@@ -122,6 +156,11 @@ fn encode_v2_store(members: &[StoredMember]) -> String {
          \"compareAndDeleteSuccess\":0,\"compareAndDeleteFail\":0,\"expireCount\":0,\"watchers\":0}},\
          \"CurrentVersion\":2}}"
     )
+}
+
+/// Returns the name and the node of a child of `parent`, as a field of a JSON object.
+fn encode_v2_child(parent: &str, name: &str, index: u64, value_json: &str, children_json: &str) -> String {
+    format!("\"{name}\":{}", encode_v2_node(&format!("{parent}/{name}"), index, value_json, children_json))
 }
 
 /// Returns a node of the v2 store as JSON. `value_json` and `children_json` are the JSON of two fields of the node.
@@ -252,7 +291,11 @@ mod tests {
 "CurrentVersion":2}"#;
         let expected: String = expected.lines().map(str::trim_start).collect();
         let nulls = vec!["null"; 999].join(",");
-        assert_eq!(encode_v2_store(&single.members), expected.replace("NULLS", &nulls));
+        assert_eq!(encode_new_store(&single.members), expected.replace("NULLS", &nulls));
+    }
+
+    fn encode_new_store(members: &[StoredMember]) -> String {
+        encode_v2_store(&V2Cluster { members, ..V2Cluster::default() })
     }
 
     #[test]
@@ -274,7 +317,7 @@ mod tests {
     #[test]
     fn event_history_always_has_the_same_capacity() {
         let members = (1..=1001).map(|id| StoredMember { id, ..StoredMember::default() }).collect::<Vec<_>>();
-        let json = encode_v2_store(&members);
+        let json = encode_new_store(&members);
         let store: serde_json::Value = serde_json::from_str(&json).unwrap();
         assert_eq!(store["WatcherHub"]["EventHistory"]["Queue"]["Events"].as_array().unwrap().len(), 1000);
         assert_eq!(parse_v2_store(json.as_bytes(), SnapshotMetadata::default()).unwrap().members, members);
@@ -322,7 +365,7 @@ mod tests {
 
     #[test]
     fn rejects_malformed_members_and_finds_user_data() {
-        let json = encode_v2_store(&create_three_member_cluster().members);
+        let json = encode_new_store(&create_three_member_cluster().members);
         for (from, to) in [
             ("\"20882c385690775a\":{\"Path\"", "\"x0882c385690775a\":{\"Path\""),
             ("\"raftAttributes\":{\"Path\"", "\"attributes\":{\"Path\""),

@@ -22,4 +22,4 @@ pub use frame::{SEGMENT_SIZE, first_segment_name};
 pub(crate) use reader::find_nonzero;
 pub use reader::{WalEvent, read_wal_dir, visit_wal_dir, visit_wal_files};
 pub use summary::{ConfChangeEntry, Run, WalSegmentInfo, WalSummary};
-pub use writer::{RESTORED_TERM, encode_wal, write_empty_wal, write_wal};
+pub use writer::{RESTORED_TERM, encode_wal, write_join_wal, write_wal};

@@ -13,7 +13,7 @@ use super::frame::{SEGMENT_SIZE, WalEncoder, first_segment_name};
 use crate::base::error::{Error, Result};
 use crate::snapshot::raft::membership::InitialMembership;
 use crate::snapshot::raft::messages::{
-    ConfChange, ConfState, HardState, RaftEntry, WalMetadata, WalRecord, WalSnapshotRecord,
+    ConfChange, ConfState, HardState, RaftEntry, SnapshotMetadata, WalMetadata, WalRecord, WalSnapshotRecord,
 };
 use crate::storage::disk::sync_dir;
 
@@ -68,9 +68,16 @@ pub fn write_wal(dir: &Path, membership: &InitialMembership) -> Result<()> {
     write_segment(dir, &encode_wal(membership))
 }
 
-/// Writes a WAL that has the ids and no entry, like [`write_wal`].
-pub fn write_empty_wal(dir: &Path, metadata: WalMetadata) -> Result<()> {
-    write_segment(dir, &begin_segment(metadata).take())
+/// Writes a WAL that has the ids and no entry, like [`write_wal`]. With `start`, it is that of a member which has
+/// received this snapshot.
+pub fn write_join_wal(dir: &Path, metadata: WalMetadata, start: Option<&SnapshotMetadata>) -> Result<()> {
+    let mut segment = begin_segment(metadata);
+    if let Some(SnapshotMetadata { conf_state, index, term }) = start.cloned() {
+        let snapshot = WalSnapshotRecord { index, term, conf_state: Some(conf_state) };
+        segment.push_record(WalRecord::SNAPSHOT, &snapshot.encode_to_vec());
+        segment.push_record(WalRecord::STATE, &HardState { term, vote: 0, commit: index }.encode_to_vec());
+    }
+    write_segment(dir, &segment.take())
 }
 
 fn write_segment(dir: &Path, records: &[u8]) -> Result<()> {
