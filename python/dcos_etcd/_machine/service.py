@@ -78,6 +78,9 @@ class Service(Protocol):
     def start_command(self) -> Command:
         """Return the command with which an operator starts etcd."""
 
+    def stop_command(self) -> str:
+        """Return the commands with which an operator stops etcd."""
+
     def describe(self) -> str:
         """Return the state of etcd, as the manager has it."""
 
@@ -173,6 +176,9 @@ class _Unit:
     def start_command(self) -> Command:
         return Command("systemctl", "start", "--no-block", self._name)
 
+    def stop_command(self) -> str:
+        return str(Command("systemctl", "stop", self._name))
+
     def describe(self) -> str:
         return f"the unit {self._name} is {unit_state(Path('/'), self._name) or 'unknown'}"
 
@@ -262,6 +268,10 @@ class _StaticPod:
         if self.is_started():
             return Command("systemctl", "restart", "kubelet")
         return Command("mv", str(self._stopped / self._name), str(self._started))
+
+    def stop_command(self) -> str:
+        stopped = str(self._stopped)
+        return f"{Command('mkdir', '-p', stopped)} && {Command('mv', str(self._started / self._name), stopped)}"
 
     def describe(self) -> str:
         return f"its manifest is in {self._started if self.is_started() else self._stopped}"

@@ -5,9 +5,12 @@ from __future__ import annotations
 import grp
 import ipaddress
 import json
+import os
 import pwd
 import subprocess
+from collections.abc import Iterable
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from dcos_etcd.exceptions import DiscoveryError
 
@@ -61,6 +64,18 @@ def read_unit_log(unit: str, since: float, count: int) -> list[tuple[int, str]]:
         return []
 
 
+def read_version(program: str, user: tuple[int, int]) -> str:
+    """Return what a program prints for `--version`. Root runs it as `user`, who may be able to change the file."""
+    ids = {"user": user[0], "group": user[1], "extra_groups": []} if os.geteuid() == 0 else {}
+    try:
+        done = subprocess.run(  # noqa: S603
+            [program, "--version"], env={}, cwd="/", capture_output=True, timeout=_TIMEOUT, check=False, **ids
+        )  # type: ignore[call-overload]
+    except (OSError, ValueError, subprocess.TimeoutExpired):
+        return ""
+    return str(done.stdout.decode(errors="replace"))
+
+
 def can_access(path: Path, test: str, user: int, groups: list[int]) -> bool:
     """Return whether `test -r` or `test -w` succeeds for another user. The caller must be root."""
     command = ["/bin/sh", "-c", 'test "$0" "$1"', test, str(path)]
@@ -91,6 +106,13 @@ def _run(root: Path, words: tuple[str, ...], name: str = "systemctl") -> subproc
         raise DiscoveryError(f"'{name} {' '.join(words)}' did not finish within {_TIMEOUT} s") from None
     except OSError as error:
         raise DiscoveryError(f"{program} could not be run: {error.strerror}") from None
+
+
+def url_hosts(urls: Iterable[str]) -> list[str]:
+    try:
+        return [host for url in urls if (host := urlsplit(url).hostname)]
+    except ValueError:
+        return []
 
 
 def is_loopback(host: str) -> bool:

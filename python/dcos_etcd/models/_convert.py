@@ -5,7 +5,8 @@ from dataclasses import is_dataclass
 from datetime import datetime, timezone
 from functools import cache
 from pathlib import Path, PosixPath
-from typing import Any, TypeVar, get_args, get_origin, get_type_hints
+from types import UnionType
+from typing import Any, TypeVar, Union, get_args, get_origin, get_type_hints
 
 Model = TypeVar("Model")
 
@@ -18,12 +19,14 @@ def build_model(model: type[Model], core_data: object) -> Model:
 
 
 @cache
-def _converter(expected_type: Any) -> Callable[[Any], Any]:  # noqa: ANN401 - any type of a field
+def _converter(expected_type: Any) -> Callable[[Any], Any]:  # noqa: ANN401, PLR0911 - any type of a field
     """Return the function that converts data of the core to a value of the given type."""
     arguments = get_args(expected_type)
     if type(None) in arguments:
         convert = _converter(arguments[0])
         return lambda value: None if value is None else convert(value)
+    if get_origin(expected_type) in (Union, UnionType) and is_dataclass(arguments[-1]):
+        return _union_converter(arguments[0], arguments[-1])
     if get_origin(expected_type) is tuple:
         convert = _converter(arguments[0])
         return lambda values: tuple(map(convert, values))
@@ -36,6 +39,12 @@ def _converter(expected_type: Any) -> Callable[[Any], Any]:  # noqa: ANN401 - an
     if expected_type is datetime:
         return _parse_time
     return _to_path if expected_type is Path else lambda value: value
+
+
+def _union_converter(usual: Any, other: Any) -> Callable[[Any], Any]:  # noqa: ANN401 - any types
+    """A value is of the `other` type if it has exactly its fields."""
+    names, to_usual, to_other = get_type_hints(other).keys(), _converter(usual), _converter(other)
+    return lambda value: to_other(value) if isinstance(value, dict) and value.keys() == names else to_usual(value)
 
 
 class UrlPath(PosixPath):

@@ -22,6 +22,8 @@ class PeerSetup:
         compares_hashes: True if it asks the other members for their hashes before it serves.
         certificates: The files with its certificates and CAs, for members and for clients.
         forces_new_cluster: True if it drops all other members at its start.
+        is_strict: False if it changes the members without a check of their health.
+        serves_v2: True if it has the v2 API, whose keys are in no snapshot.
     """
 
     listen_urls: tuple[str, ...]
@@ -32,6 +34,8 @@ class PeerSetup:
     compares_hashes: bool = False
     certificates: tuple[str, ...] = ()
     forces_new_cluster: bool = False
+    is_strict: bool = True
+    serves_v2: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -53,6 +57,8 @@ class MemberSetup:
         warnings: What an operator should know before a recovery.
         others: The sources of other members on this machine, which were not chosen.
         peer: The settings for the connections between the members, or `None` if they are unknown.
+        wal_dir: The directory of the WAL, or `None` if it is in the data directory.
+        program: The path of etcd, or the image of its container. `None` if it is unknown.
     """
 
     kind: Kind
@@ -69,3 +75,5 @@ class MemberSetup:
     warnings: tuple[str, ...] = ()
     others: tuple[str, ...] = ()
     peer: PeerSetup | None = field(default=None, compare=False, repr=False)
+    wal_dir: Path | None = field(default=None, compare=False, repr=False)
+    program: str | None = field(default=None, compare=False, repr=False)

@@ -19,6 +19,7 @@ class Launch:
         directory: Its working directory.
         mounts: The directory of the host for each directory that is mounted into the process.
         in_container: True if the process sees only the mounted files of the host.
+        image: The image of its container, if that is known.
         host_network: False if the process has its own network addresses.
         user: The name or number of its user. Empty for root, or for the user of an image.
         group: The name or number of its group. Empty for the group of the user.
@@ -31,6 +32,7 @@ class Launch:
     directory: str = "/"
     mounts: dict[str, str] = field(default_factory=dict)
     in_container: bool = False
+    image: str = ""
     host_network: bool = True
     user: str = ""
     group: str = ""

@@ -33,6 +33,7 @@ def describe(machine: Machine, settings: Settings, kind: Kind, starter: str) -> 
     data_dir = machine.path(_printable(launch.host_path(inner) or inner))
     url, tls, unusable = choose_access(machine, settings, data_dir)
     owner = _choose_owner(machine, launch, data_dir)
+    wal_dir = settings["wal-dir"] and launch.host_path(settings["wal-dir"])
     reasons = [*_find_obstacles(settings), unusable]
     if owner is None:
         reasons.append(f"runs as the user {launch.user}, which does not exist; create this user")
@@ -48,6 +49,8 @@ def describe(machine: Machine, settings: Settings, kind: Kind, starter: str) -> 
         obstacles=tuple(_printable(f"the etcd of {source} {reason}") for reason in reasons if reason),
         warnings=tuple(f"the etcd of {source} {reason}" for reason in _find_warnings(settings)),
         peer=describe_peer(machine, settings),
+        wal_dir=machine.path(_printable(wal_dir)) if wal_dir else None,
+        program=_printable(launch.image if launch.in_container else launch.words[0]) or None,
     )
 
 

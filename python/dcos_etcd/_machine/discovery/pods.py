@@ -152,6 +152,7 @@ def _to_launch(pod: dict[str, Any] | None, container: object) -> Launch:
         directory=str(dig(container, "workingDir") or "/"),
         mounts=mounts,
         in_container=True,
+        image=str(dig(container, "image") or ""),
         host_network=dig(pod, "spec", "hostNetwork") is True,
         user=identity("runAsUser"),
         group=identity("runAsGroup"),

@@ -59,8 +59,15 @@ def read_dcos(machine: Machine) -> MemberSetup:
         owner = local_master.etcd_owner(master)
     except DcosError as error:
         raise DiscoveryError(error.message) from None
+    setup = describe_master(master, owner)
+    unit = units.read_unit(machine, DCOS_UNIT)
+    masked = [_masked(unit)] if unit and unit.is_masked else []
+    return replace(setup, obstacles=(*masked, *process.compare(setup, None)))
+
+
+def describe_master(master: local_master.LocalMaster, owner: tuple[int, int]) -> MemberSetup:
     tls = master.tls
-    setup = MemberSetup(
+    return MemberSetup(
         kind="dcos",
         source="the settings of this DC/OS master",
         name=local_master.member_name(master.address),
@@ -74,10 +81,8 @@ def read_dcos(machine: Machine) -> MemberSetup:
             listen_urls=(local_master.peer_url(master.address),),
             certificates=(str(tls.cacert), str(tls.cert)) if tls else (),
         ),
+        program=str(master.root / "opt/mesosphere/bin/etcd"),
     )
-    unit = units.read_unit(machine, DCOS_UNIT)
-    masked = [_masked(unit)] if unit and unit.is_masked else []
-    return replace(setup, obstacles=(*masked, *process.compare(setup, None)))
 
 
 def _read_member(machine: Machine, unit: units.Unit, *, is_named: bool) -> MemberSetup | None:
@@ -136,7 +141,8 @@ def _check_access(machine: Machine, unit: units.Unit, settings: Settings, setup:
     groups += [one for one in named if one is not None]
     names = (f"{side}{kind}-file" for side in ("", "peer-") for kind in ("cert", "key", "trusted-ca"))
     wanted = {settings[name]: "-r" for name in names if settings[name]}
-    if not values.get("StateDirectory"):
+    # A directory of root, such as a new mount point, gets its owner with the new data.
+    if not values.get("StateDirectory") and (machine.owner(setup.data_dir) or (0, 0))[0] != 0:
         wanted[settings["data-dir"]] = "-w"
     for name, test in wanted.items():
         path = launch.absolute(name)

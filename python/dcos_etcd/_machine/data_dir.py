@@ -1,0 +1,62 @@
+"""Reads the data directory of this machine's member, and the processes that use it."""
+
+from __future__ import annotations
+
+import os
+import time
+from contextlib import suppress
+from pathlib import Path
+
+from dcos_etcd import _core
+from dcos_etcd._calls.tasks import run_quietly
+from dcos_etcd.models import DataDirInspection
+
+WAL_SPACE = 140 << 20
+"""Bytes for the two first segments of a WAL, and for the small files of a member."""
+
+
+def read_data(data_dir: Path, wal_dir: Path | None = None, *, check_pages: bool = False) -> DataDirInspection:
+    task = _core.inspect_member_dir(str(data_dir), wal_dir=str(wal_dir) if wal_dir else None, check_pages=check_pages)
+    return run_quietly(DataDirInspection, task)
+
+
+def inspect(data_dir: Path) -> DataDirInspection | None:
+    """Read a data directory. Returns `None` if it can't be read, because such data must still be replaceable."""
+    try:
+        return read_data(data_dir)
+    except OSError:
+        return None
+
+
+def nearest_dir(path: Path) -> Path:
+    """Return the directory itself, or its nearest parent that exists."""
+    return next(one for one in (path, *path.parents) if one.is_dir())
+
+
+def is_missing(path: Path) -> bool:
+    """Return whether a file is known not to exist."""
+    try:
+        path.stat()
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
+
+
+def find_deleted_database() -> int | None:
+    """Return the number of the descriptor under which a process still has a deleted database open."""
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            for link in (process / "fd").iterdir():
+                with suppress(OSError):
+                    if str(link.readlink()).endswith("/member/snap/db (deleted)"):
+                        return int(link.name)
+    return None
+
+
+def read_age(pid: int) -> float | None:
+    """Return the seconds for which a process has run."""
+    try:
+        ticks = int(Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[19])
+    except (OSError, ValueError, IndexError):
+        return None
+    return time.clock_gettime(time.CLOCK_BOOTTIME) - ticks / os.sysconf("SC_CLK_TCK")
