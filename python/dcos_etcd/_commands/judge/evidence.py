@@ -1,0 +1,192 @@
+"""What is known about one member. Each part can be `Unknown`, which is neither true nor false.
+
+An agent sends these values to the coordinator, so a field that is added needs a default.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Literal, NoReturn
+
+from dcos_etcd.models import Finding, Member
+
+
+@dataclass(frozen=True, slots=True)
+class Unknown:
+    """Stands for a part that was not read, or could not be."""
+
+    reason: str
+
+    def __bool__(self) -> NoReturn:
+        raise TypeError(f"an unknown value is neither true nor false ({self.reason})")
+
+
+NOT_ASKED = Unknown("it was not examined")
+
+Answer = Literal["serves", "follows", "stuck", "no-quorum", "denies", "hangs", "refuses", "times-out"]
+"""`follows` is a learner with a leader, and `stuck` answers reads but applies no write. `hangs` has an open port."""
+
+Process = Literal["running", "starting", "restarting", "failed", "stopped"]
+"""`starting` has run only for seconds. `restarting` does not run now, but its manager keeps starting it."""
+
+Database = Literal["whole", "unchecked", "damaged", "deleted", "none"]
+"""The pages of an `unchecked` one were not read. etcd still serves a `deleted` one. `none` has no log either."""
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """Consecutive entries of one leader, as `Run` in the core. The term is 0 if it is unknown."""
+
+    first: int
+    last: int
+    term: int
+    mark: int | None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Log:
+    """The raft log of a member, from its WAL. If the database is ahead of the WAL, it is the position of the database.
+
+    Attributes:
+        write: The index of the last write of a client, or 0 if the runs have none.
+        committed_write: The same for the writes that are known to be committed.
+        is_whole: False if the WAL is damaged, or has lost its end.
+    """
+
+    runs: tuple[Run, ...] = ()
+    write: int = 0
+    committed_write: int = 0
+    is_whole: bool = True
+
+    @property
+    def end(self) -> tuple[int, int]:
+        """The last term and index. In an election, the higher pair wins."""
+        return (self.runs[-1].term, self.runs[-1].last) if self.runs else (0, 0)
+
+    def find_run(self, index: int) -> Run | None:
+        return next((run for run in reversed(self.runs) if run.first <= index <= run.last and run.term), None)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Ids:
+    """Who a member is, and whom it lists.
+
+    Attributes:
+        unstarted: The ids of the members that its cluster has never heard from. Only an etcd that runs shows them.
+        former: The ids of the clusters that a recovery has replaced by this data.
+    """
+
+    cluster: str
+    member: str
+    members: tuple[Member, ...]
+    unstarted: tuple[str, ...] = ()
+    former: tuple[str, ...] = ()
+
+    @property
+    def voters(self) -> tuple[Member, ...]:
+        return tuple(one for one in self.members if not one.is_learner)
+
+    def lists(self, other: Ids) -> bool:
+        return self.cluster == other.cluster and any(one.id == other.member for one in self.members)
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Settings:
+    """How the machine is set up.
+
+    Attributes:
+        faults: What keeps etcd from working, and is repaired in place.
+        is_moved: True if the cluster lists other peer URLs than those at which the member listens.
+        is_strict: False if `strict-reconfig-check` is off.
+    """
+
+    faults: tuple[Finding, ...] = ()
+    is_moved: bool = False
+    is_strict: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class Keys:
+    """Members with the same `group` have the same keys. `is_ahead` has more revisions after the same entries."""
+
+    group: int
+    is_ahead: bool = False
+
+
+@dataclass(frozen=True, kw_only=True, slots=True, eq=False)
+class Evidence:
+    """One machine of the cluster.
+
+    Attributes:
+        endpoint: Its client URL, as the examining machine reaches it.
+        version: The version of its program, which need not run.
+        revision: The revision that etcd reports, or else an upper limit from its data.
+        applied: The raft index that its database has.
+        is_held: True if the members that serve were found to have its last writes.
+        has_crashed: True if etcd has ended with a panic about its data.
+        unreached: The peer URLs at which its connections time out or are rejected.
+        is_gone: True if the operator says that the machine will not come back.
+        damage: The defects of its data, as text.
+        state: What its manager and its log say, as text.
+    """
+
+    host: str
+    name: str
+    peer_urls: tuple[str, ...]
+    endpoint: str = ""
+    answer: Answer | Unknown = NOT_ASKED
+    process: Process | Unknown = NOT_ASKED
+    version: tuple[int, ...] | Unknown = NOT_ASKED
+    settings: Settings | Unknown = NOT_ASKED
+    ids: Ids | Unknown = NOT_ASKED
+    database: Database | Unknown = NOT_ASKED
+    log: Log | Unknown = NOT_ASKED
+    revision: int | Unknown = NOT_ASKED
+    applied: int | Unknown = NOT_ASKED
+    keys: Keys | Unknown = NOT_ASKED
+    is_held: bool = False
+    has_crashed: bool = False
+    unreached: tuple[str, ...] = ()
+    is_gone: bool = False
+    damage: str = ""
+    state: str = ""
+
+    @property
+    def is_running(self) -> bool:
+        """True if etcd is known to run."""
+        return self.process in ("running", "starting")
+
+    @property
+    def is_examined(self) -> bool:
+        """True if it is known whether etcd runs with this data, or could start with it."""
+        return not isinstance(self.database, Unknown) and (self.database != "unchecked" or self.is_running)
+
+    @property
+    def is_damaged(self) -> bool:
+        """True if the database or the log is known to be damaged."""
+        return self.database == "damaged" or (isinstance(self.log, Log) and not self.log.is_whole)
+
+    @property
+    def is_moved(self) -> bool:
+        return isinstance(self.settings, Settings) and self.settings.is_moved
+
+    @property
+    def has_keys(self) -> bool:
+        """True if it is known to have stored a key."""
+        is_written = isinstance(self.log, Log) and self.log.write > 0
+        return is_written or (isinstance(self.revision, int) and self.revision > 1)
+
+    @property
+    def is_blank(self) -> bool:
+        """True if it is known to have never stored a key."""
+        return self.database == "none" or (isinstance(self.revision, int) and not self.has_keys)
+
+    def find_in(self, ids: Ids) -> Member | None:
+        """Return this member in the list of another. Without ids of its own, the address counts."""
+        if isinstance(self.ids, Ids):
+            return next((one for one in ids.members if one.id == self.ids.member and ids.lists(self.ids)), None)
+        return self.find_at(ids)
+
+    def find_at(self, ids: Ids) -> Member | None:
+        """Return the member that another lists at the address of this one."""
+        return next((one for one in ids.members if not set(one.peer_urls).isdisjoint(self.peer_urls)), None)
