@@ -1,0 +1,1 @@
+"""Tests of the judgment of a broken cluster, without servers."""

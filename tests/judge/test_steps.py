@@ -1,0 +1,143 @@
+"""Single rules of the judge, for the parts of the evidence that the model does not vary."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from dcos_etcd._base.output.formats import to_json_value
+from dcos_etcd._commands.judge import copies
+from dcos_etcd._commands.judge.evidence import Evidence, Keys, Log, Run, Settings, Unknown
+from dcos_etcd._commands.judge.steps import judge
+from dcos_etcd.models import Member
+from dcos_etcd.models._convert import build_model
+from judge.model import World
+
+STRICT, LENIENT = (3, 5, 29), (3, 5, 30)
+
+
+def see(*states, version=LENIENT):
+    return World.create(states, version).see_all()
+
+
+def list_steps(members, **options):
+    return [(step.action, step.member and step.member.name) for step in judge(members, **options).steps]
+
+
+def test_an_unknown_part_is_neither_true_nor_false():
+    with pytest.raises(TypeError, match="neither true nor false"):
+        bool(Evidence(host="a", name="a", peer_urls=()).log)
+
+
+def test_evidence_passes_through_json_with_its_unknown_parts():
+    for one in see("running", "no WAL", "off"):
+        sent = build_model(Evidence, json.loads(json.dumps(to_json_value(one))))
+
+        assert (sent.ids, sent.log, sent.revision, sent.version) == (one.ids, one.log, one.revision, one.version)
+
+
+def test_a_denied_login_comes_before_a_recovery():
+    first, second, lost = see("running", "running", "no data")
+
+    assert list_steps([replace(first, answer="denies"), replace(second, answer="denies"), lost]) == [("log-in", "m1")]
+
+
+def test_a_member_with_other_entries_in_the_same_term_is_not_started():
+    *others, stopped = see("running", "running", "stopped")
+    other_write = Log(runs=(Run(1, 1, 1, 0), Run(2, 6, 2, 7)), write=6, committed_write=6)
+
+    [step] = judge([*others, replace(stopped, log=other_write)]).steps
+
+    assert (step.action, step.problem.id, step.loss.is_fork) == ("replace", "own-writes", True)
+
+
+def test_a_start_names_a_log_that_could_not_be_compared():
+    *others, stopped = see("running", "running", "stopped")
+    purged = [replace(one, log=Log(runs=(Run(900, 999, 9, None),), write=999), revision=999) for one in others]
+
+    [step] = judge([*purged, stopped]).steps
+
+    assert (step.action, type(step.loss)) == ("start", Unknown)
+    assert judge([*purged, replace(stopped, is_held=True)]).steps[0].loss is None
+
+
+@pytest.mark.parametrize(
+    ("states", "uncompared"),
+    [
+        (("stopped", "behind", "no data"), []),
+        (("running", "running", "no data"), []),
+        (("behind", "no data", "no data"), ["m2", "m3"]),
+        (("behind", "no WAL", "gone"), ["m2", "m3"]),
+        (("no WAL",), ["m1"]),
+    ],
+)
+def test_a_loss_is_known_only_if_each_majority_has_a_compared_log(states, uncompared):
+    members = see(*states)
+
+    assert copies.find_uncompared(members[0], members) == uncompared
+
+
+@pytest.mark.parametrize(
+    ("version", "is_strict", "first"),
+    [
+        (STRICT, True, [("remove", "m5")]),
+        ((3, 6, 10), True, [("remove", "m5")]),
+        (STRICT, False, []),
+        (LENIENT, True, []),
+    ],
+)
+def test_a_second_dead_voter_is_removed_first_if_etcd_would_refuse_the_learner(version, is_strict, first):
+    members = see("running", "running", "running", "no data", "no data", version=version)
+    members = [replace(one, settings=Settings(is_strict=is_strict)) for one in members]
+
+    assert list_steps(members, replacing=members[3]) == [*first, ("replace", "m4")]
+
+
+def test_an_older_program_is_upgraded_before_the_member_is_replaced():
+    *others, lost = see("running", "running", "no data")
+
+    assert list_steps([*others, replace(lost, version=(3, 4, 23))]) == [("upgrade", "m3")]
+    assert list_steps([*others, replace(lost, version=(3, 6, 0))]) == [("replace", "m3")]
+
+
+def test_a_learner_is_promoted_or_removed():
+    learner = Member(id="m4", name="", peer_urls=("m4",), is_learner=True)
+    absent = Evidence(host="m4", name="", peer_urls=("m4",), answer="times-out")
+
+    def add(unstarted):
+        members = see("running", "running", "running")
+        return [
+            replace(one, ids=replace(one.ids, members=(*one.ids.members, learner), unstarted=unstarted))
+            for one in members
+        ]
+
+    assert list_steps([*add(("m4",)), absent]) == [("remove", "")]
+    assert list_steps([*add(()), replace(absent, name="m4", answer="follows")]) == [("promote", "m4")]
+
+
+@pytest.mark.parametrize(
+    ("keys", "damaged", "steps"),
+    [
+        ((Keys(0), Keys(0), Keys(1)), (), [("replace", "m3")]),
+        ((Keys(0), Keys(0), Keys(1, is_ahead=True)), (), [("choose", None)]),
+        ((Keys(0), Keys(1), Keys(2)), (), [("choose", None)]),
+        ((Keys(0), Keys(1), Keys(1)), ("m2", "m3"), [("stop", "m2"), ("stop", "m3")]),
+    ],
+)
+def test_of_different_keys_those_of_an_intact_majority_are_right(keys, damaged, steps):
+    members = [
+        replace(one, keys=group, database="damaged" if one.name in damaged else "whole")
+        for one, group in zip(see("running", "running", "running"), keys, strict=True)
+    ]
+
+    assert list_steps(members) == steps
+
+
+def test_a_member_that_runs_without_an_answer_gets_time_and_is_then_replaced():
+    *others, stopped = see("running", "running", "stopped")
+    hanging = replace(stopped, answer="hangs", process="running")
+
+    assert list_steps([*others, replace(hanging, process="starting")]) == [("wait", "m3")]
+    assert list_steps([*others, hanging]) == [("replace", "m3")]
