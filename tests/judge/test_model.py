@@ -1,0 +1,135 @@
+"""Follows the steps of the judge in every combination of member states, and checks its rules on the model."""
+
+from __future__ import annotations
+
+import itertools
+import random
+
+import pytest
+
+from dcos_etcd._commands.judge.copies import Gap
+from dcos_etcd._commands.judge.steps import judge
+from judge.model import STATES, World
+
+STRICT, LENIENT = (3, 4, 23), (3, 6, 16)
+
+
+def list_cases(size):
+    """The order of the members only breaks ties, so each combination has one, by chance."""
+    dice = random.Random(size)
+    cases = list(itertools.combinations_with_replacement(STATES, size))
+    for states in cases if size < 5 else dice.sample(cases, 400):
+        if set(states) != {"gone"}:
+            yield dice.sample(states, size), dice.choice((STRICT, LENIENT))
+
+
+def take(world, verdict, step):
+    """Do what a step says. Returns true if it names a loss."""
+    machine = step.member and world.find(step.member)
+    helper = next((world.find(one) for one in verdict.serving if one is not step.member), None)
+    if step.action == "gather":
+        for one in map(world.find, step.unknown):
+            world.without |= {one.name} if one.power == "gone" else set()
+            one.power = "on" if one.power == "off" else one.power
+    elif step.action == "repair":
+        machine.is_full = False
+    elif step.action == "reconnect":
+        for one in world.machines:
+            one.is_cut = False
+    elif step.action in ("remove", "replace"):
+        machine.power, machine.is_cut = ("on", False) if step.action == "replace" else (machine.power, machine.is_cut)
+        getattr(world, step.action)(machine, helper)
+    elif step.action in ("recover", "salvage", "back-up", "restore"):
+        assert step.action == "salvage" or not machine or machine.damage in (None, "deleted")
+        world.recover(machine.writes if machine else {"a"})
+    else:
+        getattr(world, step.action)(machine)
+    if step.starts:
+        world.start(machine)
+    world.settle()
+    return step.loss is not None or step.action in ("restore", "back-up")
+
+
+def repair(world):
+    """Follow the first step for all members until the cluster is healthy. Returns the steps, and the named loss."""
+    steps, named = [], set()
+    while not world.is_healthy:
+        verdict, stored = judge(world.see_all()), world.stored
+        if not verdict.steps:  # a gone member is no longer listed
+            break
+        step = verdict.steps[0]
+        steps.append((step.action, step.member and step.member.name))
+        assert len(steps) <= 3 * len(world.machines) + 2, steps
+        is_named = take(world, verdict, step)
+        assert is_named or stored <= world.stored, steps
+        named |= stored - world.stored
+    assert world.is_healthy, steps
+    assert {step.action for step in judge(world.see_all()).steps} <= {"gather"}
+    return steps, named
+
+
+def check_local_steps(world, steps):
+    """The step that one machine sees is safe, and does what the diagnosis of all members does with that member."""
+    for machine in (one for one in world.machines if one.power == "on"):
+        tried = world.copy()
+        verdict = judge(world.see_from(machine))
+        if not verdict.steps or verdict.steps[0].action == "gather":
+            continue
+        step = verdict.steps[0]
+        if step.action == "replace":  # `replace-member` has all evidence, and refuses to drop writes
+            members = world.see_all()
+            [planned] = judge(members, replacing=next(one for one in members if one.name == machine.name)).steps[-1:]
+            if isinstance(planned.loss, Gap):
+                continue
+        assert take(tried, verdict, step) or world.stored <= tried.stored, (machine.name, step.action)
+        is_rebuilt = any(action in ("recover", "salvage", "back-up") for action, _ in steps)
+        assert is_rebuilt or step.action == "reconnect" or (step.action, step.member and step.member.name) in steps
+
+
+def check_case(states, version):
+    world = World.create(states, version)
+    start, stored = world.copy(), world.stored
+    is_preventable = any(one.power != "gone" and stored <= one.writes for one in world.machines)
+
+    steps, named = repair(world)
+
+    kept = world.machines[0].writes if world.machines[0].power == "on" else world.stored
+    assert stored - kept <= named, steps
+    assert not (is_preventable and named), steps
+    check_local_steps(start, steps)
+    return steps
+
+
+@pytest.mark.parametrize("size", [1, 3, 5])
+def test_each_state_ends_healthy_without_a_loss_that_is_not_named(size):
+    failures = []
+    for states, version in list_cases(size):
+        try:
+            check_case(states, version)
+        except AssertionError as error:  # noqa: PERF203
+            failures.append(f"{states} on {version}: {str(error).splitlines()[0]}")
+
+    assert not failures, "\n".join([f"{len(failures)} states fail", *failures[:25]])
+
+
+@pytest.mark.parametrize("state", [state for state in STATES if state not in ("off", "gone", "forced")])
+def test_one_broken_member_of_three_takes_one_step_from_its_own_machine(state):
+    world = World.create(["running", "running", state], STRICT)
+    verdict = judge(world.see_from(world.machines[2]))
+    if state == "cut off":  # it can't tell a partition from machines that are off
+        verdict = judge(world.see_all())
+
+    for step in verdict.steps[:1]:
+        take(world, verdict, step)
+
+    assert world.is_healthy or (state, verdict.steps[0].action) == ("unanswered write", "gather")
+
+
+@pytest.mark.parametrize("size", [1, 3, 5])
+def test_a_majority_with_whole_data_is_started_and_not_recovered(size):
+    for others in itertools.combinations_with_replacement(STATES, size // 2):
+        if not {"forced", "deleted files", "began anew", "cut off"} & set(others):
+            steps = check_case([*["stopped"] * (size // 2 + 1), *others], LENIENT)
+
+            assert "start" in dict(steps), others
+            assert not {"recover", "salvage"} & {*dict(steps)}, others
