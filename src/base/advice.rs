@@ -36,8 +36,6 @@ pub enum Need {
     Endpoints,
     /// The certificates and the user, as variables.
     Login,
-    /// The flags with which `recover` reaches the members.
-    Members,
 }
 
 /// A program with its arguments, which are not quoted.

@@ -26,6 +26,7 @@ pub use connect::{Connection, EndpointConnector};
 pub use failure::{FailureKind, RequestFailure, RequestResult};
 pub use keys::ClusterKeyReader;
 pub use membership::{MemberChange, change_members};
+pub(crate) use peer::open_port;
 pub use peer::{PeerProbe, Reach, probe_peer};
 pub use probe::{MemberProbe, probe_member};
 pub use requests::{ClusterMetadata, hash_kv, member_list};

@@ -91,7 +91,8 @@ pub async fn probe_peer(url: &str, tls: &TlsOptions, timeout: Duration) -> Resul
     }
 }
 
-async fn open_port(url: &str, timeout: Duration) -> std::io::Result<()> {
+/// Opens a TCP connection to the host and port of a URL, and closes it.
+pub(crate) async fn open_port(url: &str, timeout: Duration) -> std::io::Result<()> {
     let address = url.split_once("://").map_or(url, |(_, address)| address);
     tokio::time::timeout(timeout, tokio::net::TcpStream::connect(address)).await?.map(drop)
 }

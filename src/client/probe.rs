@@ -23,6 +23,8 @@ pub struct MemberProbe {
     pub leader: Option<String>,
     /// Newest revision of the member.
     pub revision: Option<i64>,
+    /// Raft index of the last entry that the member has applied.
+    pub applied_index: Option<u64>,
     /// Version of etcd.
     pub version: Option<String>,
     /// True if the member is a learner. A learner refuses the read that shows a quorum.
@@ -74,6 +76,7 @@ impl MemberProbe {
             self.leader = (status.leader != 0).then(|| hex_id(status.leader));
             self.version = Some(status.version.clone());
             self.is_learner = status.is_learner;
+            self.applied_index = Some(status.raft_applied_index);
         }
         if let Some(reason) = connection.login_failure() {
             self.error = Some(reason.to_string());

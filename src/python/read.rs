@@ -1,6 +1,7 @@
 //! The Python functions that open and create snapshot files, and the classes `SnapshotReader` and `KeyCursor`. A
 //! reader is an open snapshot, and a cursor returns its keys in order.
 
+use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -278,6 +279,20 @@ impl PySnapshotReader {
                 ControlFlow::Continue(())
             })?;
             Ok(versions)
+        }))
+    }
+
+    /// Creates a task that returns the newest versions and deletions without their values, oldest first.
+    fn last_versions(&self, py: Python<'_>, count: usize) -> PyResult<PyStartableTask> {
+        let mut scan = RevisionScan::all(self.reader(py)?, KeyRange::with_prefix(b""));
+        Ok(PyStartableTask::blocking(move |reporter| {
+            let mut versions = VecDeque::new();
+            scan.visit(reporter, &mut |stored| {
+                versions.push_back(KeyVersion { value: Vec::new(), ..KeyVersion::from(&stored) });
+                versions.drain(..versions.len().saturating_sub(count));
+                ControlFlow::Continue(())
+            })?;
+            Ok(Vec::from(versions))
         }))
     }
 

@@ -84,10 +84,11 @@ def test_restore_names_the_data_for_the_other_members(name):
     assert (os.path.basename(path), flags) == (name, ["--prefix", f"/{name}"])  # noqa: PTH119
 
 
-def test_diagnostic_passes_the_user_to_recover(name):
+def test_diagnostic_passes_the_user_to_the_next_command(name):
     done = call_main("diagnostic", "--endpoints=http://127.0.0.1:1", "--user", f"{name}:secret")
 
-    assert paste(find("(dcos-etcdctl recover BACKUP.*)", done.stdout)) == ["recover", "BACKUP", f"--user={name}"]
+    pasted = paste(find("(dcos-etcdctl diagnostic --all-members.*)", done.stdout))
+    assert pasted == ["diagnostic", "--all-members", f"--user={name}"]
 
 
 def test_a_file_with_two_snapshots_offers_a_path_for_each(name):

@@ -248,6 +248,18 @@ def restart_a_stopped_member_with_its_own_address(tester: AdviceTester) -> None:
     stopped.restart()
 
 
+@follows_advice_of("peer-url-unused")
+def listen_at_the_listed_peer_url_again(tester: AdviceTester) -> None:
+    moved = find_follower(tester.start_cluster())
+    moved.extra_args = [f"--listen-peer-urls={tester.cluster._make_member().peer_url}"]
+    moved.restart()
+
+    tester.wait_for_advice("peer-url-unused", "check its --listen-peer-urls")
+    assert not tester.diagnose().healthy
+    moved.extra_args = []
+    moved.restart()
+
+
 @follows_advice_of("member-unreachable", "member-is-learner")
 def replace_a_member_without_data(tester: AdviceTester) -> None:
     lost = tester.start_cluster().members[2]

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
 from dcos_etcd._base import compat
@@ -24,7 +25,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from dcos_etcd._calls.arguments import Duration
-    from dcos_etcd.models import Finding, Tls
+    from dcos_etcd._commands.judge.sources import Answers
+    from dcos_etcd.models import Tls
 
 
 @make_blocking
@@ -56,35 +58,39 @@ def diagnose(
 
 
 def build_diagnosis(result: dict[str, Any]) -> Diagnosis:
-    """Convert the result of the core. Its advice becomes text, with the flags of the user."""
-    findings = [one | {"advice": format_steps(one["advice"])} for one in result["findings"]]
-    for finding in findings:
-        finding.pop("repair", None)  # only for `diagnose_with_repairs`
-    return build_model(Diagnosis, result | {"findings": findings})
+    """Convert the result of the core, and add the repairs to its findings."""
+    if not (result["findings"] and result.get("details")):
+        return _convert(result)
+    from dcos_etcd._commands.judge import by_hand, sources, steps  # noqa: PLC0415 - slow, and mostly not needed
+
+    answers = _to_answers(result)
+    repairs = by_hand.ByHand(answers, steps.judge(sources.from_answers(answers)))
+    return replace(answers.diagnosis, findings=tuple(repairs.complete()))
 
 
-class Repair(NamedTuple):
-    """The repair and the steps of a finding of the core. Members change only if the cluster keeps its quorum."""
-
-    action: Literal["add", "remove", "replace", "restore", "rescue"] | None = None
-    member_id: str | None = None
-    steps: tuple[Any, ...] = ()
-
-
-def diagnose_with_repairs(
-    access: ClusterAccess, expected: Iterable[str], expect_flag: str
-) -> tuple[Diagnosis, dict[Finding, Repair]]:
-    """Diagnose a cluster without a look at this machine, and also return the repair of each finding."""
-
-    def build(result: dict[str, Any]) -> tuple[Diagnosis, dict[Finding, Repair]]:
-        diagnosis = build_diagnosis(result)
-        repairs = (Repair(**one["repair"] or {}, steps=tuple(one["advice"])) for one in result["findings"])
-        return diagnosis, dict(zip(diagnosis.findings, repairs, strict=True))
-
+def ask_cluster(access: ClusterAccess, expected: Iterable[str] = (), expect_flag: str = "") -> Answers:
+    """Diagnose a cluster without a look at this machine. The findings have no repairs."""
     core_task = _core.diagnose_cluster(
         access=access, expected_members=list(expected), expect_flag=expect_flag, refuse_unknown_members=True
     )
-    return StartableTask(core_task, build).run()
+    return StartableTask(core_task, _to_answers).run()
+
+
+def _convert(result: dict[str, Any]) -> Diagnosis:
+    """The advice becomes text, with the flags of the user."""
+    findings = [_omit(one, "member_id") | {"advice": format_steps(one["advice"])} for one in result["findings"]]
+    return build_model(Diagnosis, _omit(result, "details") | {"findings": findings})
+
+
+def _omit(values: dict[str, Any], name: str) -> dict[str, Any]:
+    return {key: value for key, value in values.items() if key != name}
+
+
+def _to_answers(result: dict[str, Any]) -> Answers:
+    from dcos_etcd._commands.judge.sources import Answers, Details  # noqa: PLC0415 - slow, and mostly not needed
+
+    subjects = tuple(one["member_id"] for one in result["findings"])
+    return Answers(_convert(result), build_model(tuple[Details, ...], result["details"]), subjects)
 
 
 @make_blocking

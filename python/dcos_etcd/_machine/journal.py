@@ -49,6 +49,7 @@ class Target:
     Attributes:
         cluster_id: The id in the member's old data.
         base: The revision of that data after which its writes are lost. `None` if it has another history.
+        has_own_writes: True if that data has writes which the survivor lacks, and lacks some of the survivor's.
     """
 
     host: str
@@ -56,6 +57,7 @@ class Target:
     peer_urls: tuple[str, ...]
     cluster_id: str | None = None
     base: int | None = None
+    has_own_writes: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -81,10 +83,6 @@ class Log:
         """False if the WAL was not read, so that only the revision can be compared."""
         return self.end != (0, 0)
 
-    def is_overruled_by(self, other: Log) -> bool:
-        """Return whether a later leader may have replaced the last write of this log."""
-        return other.end[0] > self.end[0] and self.write[1] > self.committed and other.write != self.write
-
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Recovery:
@@ -99,6 +97,7 @@ class Recovery:
         survivor_log: The survivor's log when it was copied.
         source_ids: The ids of the cluster and of the members from which the new data comes.
         former_ids: The ids that this cluster and its members have had before.
+        uncompared: The old members that may have had more writes than the logs that were compared.
     """
 
     id: str
@@ -117,6 +116,7 @@ class Recovery:
     survivor_log: Log | None = None
     source_ids: tuple[str, ...] = ()
     former_ids: tuple[str, ...] = ()
+    uncompared: tuple[str, ...] = ()
 
     def lacks_write_of_survivor(self, log: Log) -> bool:
         return log.write[1] > (self.last_write_index or 0)

@@ -17,9 +17,20 @@ if TYPE_CHECKING:
 _PODS = Path("/var/log/pods")
 _MAX_LINES, _MAX_BYTES, _MAX_LENGTH = 1000, 1 << 20, 400
 
-_RANKS = {"fatal": 3, "panic": 3, "C": 3, "error": 2, "E": 2, "warn": 1, "W": 1}
-_PRIORITY_RANKS = {2: 3, 3: 2, 4: 1}
+_WARNING, _ERROR, _MANAGER, _FATAL = 1, 2, 3, 4
+_RANKS = {"fatal": _FATAL, "panic": _FATAL, "C": _FATAL, "error": _ERROR, "E": _ERROR, "warn": _WARNING, "W": _WARNING}
+_PRIORITY_RANKS = {2: _FATAL, 3: _ERROR, 4: _WARNING}
 """The ranks for the priorities of syslog, which etcd 3.4 passes to the journal."""
+_CONSOLE_LINE = re.compile(r"\d{4}-\S+\t(\w+)\t(?:[a-z]+\t)?\S+:\d+\t([^\t]*)(?:\t(\{.*\}))?")
+"""A line of `--log-format=console`: the time, the level, the place, the message and its fields."""
+_MANAGER_LINE = re.compile(r"process exited|timed out|OOM killer|oom-kill|Dependency failed|Failed to (?!start)")
+"""A line of systemd that says why a unit has ended."""
+_START_LINE = "starting (local )?member"
+"""etcd logs `restarting` if it has a WAL, and else `starting`."""
+_NOT_DATA = re.compile(
+    r"no space|permission denied|read-only|too many open|cannot allocate|input/output|downgrade|not supported|schema",
+    re.IGNORECASE,
+)
 _TEXT_LINE = re.compile(r"\S+ \S+ ([CEW]) \| (.*)")
 """A line of etcd 3.4."""
 _FATAL_LINE = re.compile(r"panic: |flag provided but not defined|invalid value |.*: Failed at step ")
@@ -35,11 +46,29 @@ def find_cause(setup: MemberSetup, since: float) -> str | None:
         parsed = [_parse(line, 0) for line in _read_pod(since)]
     else:
         lines = read_unit_log(setup.unit or "", since, _MAX_LINES)
-        parsed = [_parse(line, _PRIORITY_RANKS.get(priority, 0)) for priority, line in lines]
-    # What came before a start that succeeded is no cause.
+        parsed = [_parse_entry(priority, line) for priority, line in lines]
+    # What came before a start that succeeded is no cause, and neither are the runs before the last failure.
     start = max((number for number, (_, text) in enumerate(parsed) if "ready to serve client" in text), default=0)
+    end = max((number for number, (rank, _) in enumerate(parsed) if rank >= _MANAGER), default=0)
+    starts = (number for number, (rank, text) in enumerate(parsed[:end]) if not rank and text.startswith("Starting "))
+    start = max(start, max(starts, default=0))
     ranked = [(rank, number, text) for number, (rank, text) in enumerate(parsed[start:]) if rank]
+    # The panic of Go repeats the message of etcd without its error.
+    fatal = [text for rank, _, text in ranked if rank == _FATAL][-2:]
+    if fatal and fatal[-1].startswith("panic: ") and fatal[0].startswith(fatal[-1].removeprefix("panic: ")):
+        return f"panic: {fatal[0]}"[:_MAX_LENGTH]
     return max(ranked)[2][:_MAX_LENGTH] if ranked else None
+
+
+def has_begun_anew(unit: str, member_id: str, since: float) -> bool:
+    """Return whether etcd has created the data of a member that had run before. A replaced member has a new id."""
+    starts = [line for _, line in read_unit_log(unit, since, _MAX_LINES, _START_LINE) if member_id in line]
+    return any("restarting" not in line for line in starts[1:])
+
+
+def is_crash(line: str | None) -> bool:
+    """Return whether a line is a panic that the machine has not caused, so that it comes from the data."""
+    return line is not None and line.startswith("panic: ") and not _NOT_DATA.search(line)
 
 
 def _read_pod(since: float) -> list[str]:
@@ -54,17 +83,26 @@ def _read_pod(since: float) -> list[str]:
     return lines[-_MAX_LINES:]
 
 
+def _parse_entry(priority: int | None, line: str) -> tuple[int, str]:
+    if priority is None:
+        return (_MANAGER, f"systemd: {line}") if _MANAGER_LINE.search(line) else (0, line)
+    return _parse(line, _PRIORITY_RANKS.get(priority, 0))
+
+
 def _parse(line: str, rank: int) -> tuple[int, str]:
     """Return how grave a line is, and its message. Of two warnings, the one about a certificate names a cause."""
-    rank, text = 3 if _FATAL_LINE.match(line) else rank, line
+    rank, text = _FATAL if _FATAL_LINE.match(line) else rank, line
     if found := _TEXT_LINE.match(line):
         rank, text = _RANKS[found[1]], found[2]
     with suppress(ValueError, RecursionError, AttributeError):
-        fields = json.loads(line)
+        console = _CONSOLE_LINE.match(line)
+        fields = (
+            json.loads(console[3] or "{}") | {"level": console[1], "msg": console[2]} if console else json.loads(line)
+        )
         text = ": ".join(str(fields[name]) for name in ("msg", "error") if fields.get(name))
         rank = _RANKS.get(str(fields.get("level")), 0)
     if text.startswith(("failed to verify flags", "error verifying flags")):  # etcd ends after this warning
-        rank = 3
-    if rank in (1, 2):
-        rank = 0 if _HARMLESS.search(text) else 2 if re.search("x509|tls:", text) else rank
+        rank = _FATAL
+    if rank in (_WARNING, _ERROR):
+        rank = 0 if _HARMLESS.search(text) else _ERROR if re.search("x509|tls:", text) else rank
     return rank, text

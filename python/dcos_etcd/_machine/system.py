@@ -43,8 +43,8 @@ def unit_state(root: Path, unit: str) -> str | None:
     return state if state in RUNNING | STOPPED else None
 
 
-def read_unit_log(unit: str, since: float, count: int) -> list[tuple[int, str]]:
-    """Return the last lines that the programs of a unit have logged since a Unix time, with their priorities."""
+def read_unit_log(unit: str, since: float, count: int, pattern: str = "") -> list[tuple[int | None, str]]:
+    """Return the last lines about a unit since a Unix time, with their priorities. Those of systemd have none."""
     words: tuple[str, ...] = (
         f"--unit={unit}",
         f"--since=@{int(since)}",
@@ -54,11 +54,12 @@ def read_unit_log(unit: str, since: float, count: int) -> list[tuple[int, str]]:
         "--no-pager",
     )
     # With `--since`, `--lines` counts from that time on, unless the order is reversed.
-    words += ("--reverse",)
+    words += ("--reverse", *([f"--grep={pattern}"] if pattern else []))
     try:
         entries = [json.loads(line) for line in _run(Path("/"), words, "journalctl").stdout.split("\n") if line]
         return [
-            (int(one.get("PRIORITY", 6)), str(one.get("MESSAGE"))) for one in entries[::-1] if one.get("_PID") != "1"
+            (None if one.get("_PID") == "1" else int(one.get("PRIORITY", 6)), str(one.get("MESSAGE")))
+            for one in entries[::-1]
         ]
     except (DiscoveryError, ValueError, TypeError):
         return []

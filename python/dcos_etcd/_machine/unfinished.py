@@ -14,6 +14,10 @@ def add_recovery_finding(diagnosis: Diagnosis) -> Diagnosis:
     return _add_recovery(_add_replacement(diagnosis))
 
 
+def find_unfinished(diagnosis: Diagnosis) -> Finding | None:
+    return next((one for one in add_recovery_finding(diagnosis).findings if one.id.endswith("-unfinished")), None)
+
+
 def _add_replacement(diagnosis: Diagnosis) -> Diagnosis:
     try:
         journal = replacement.read_replacement()
@@ -31,12 +35,15 @@ def _add_replacement(diagnosis: Diagnosis) -> Diagnosis:
         advice="If 'dcos-etcdctl replace-member' still runs, wait for it. Otherwise repeat it, and add --yes after its "
         f"plan:\n  {Command(PROGRAM, 'replace-member', journal.name, '--host', journal.host, Need.MEMBERS)}",
     )
-    return _put_first(finding, diagnosis, "replacement", healthy=False)
+    return put_first(finding, diagnosis)
 
 
-def _put_first(finding: Finding, diagnosis: Diagnosis, work: str, *, healthy: bool) -> Diagnosis:
-    later = f"First end the {work}, and run this diagnosis again."
-    others = (replace(one, advice=later) if one.severity == "critical" else one for one in diagnosis.findings)
+def put_first(finding: Finding, diagnosis: Diagnosis) -> Diagnosis:
+    later = f"First end the {finding.id.partition('-')[0]}, and run this diagnosis again."
+    healthy = diagnosis.healthy and finding.severity != "critical"
+    others = (
+        replace(one, advice=later, host=None) if one.severity == "critical" else one for one in diagnosis.findings
+    )
     return replace(diagnosis, findings=(finding, *others), healthy=healthy)
 
 
@@ -66,7 +73,7 @@ def _add_recovery(diagnosis: Diagnosis) -> Diagnosis:
         f"{resume}\n  {_command('--undo', journal)}\n"
         f"Only if you have restored all members by hand since then, delete {PATH} on each.",
     )
-    return _put_first(finding, diagnosis, "recovery", healthy=healthy)
+    return put_first(finding, diagnosis)
 
 
 def recovery_warnings() -> tuple[str, ...]:

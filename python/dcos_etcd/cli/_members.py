@@ -17,21 +17,9 @@ from dcos_etcd.cli._parsing.connection import read_user
 from dcos_etcd.models import RecoveryProgress
 
 
-def add_hosts_flag(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "--hosts",
-        action="append",
-        default=[],
-        metavar="HOST,...",
-        help="machines of the members, as ssh accepts them (default: the DC/OS masters, or the members in the data)",
-    )
-
-
 def add_member_flags(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument_group("flags for the members").add_argument
-    add("--ssh", metavar="COMMAND", help="command to run instead of ssh, such as 'ssh -l core'")
-    add("--remote-command", metavar="COMMAND", help="runs this program as root there (default: sudo -n dcos-etcdctl)")
-    add("--unit", metavar="NAME", help="systemd unit of etcd, if there are several")
+    shared.add_transport_flags(add)
     add("--skip-peer-check", action="store_true", help="do not check that the members can reach each other")
     add_secret = partial(add, default=argparse.SUPPRESS)
     add_secret("--user", metavar="NAME[:PASSWORD]", help="user of etcd with the role root, if it has authentication")

@@ -29,6 +29,7 @@ class Finding:
         message: The description of the problem.
         evidence: The data that shows the problem.
         advice: The next steps. A line that begins with two spaces is a command.
+        host: The machine on which these commands must run, or `None` for the one that has run the diagnosis.
     """
 
     id: str
@@ -37,6 +38,7 @@ class Finding:
     message: str
     evidence: str
     advice: str
+    host: str | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -106,20 +108,21 @@ class Diagnosis(TabularReport):
 
 def _missing_checks(diagnosis: Diagnosis) -> str | None:
     """Return what the verdict does not cover. If no endpoint answers, the verdict says that already."""
+    if any(one.id == "started-empty" for one in diagnosis.findings):
+        return "a member has started without its data"
     if not diagnosis.keys_compared and any(one.reachable for one in diagnosis.endpoints):
         return "the keys of the members were not compared"
     if any(one.id in ("peers-would-fail", "members-missing") for one in diagnosis.findings):
         return "this member may not rejoin the others after a restart"
-    if any(one.id == "facts-incomplete" for one in diagnosis.findings):
+    if any(one.id in ("facts-incomplete", "member-not-examined") for one in diagnosis.findings):
         return "some checks are missing"
     return None
 
 
 def _finding_fields(finding: Finding, heading: str) -> FieldList:
     # Each command in the advice is printed on its own line, so that the user can copy the command.
-    advice = [
-        ("run", line.strip()) if line.startswith("  ") else ("advice", line) for line in finding.advice.split("\n")
-    ]
+    run = f"run on {finding.host}" if finding.host else "run"
+    advice = [(run, line.strip()) if line.startswith("  ") else ("advice", line) for line in finding.advice.split("\n")]
     place = [("endpoint", finding.endpoint)] if finding.endpoint else []
     return FieldList([*place, ("evidence", finding.evidence), *advice], heading, finding.severity)
 

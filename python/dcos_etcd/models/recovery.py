@@ -49,12 +49,20 @@ class RecoveryRisk:
             default hosts lack the member of this machine. `survivor-behind`: another member has newer data than the
             survivor. `emptied-cluster`: the cluster had lost its data before this backup. `salvage-inexact`: the
             data of a damaged member could not be saved exactly. `older-agent`: a member has an older release, so
-            checks are missing.
+            checks are missing. `loss-unknown`: members whose logs are lost or unreadable may have had more writes.
+            `other-history`: the survivor is the best copy, but another member has writes of its own.
         message: The evidence, and the other choice.
     """
 
     code: Literal[
-        "other-cluster", "own-member-left-out", "survivor-behind", "emptied-cluster", "salvage-inexact", "older-agent"
+        "other-cluster",
+        "own-member-left-out",
+        "survivor-behind",
+        "emptied-cluster",
+        "salvage-inexact",
+        "older-agent",
+        "loss-unknown",
+        "other-history",
     ]
     message: str
 
@@ -94,7 +102,7 @@ class RecoveryReport(TabularReport):
         members: The members.
         warnings: The warnings.
         lost_revisions: An upper limit for the revisions that only the replaced data has, counted after etcd was
-            stopped. `None` if that data can't be read, or has another history.
+            stopped. `None` if too little of that data could be compared, or if it has another history.
         replaced: The members and the cluster whose other history was replaced, as text, or `None`.
     """
 

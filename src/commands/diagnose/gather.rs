@@ -5,6 +5,7 @@
 //! timeout. Later requests, for example for key hashes, are sent only to endpoints that have answered.
 
 use std::collections::BTreeSet;
+use std::io::{self, ErrorKind::ConnectionRefused};
 use std::time::{Duration, Instant};
 
 use futures::future::{BoxFuture, FutureExt, join_all};
@@ -14,7 +15,7 @@ use super::key_probe::probe_keys;
 use super::rules::{MIN_INDEX_LAG, are_two_servers, count_drops};
 use super::{EndpointFacts, StatusSample, TestReadResult};
 use crate::base::facts::{Alarm, Member, MemberList, MemberStatus};
-use crate::client::{Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure};
+use crate::client::{Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure, open_port};
 
 /// Maximum number of endpoints that a diagnosis asks. etcd clusters rarely have more than nine members. The limit
 /// protects against a member list with a huge number of URLs.
@@ -23,6 +24,9 @@ const MAX_ENDPOINTS: usize = 64;
 /// Time that a lagging member gets to catch up before its status is requested again. A healthy follower receives a
 /// commit with the next heartbeat. This takes 0.1 s by default, and rarely more than 0.5 s between distant machines.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
+
+/// Time for a connection to a peer URL. It is short, because a firewall often drops the packets of a client.
+const PEER_TIME: Duration = Duration::from_millis(500);
 
 /// Number of times that the status of two endpoints with equal member ids is compared, to find out whether they are one
 /// server or two. Two different servers can have equal raft indexes once by chance, but not three times.
@@ -38,7 +42,19 @@ pub(super) async fn gather_facts(connector: &EndpointConnector, command_timeout:
     recheck_lagging(&mut answers).await;
     let members = answers.iter_mut().filter_map(|answer| Some((answer.connection.as_ref()?, &mut answer.facts)));
     probe_keys(members.collect(), command_timeout).await;
-    answers.into_iter().map(|answer| answer.facts).collect()
+    let mut endpoints: Vec<EndpointFacts> = answers.into_iter().map(|answer| answer.facts).collect();
+    let has_peers = |facts: &&mut EndpointFacts| facts.member_list.as_ref().is_some_and(|list| list.members.len() > 1);
+    join_all(endpoints.iter_mut().filter(has_peers).map(try_peer_urls)).await;
+    endpoints
+}
+
+/// Opens a connection to the peer URLs of a member, and sends nothing.
+async fn try_peer_urls(facts: &mut EndpointFacts) {
+    let urls = facts.peer_urls().iter().take(MAX_ENDPOINTS);
+    let results = join_all(urls.map(|url| open_port(url, PEER_TIME))).await;
+    let is_refused = |result: &io::Result<()>| result.as_ref().is_err_and(|error| error.kind() == ConnectionRefused);
+    let is_open = results.iter().any(Result::is_ok);
+    facts.is_peer_listening = (is_open || (!results.is_empty() && results.iter().all(is_refused))).then_some(is_open);
 }
 
 /// Answers of one endpoint to the requests of the diagnosis.

@@ -129,9 +129,22 @@ pub struct EndpointFacts {
     /// id. Empty if no other server has this member id.
     #[serde(skip)]
     pub duplicate_id_proof: Vec<StatusSample>,
+    /// True if a peer URL of the member accepts a connection, and false if all refuse one.
+    #[serde(skip)]
+    pub is_peer_listening: Option<bool>,
 }
 
 impl EndpointFacts {
+    /// Returns the peer URLs that the member lists for itself.
+    fn peer_urls(&self) -> &[String] {
+        let mut members = self.member_list.iter().flat_map(|list| &list.members);
+        members.find(|member| Some(member.id) == self.member_id).map_or(&[], |member| &member.peer_urls)
+    }
+
+    fn is_write_stuck(&self) -> bool {
+        self.overdue_requests.iter().any(|name| RAFT_REQUESTS.contains(name))
+    }
+
     /// Returns the member name and the endpoint, for example `m1 (http://10.0.0.1:2379)`. Returns only the endpoint if
     /// the name is unknown.
     pub fn label(&self) -> String {
@@ -140,6 +153,26 @@ impl EndpointFacts {
             _ => self.endpoint.clone(),
         }
     }
+}
+
+/// What the choice of a repair needs about an endpoint, beyond the report.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Details {
+    /// The members that it lists.
+    pub members: Vec<Member>,
+    /// True if it answers reads, but applies no write in time.
+    pub is_stuck: bool,
+    /// `Some` if the members of its cluster have different keys.
+    pub keys: Option<KeyGroup>,
+}
+
+/// The members that have the same keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct KeyGroup {
+    /// Equal for the members of one group.
+    pub group: usize,
+    /// True if the member has more revisions than another one that has applied the same raft entries.
+    pub is_ahead: bool,
 }
 
 /// Digest of all keys of a member at one revision, with their values, revisions, versions and leases.
@@ -219,36 +252,16 @@ pub struct Finding {
     pub message: String,
     /// Measured values that prove the finding, for example raft indexes.
     pub evidence: String,
-    /// Steps with which the operator can solve the problem.
+    /// Steps with which the operator can solve the problem, unless they start, remove or restore a member.
     pub advice: Steps,
-    /// The repair in `advice`, for callers that write their own steps, such as those for DC/OS.
-    pub repair: Option<Repair>,
-}
-
-/// A repair that changes the members or their data. Members are changed only if the cluster keeps its quorum.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(tag = "action", content = "member_id", rename_all = "kebab-case")]
-pub enum Repair {
-    /// Add a member.
-    Add,
-    /// Remove the member with this id.
-    Remove(#[serde(serialize_with = "serialize_id")] u64),
-    /// Remove the member with this id, and add it again without its data.
-    Replace(#[serde(serialize_with = "serialize_id")] u64),
-    /// Choose the data of one server, and restore it on all machines.
-    Restore,
-    /// Restore the data of the member with this id on all machines.
-    Rescue(#[serde(serialize_with = "serialize_id")] u64),
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn serialize_id<S: Serializer>(id: &u64, serializer: S) -> std::result::Result<S::Ok, S::Error> {
-    hex_id(*id).serialize(serializer)
+    /// Id of the member that the finding is about.
+    #[serde(serialize_with = "serialize_hex_id")]
+    pub member_id: Option<u64>,
 }
 
 impl Finding {
-    fn with_repair(self, repair: Option<Repair>) -> Self {
-        Self { repair, ..self }
+    fn about(self, member_id: u64) -> Self {
+        Self { member_id: Some(member_id), ..self }
     }
 }
 
@@ -262,7 +275,7 @@ impl Severity {
         advice: impl Into<Steps>,
     ) -> Finding {
         let (message, evidence, advice) = (message.into(), evidence.into(), advice.into());
-        Finding { id, severity: self, endpoint: None, message, evidence, advice, repair: None }
+        Finding { id, severity: self, endpoint: None, message, evidence, advice, member_id: None }
     }
 
     /// Creates a finding with this severity about the endpoint of `facts`.
@@ -275,7 +288,7 @@ impl Severity {
         advice: impl Into<Steps>,
     ) -> Finding {
         let endpoint = Some(facts.endpoint.clone());
-        Finding { endpoint, ..self.for_cluster(id, message, evidence, advice) }
+        Finding { endpoint, member_id: facts.member_id, ..self.for_cluster(id, message, evidence, advice) }
     }
 }
 
@@ -288,6 +301,8 @@ pub struct Diagnosis {
     pub members: Vec<Member>,
     /// Facts about each endpoint.
     pub endpoints: Vec<EndpointFacts>,
+    /// One item for each of the `endpoints`.
+    pub details: Vec<Details>,
     /// Findings, sorted by severity.
     pub findings: Vec<Finding>,
     /// True if the cluster is healthy, which means that it has no critical finding.
@@ -317,5 +332,11 @@ pub async fn diagnose(options: &DiagnoseOptions) -> Result<Diagnosis> {
     let (header, members) = list.map_or((None, Vec::new()), |list| (Some(list.header), list.members));
     let healthy = findings.iter().all(|finding| finding.severity != Severity::Critical);
     let keys_compared = rules::all_compared(&endpoints);
-    Ok(Diagnosis { header, members, endpoints, findings, healthy, keys_compared })
+    let describe = |entry: &EndpointFacts| Details {
+        members: entry.member_list.iter().flat_map(|list| list.members.clone()).collect(),
+        is_stuck: entry.is_write_stuck(),
+        keys: rules::group_keys(&endpoints, entry),
+    };
+    let details = endpoints.iter().map(describe).collect();
+    Ok(Diagnosis { header, members, endpoints, details, findings, healthy, keys_compared })
 }

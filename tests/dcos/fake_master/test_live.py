@@ -12,6 +12,7 @@ import pytest
 import dcos_etcd
 from dcos.fake_master.master import MASTERS, FakeMaster, FakeMesosDns, needs_root, restore_on_master
 from dcos_etcd import Finding, cli, dcos
+from dcos_etcd._commands.judge.evidence import Evidence, Ids
 from dcos_etcd._machine.dcos import local_master as _local_master
 from dcos_etcd.dcos import _diagnostic
 from dcos_etcd.testing import Cluster
@@ -163,12 +164,14 @@ def test_finds_masters_of_another_cluster(master: tuple[FakeMaster, Cluster]) ->
     """Two of the three masters are in one cluster, and one was not restored."""
     machine, _ = master
     local_master = _local_master.read_local_master(machine.root)
-    diagnosis = dcos.diagnostic(root=machine.root, **LONG_TIMEOUTS).diagnosis
-    one, two, three = (_diagnostic.KnownCluster(cluster, "") for cluster in ("aa", "bb", "aa"))
+    one, two, three = "aa", "bb", "aa"
 
-    def find(*clusters: _diagnostic.KnownCluster) -> list[Finding]:
-        clusters_by_host = dict(zip(MASTERS, clusters, strict=False))
-        return _diagnostic._find_outsiders(local_master, diagnosis, clusters_by_host)
+    def find(*clusters: str) -> list[Finding]:
+        members = [
+            Evidence(host=host, name=host, peer_urls=(), ids=Ids(cluster=cluster, member=host, members=()))
+            for host, cluster in zip(MASTERS, clusters, strict=False)
+        ]
+        return list(_diagnostic._find_outsiders(local_master, members))
 
     [finding] = find(one, two, three)
     assert (finding.id, finding.severity) == ("master-not-restored", "critical")

@@ -97,7 +97,8 @@ def list_recoveries(advice: str) -> list[str]:
 
 def list_manual_commands(advice: str) -> list[str]:
     """Returns the commands of an advice for machines without SSH."""
-    return [command for command in list_commands(advice) if command not in list_recoveries(advice)]
+    needs_ssh = re.compile("dcos-etcdctl (recover|replace-member|diagnostic --all-members)")
+    return [command for command in list_commands(advice) if not needs_ssh.match(command)]
 
 
 def run_until_accepted(run: Callable[[], CompletedProcess[str]]) -> str:

@@ -1,5 +1,4 @@
-"""The part of `diagnostic` that looks at the member of this machine.
+"""Collects the evidence on the machines of a cluster, and writes the steps of `judge` as findings.
 
-Data that is in use is not checked for damage. Data of a newer etcd is recognized by the log of a failed start. To time
-the disk, a file without a name is synced. Only root can read the journal of an unfinished recovery.
+`local` examines this machine, and `cluster` all of them through their agents.
 """

@@ -1,4 +1,4 @@
-"""Finds the reasons why etcd does not start on this machine. DC/OS masters use the same checks."""
+"""Finds the reasons why etcd does not start on this machine."""
 
 from __future__ import annotations
 
@@ -7,53 +7,70 @@ import shutil
 import stat
 import time
 from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING
 
-from dcos_etcd._base.output.commands import Command
+from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._base.output.formats import format_size
+from dcos_etcd._commands.judge.sources import parse_version
 from dcos_etcd._commands.recover import peers
-from dcos_etcd._commands.recover.survey import WAL_SPACE, nearest_dir
-from dcos_etcd._machine import server_log
+from dcos_etcd._machine import server_log, system
+from dcos_etcd._machine.data_dir import WAL_SPACE, nearest_dir
 from dcos_etcd.models import Finding
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from dcos_etcd._commands.judge.evidence import Unknown
     from dcos_etcd.models import DataDirInspection, MemberSetup
-
-SEVERITIES = ("critical", "warning", "info")
 
 _SEGMENT_SIZE = 64_000_000
 """The bytes that etcd allocates for the next file of its WAL, also at its start."""
 
 _LOG_AGE = 7 * 24 * 3600
 
-_NEWER_DATA = re.compile("invalid downgrade|cannot be downgraded|unsupported storage schema|is not supported by etcd")
+_NEWER_DATA = re.compile(
+    r"invalid downgrade|cannot be downgraded|unsupported storage schema|is not supported by etcd|"
+    r"version \S+ is not supported"
+)
 
 
-def check_data(data: DataDirInspection, place: str, repair: str) -> Finding | None:
-    """Report damage. The data of a running etcd is not checked, because it looks damaged while it is written."""
-    if data.in_use:
+def check_cut_write(data: DataDirInspection) -> Finding | None:
+    if data.in_use or data.defects or not data.repaired_at_start:
         return None
-    if data.defects:
-        return Finding(
-            id="data-dir-damaged",
-            severity="critical",
-            message=f"the etcd data on {place} is damaged",
-            evidence="; ".join(f"{defect.code}: {defect}" for defect in data.defects[:3]),
-            advice=f"Do not start etcd with this data. {repair}",
-        )
-    if data.repaired_at_start:
-        return Finding(
-            id="data-dir-write-cut-off",
-            severity="info",
-            message=f"the last write of etcd on {place} is incomplete, for example because of a power loss",
-            evidence="; ".join(f"{defect.code}: {defect}" for defect in data.repaired_at_start),
-            advice="Nothing to do: etcd repairs it when it starts, and keeps a copy of the cut log file as "
-            "*.wal.broken. The incomplete write was never acknowledged, unless the disk lost data that it had "
-            "confirmed.",
-        )
-    return None
+    return Finding(
+        id="data-dir-write-cut-off",
+        severity="info",
+        message="a write of etcd is incomplete, for example because of a power loss",
+        evidence="; ".join(f"{defect.code}: {defect}" for defect in data.repaired_at_start),
+        advice="Nothing to do: etcd repairs it when it starts, and keeps a copy of a cut file as *.broken. The "
+        "incomplete write was never acknowledged, unless the disk lost data that it had confirmed.",
+    )
+
+
+def check_new_start(setup: MemberSetup, member_id: str) -> Finding | None:
+    if not (setup.unit and server_log.has_begun_anew(setup.unit, member_id, time.time() - _LOG_AGE)):
+        return None
+    return Finding(
+        id="started-empty",
+        severity="warning",
+        message="etcd has started without its data, although this member had run before",
+        evidence=f"the log of {setup.unit} shows that the member {member_id} was created again",
+        advice="Unless other members had the keys, all writes from before are lost. Only if keys are missing, stop the "
+        "clients, and mount the old volume or restore a BACKUP. This only prints its plan until you add --yes:\n  "
+        f"{Command(PROGRAM, 'recover', 'BACKUP', Need.MEMBERS)}",
+    )
+
+
+def read_version(setup: MemberSetup) -> tuple[int, ...] | Unknown:
+    """Return the version in the tag of an image, or that which the program prints. A script is never run."""
+    program = setup.program or ""
+    if not program.startswith("/"):
+        return parse_version(program.partition("@")[0].rpartition("/")[2].partition(":")[2])
+    with suppress(OSError), Path(program).open("rb") as file:
+        if file.read(4) == b"\x7fELF":
+            return parse_version(system.read_version(program, setup.owner))
+    return parse_version(None)
 
 
 def read_log(setup: MemberSetup) -> str | None:
@@ -61,30 +78,30 @@ def read_log(setup: MemberSetup) -> str | None:
     return server_log.find_cause(setup, time.time() - _LOG_AGE)
 
 
-def check_machine(setup: MemberSetup, data: DataDirInspection | None, start: str) -> Iterator[Finding]:
-    """Report the causes that can be repaired in place. `start` is the command that starts etcd."""
-    if full := check_space(setup, 0):
-        yield full
-    if owner := _check_owner(setup, start):
-        yield owner
+def check_machine(
+    setup: MemberSetup, data: DataDirInspection | None, version: tuple[int, ...] | Unknown, line: str | None
+) -> Iterator[Finding]:
+    """Report the causes that can be repaired in place. `line` is from the log of etcd."""
+    yield from filter(None, [check_space(setup, 0), _check_owner(setup)])
     for fault in peers.check_addresses(setup):
         yield Finding(
             id="address-not-here",
             severity="critical",
             message="etcd is set up for an address that this machine does not have",
             evidence=fault,
-            advice=f"Give the machine its address back, or write the new one into all URLs in {setup.source}. Then "
-            "run this diagnosis again.",
+            advice=f"Give the machine its address back, or write the new one into all URLs in {setup.source}.",
         )
-    if (line := read_log(setup)) and _NEWER_DATA.search(line):
-        version = data and data.storage_version and data.storage_version.rpartition(".")[0]
+    stored = parse_version(data.storage_version if data else None)
+    # etcd 3.5 stores no version. The log still has the line after the newer program is back.
+    needed = stored[:2] if isinstance(stored, tuple) else (3, 5)
+    if line and _NEWER_DATA.search(line) and not (isinstance(version, tuple) and version[:2] >= needed):
+        newer = f"etcd {needed[0]}.{needed[1]}" if isinstance(stored, tuple) else "the newer etcd"
         yield Finding(
             id="data-of-newer-etcd",
             severity="critical",
-            message="the data on this machine was written by a newer etcd than the installed one",
+            message="the data was written by a newer etcd than the installed one",
             evidence=f"its log says: {line}",
-            advice=f"Install {f'etcd {version}' if version else 'the newer etcd'} again, and start it. A downgrade "
-            f"needs 'etcdctl downgrade' while the newer one runs:\n  {start}",
+            advice=f"Install {newer} again. A downgrade needs 'etcdctl downgrade' while the newer one runs.",
         )
 
 
@@ -98,10 +115,7 @@ def check_space(setup: MemberSetup, database_size: int) -> Finding | None:
     if not space.total or space.free >= needed:
         return None
     evidence = f"{directory} has {format_size(space.free)} free, and etcd needs {format_size(needed)}"
-    advice = (
-        f"Free some space, or enlarge the volume. Never delete a file in {setup.data_dir / 'member'}. Then run this "
-        "diagnosis again."
-    )
+    advice = f"Free some space, or enlarge the volume. Never delete a file in {setup.data_dir / 'member'}."
     if space.free < _SEGMENT_SIZE:
         message = "the disk of etcd on this machine is full"
         return Finding(id="disk-full", severity="critical", message=message, evidence=evidence, advice=advice)
@@ -109,13 +123,13 @@ def check_space(setup: MemberSetup, database_size: int) -> Finding | None:
     return Finding(id="disk-nearly-full", severity="warning", message=message, evidence=evidence, advice=advice)
 
 
-def _check_owner(setup: MemberSetup, start: str) -> Finding | None:
+def _check_owner(setup: MemberSetup) -> Finding | None:
     """Report a file that the user of etcd can't write. Root can write them all."""
     (user, group), member = setup.owner, setup.data_dir / "member"
+    if user == 0:
+        return None
     with suppress(OSError):
-        for path in (setup.data_dir, member, *member.glob("*"), member / "snap/db", *member.glob("wal/*.wal")) * bool(
-            user
-        ):
+        for path in (setup.data_dir, member, *member.glob("*"), member / "snap/db", *member.glob("wal/*.wal")):
             found = path.stat()
             bit = stat.S_IWGRP if found.st_gid == group else stat.S_IWOTH
             if found.st_uid != user and not found.st_mode & bit:
@@ -124,7 +138,13 @@ def _check_owner(setup: MemberSetup, start: str) -> Finding | None:
                     severity="critical",
                     message="etcd can't write its data, which belongs to another user",
                     evidence=f"{path} belongs to user {found.st_uid}, and etcd runs as user {user}",
-                    advice="Give the data to the user of etcd, and start it:\n"
-                    f"  {Command('chown', '-R', f'{user}:{group}', str(setup.data_dir))} && {start}",
+                    advice="Give the data to the user of etcd:\n"
+                    f"  {Command('chown', '-R', f'{user}:{group}', str(_resolve(setup.data_dir)))}",
                 )
     return None
+
+
+def _resolve(data_dir: Path) -> Path:
+    """`chown -R` follows no link. A link of another user than root may lead anywhere, so it is not followed here."""
+    is_trusted = all(path.lstat().st_uid == 0 for path in (data_dir, *data_dir.parents) if path.is_symlink())
+    return data_dir.resolve() if is_trusted else data_dir

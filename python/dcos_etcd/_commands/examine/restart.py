@@ -5,12 +5,10 @@ from __future__ import annotations
 import os
 import tempfile
 import time
-from contextlib import suppress
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._commands.examine.causes import check_space
 from dcos_etcd._commands.recover import peers
 from dcos_etcd._machine.discovery.access import leads_here
@@ -37,11 +35,7 @@ def check(setup: MemberSetup, diagnosis: Diagnosis) -> Iterator[Finding]:
     own = next((one for one in diagnosis.members if facts and one.id == facts.member_id), None)
     yield from check_certificates(setup)
     yield from filter(None, [check_space(setup, (facts and facts.db_size) or 1), _check_sync(setup)])
-    if setup.peer is not None and setup.peer.forces_new_cluster:
-        yield describe_forcing(setup, is_alone=len(diagnosis.members) == 1)
-    with suppress(OSError):
-        if setup.data_dir.is_dir() and not (database := setup.data_dir / "member/snap/db").exists():
-            yield _describe_deleted(setup, f"{database}: no such file", is_alone=len(diagnosis.members) == 1)
+    yield from check_forcing(setup, is_alone=len(diagnosis.members) == 1)
     if own is not None:
         yield from _check_peers(setup, diagnosis, own)
 
@@ -74,43 +68,42 @@ def check_certificates(setup: MemberSetup) -> Iterator[Finding]:
             )
 
 
-def describe_forcing(setup: MemberSetup, *, is_alone: bool) -> Finding:
-    return Finding(
-        id="force-new-cluster",
-        severity="warning" if is_alone else "critical",
-        message="etcd on this machine drops all other members at each start",
-        evidence=f"{setup.source} has force-new-cluster",
-        advice=f"{_KEEP_RUNNING} Remove this setting.",
-    )
+def check_forcing(setup: MemberSetup, *, is_alone: bool) -> Iterator[Finding]:
+    if setup.peer is not None and setup.peer.forces_new_cluster:
+        yield Finding(
+            id="force-new-cluster",
+            severity="warning" if is_alone else "critical",
+            message="etcd drops all other members at each start",
+            evidence=f"{setup.source} has force-new-cluster",
+            advice=f"{_KEEP_RUNNING} Remove this setting.",
+        )
 
 
-def describe_move(setup: MemberSetup, own: Member, repair: str) -> Finding | None:
-    """Report a member whose listed peer URLs lead elsewhere, while those in its settings lead to this machine."""
+def is_moved(setup: MemberSetup, own: Member) -> bool:
+    """Return whether the listed peer URLs of a member lead elsewhere, while those in its settings lead to it."""
     peer = setup.peer
-    if peer is None or not leads_here(setup.peer_urls, peer) or set(own.peer_urls) & set(setup.peer_urls):
-        return None
+    if peer is None or set(own.peer_urls) & set(setup.peer_urls) or not leads_here(setup.peer_urls, peer):
+        return False
     # An address that is translated, or a name for it, leads here too.
-    if leads_here(own.peer_urls, peer) or any(one.id == own.id for one in peers.probe(peer, own.peer_urls).members):
-        return None
-    return Finding(
-        id="address-changed",
-        severity="critical",
-        message="this member has a new address, and the cluster lists the old one",
-        evidence=f"the list has {', '.join(own.peer_urls)}, and {setup.source} has {', '.join(setup.peer_urls)}",
-        advice=repair,
-    )
+    return not leads_here(own.peer_urls, peer) and all(one.id != own.id for one in _ask(setup, own).members)
 
 
-def advise_update(setup: MemberSetup, own: Member) -> str:
-    urls = f"--peer-urls={','.join(setup.peer_urls)}"
-    update = Command("etcdctl", "member", "update", own.id, urls, Need.ENDPOINTS, Need.LOGIN)
-    return f"Correct the list. The member keeps its data:\n  {update}"
+def _ask(setup: MemberSetup, member: Member) -> peers.Probe:
+    return peers.ask(setup.peer, member.peer_urls)
 
 
 def _check_peers(setup: MemberSetup, diagnosis: Diagnosis, own: Member) -> Iterator[Finding]:
     """Connect to the members that answer clients. Other findings are about those that don't."""
-    if len(diagnosis.members) > 1 and (moved := describe_move(setup, own, advise_update(setup, own))):
-        yield moved
+    if setup.peer and not leads_here(own.peer_urls, setup.peer) and _ask(setup, own).reach == "closed":
+        if not is_moved(setup, own):
+            yield Finding(
+                id="peer-url-unused",
+                severity="critical",
+                message=f"nothing listens at the peer URL of {own.name}",
+                evidence=f"the member list has {', '.join(own.peer_urls)}, which refuses connections",
+                advice=f"No other member can connect to it. Add this URL to listen-peer-urls in {setup.source}, and "
+                "restart etcd. Or write the right one into initial-advertise-peer-urls, and run this diagnosis again.",
+            )
         return
     answering = {one.member_id for one in diagnosis.endpoints if one.reachable} - {own.id}
     cluster_id = next(one.cluster_id for one in diagnosis.endpoints if one.member_id == own.id)
@@ -134,24 +127,6 @@ def _check_peers(setup: MemberSetup, diagnosis: Diagnosis, own: Member) -> Itera
             evidence=". ".join(faults),
             advice=f"{_KEEP_RUNNING} Run this diagnosis on the other members too.",
         )
-
-
-def _describe_deleted(setup: MemberSetup, evidence: str, *, is_alone: bool) -> Finding:
-    name = f"/root/etcd-rescue-{_core.now_stamp()}.tar.zst"
-    save = Command(PROGRAM, "backup", name, Need.CLUSTER)
-    restore = Command(PROGRAM, "recover", name, Need.MEMBERS)
-    recover = (
-        "etcd 3.4 can't send a backup now; there, first copy the file back from /proc/PID/fd. Stop the clients, and "
-        f"save the keys:\n  {save}\nThen restore them:\n  {restore}"
-    )
-    replace = f"Give it the data of the others:\n  {Command(PROGRAM, 'replace-member', setup.name, Need.MEMBERS)}"
-    return Finding(
-        id="database-deleted",
-        severity="critical",
-        message="the database of this member was deleted, and is lost when etcd stops",
-        evidence=evidence,
-        advice=f"Do not restart etcd. {recover if is_alone else replace}\nThis only prints a plan until you add --yes.",
-    )
 
 
 def _check_sync(setup: MemberSetup) -> Finding | None:

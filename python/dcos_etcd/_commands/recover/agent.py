@@ -18,17 +18,18 @@ from dataclasses import replace
 from typing import IO, TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.commands import using
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import run_quietly, run_task
+from dcos_etcd._commands.examine.api import to_flags
+from dcos_etcd._commands.examine.local import Examination, Examiner
 from dcos_etcd._commands.recover import peers
 from dcos_etcd._commands.recover.export import export_member
 from dcos_etcd._commands.recover.member import LocalMember
 from dcos_etcd._commands.recover.survey import (
     check_setup,
-    inspect,
     list_members,
     local_access,
-    nearest_dir,
     request_status,
     take_survey,
     to_log,
@@ -42,11 +43,14 @@ from dcos_etcd._commands.recover.wire import (
     Message,
     choose_silence,
 )
+from dcos_etcd._commands.replace.seed import Seed, take_seed
 from dcos_etcd._commands.replace.steps import Steps
 from dcos_etcd._machine import lock
+from dcos_etcd._machine.data_dir import inspect, nearest_dir
 from dcos_etcd._machine.discovery.api import discover_member
 from dcos_etcd._machine.journal import Recovery, read_journal
 from dcos_etcd._machine.lock import SILENCE
+from dcos_etcd._machine.unfinished import find_unfinished
 from dcos_etcd.exceptions import EtcdError, RecoveryError, SnapshotWarning
 from dcos_etcd.models import HashKv, MemberSetup
 from dcos_etcd.models._convert import build_model
@@ -81,6 +85,7 @@ class Agent:
         self._lock: lock.MemberLock | None = None
         self._member: LocalMember | None = None
         self._file: IO[bytes] | None = None
+        self._file_dir: Path | None = None
         self._user: tuple[str, str] | None = None
         self._timeout = SILENCE
         self._level = 1
@@ -135,24 +140,36 @@ class Agent:
             lock.wait_until_free(self._pause)
         return read_journal(recovery_id)
 
-    def on_survey(self, unit: str | None, recovery_id: str | None) -> Survey:
+    def on_survey(self, unit: str | None, recovery_id: str | None, *, as_is: bool = False) -> Survey:
         """Look at the member. For the recovery in the journal, the settings come from there."""
         journal = self.on_journal(recovery_id)
         if journal is not None and journal.recovery.id == recovery_id:
             return take_survey(journal.setup, journal, self._user)
         setup = discover_member(unit=unit)
-        check_setup(setup, journal)
+        try:
+            check_setup(setup, journal)
+        except RecoveryError as error:
+            if not as_is or not (setup.unit or setup.manifest):
+                raise
+            return replace(take_survey(setup, journal, self._user), obstacle=error.message)
         return take_survey(setup, journal, self._user)
+
+    def on_examine(self, unit: str | None, flags: list[str], **timeouts: float) -> Examination:
+        """Do what `diagnostic` does on this machine. `flags` are for the commands that reach all members."""
+        setup = discover_member(unit=unit)
+        if not (setup.unit or setup.manifest):
+            raise RecoveryError(". ".join(setup.obstacles))
+        with using(to_flags(setup, self._user)._replace(members=tuple(flags))):
+            examiner = Examiner(setup, {"user": self._user, **timeouts})
+            found = examiner.run(examiner.ask())
+            return replace(found, unfinished=find_unfinished(found.answers.diagnosis))
 
     def on_reach(self, urls: list[str]) -> bool:
         """Return whether one of the peer URLs of another member accepts a connection."""
         return peers.probe(None, urls).is_listening
 
     def on_ask_peer(self, setup: Message, urls: list[str]) -> peers.Probe:
-        try:
-            return peers.probe(build_model(MemberSetup, setup).peer, urls)
-        except (EtcdError, OSError):  # the certificate of this member can't be used
-            return peers.probe(None, urls)
+        return peers.ask(build_model(MemberSetup, setup).peer, urls)
 
     def on_chains(self, setup: Message) -> peers.Chains:
         return peers.read_chains(build_model(MemberSetup, setup))
@@ -160,8 +177,13 @@ class Agent:
     def on_check_peers(self, setup: Message, others: list[Message]) -> list[str]:
         return peers.find_faults(build_model(MemberSetup, setup), [build_model(peers.Peer, one) for one in others])
 
-    def on_export(self, setup: Message, changes: Message, *, salvage: bool | str = False) -> Export:
+    def on_export(
+        self, setup: Message, changes: Message, *, salvage: bool | str = False, has_base: bool = False
+    ) -> Export:
+        """With `has_base`, the file that was received last is the base of the salvage."""
         data_dir, options = build_model(MemberSetup, setup).data_dir, Rewrite.from_json(changes)
+        base = os.dup(self._current_file().fileno()) if has_base else None
+        salvage = salvage if base is None else f"/proc/self/fd/{base}"
         # A salvage says itself which writes it lacks. Only later ones may stop the recovery.
         data = inspect(data_dir) if salvage else None
         try:
@@ -177,10 +199,24 @@ class Agent:
             raise RecoveryError(
                 f"there is no space for a copy of the data in {data_dir}; free some space or enlarge the volume"
             ) from None
+        finally:
+            if base is not None:
+                os.close(base)
         return replace(export, last_write_index=data.last_write_index) if data else export
 
     def on_members(self, setup: Message) -> tuple[Member, ...]:
         return list_members(build_model(MemberSetup, setup), self._user)
+
+    def on_seed(self, setup: Message) -> Seed:
+        """Save a snapshot for a new member, which `fetch` then returns."""
+        self._close_file()
+        seed, file = take_seed(build_model(MemberSetup, setup), self._user, self._report)
+        self._file = self._files.enter_context(file)
+        return seed
+
+    def on_expect(self, setup: Message) -> None:
+        """Open a file for `receive`."""
+        self._create_file(build_model(MemberSetup, setup).data_dir)
 
     def on_fetch(self, offset: int) -> bytes:
         return os.pread(self._current_file().fileno(), CHUNK_SIZE, offset)
@@ -208,9 +244,8 @@ class Agent:
             self._current_file().write(chunk)
             self._current_file().flush()
         except OSError as error:
-            data_dir = self._own_member().journal.setup.data_dir
             self._close_file()
-            raise RecoveryError(f"the new data can't be written to {data_dir}: {error.strerror}") from None
+            raise RecoveryError(f"the new data can't be written to {self._file_dir}: {error.strerror}") from None
 
     def on_stage(self, revision: int | None, changes: Message) -> Staged:
         snapshot = f"/proc/self/fd/{self._current_file().fileno()}"
@@ -284,6 +319,8 @@ class Agent:
         """Take a step of the replacement of a member."""
         self._held_lock()
         member = Steps(build_model(MemberSetup, setup), self._user, self._pause, self._timeout)
+        if arguments.get("seed"):
+            arguments["snapshot"] = f"/proc/self/fd/{self._current_file().fileno()}"
         return getattr(member, f"on_{step}")(**arguments)
 
     def _describe_stop(self, *, is_leader: bool) -> Message:
@@ -302,12 +339,13 @@ class Agent:
     def _own_member(self) -> LocalMember:
         if self._member is None:
             raise RecoveryError("the machine has no journal of this recovery")
-        self._member.checks_survivor = self._level < LEVEL
+        self._member.checks_survivor = self._level == 1
         return self._member
 
     def _create_file(self, data_dir: Path) -> IO[bytes]:
         """Create the file for a transfer, without a name, on the file system whose space the plan has checked."""
         self._close_file()
+        self._file_dir = data_dir
         self._file = self._files.enter_context(tempfile.TemporaryFile(dir=nearest_dir(data_dir)))  # noqa: SIM115
         return self._file
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Literal
 
+from dcos_etcd._base.output.commands import UserFlags, using
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
@@ -55,8 +56,8 @@ class RecoveryPlan(TabularReport):
         revision: The revision of the data.
         time: When the cluster had this data, or `None` if this is unknown.
         lost_revisions: The number of revisions that the members have after `revision`. It is an upper limit if their
-            etcd does not answer, and `None` if no member has readable data, or if the data has another history. Writes
-            after the plan are lost too; the report counts them.
+            etcd does not answer. It is `None` if the logs that could have more were not compared, or if the data has
+            another history. Writes after the plan are lost too; the report counts them.
         new_revision: The revision at which the new cluster starts. It is higher than any that clients have seen.
         members: The members of the new cluster.
         warnings: The warnings, which begin with the messages of `risks`. Read them before you apply the plan.
@@ -307,16 +308,19 @@ def check_access(
 
 
 @contextmanager
-def planning(access: Access, caller: Caller) -> Generator[Fleet]:
+def planning(access: Access, caller: Caller, unit: str | None = None) -> Generator[Fleet]:
+    """Connect to the members. The commands that a plan advises reach them in the same way."""
+    login = {"user": access.user[0]} if access.user else {}
+    flags = UserFlags(login=login, members=(*access.flags(), *(("--unit", unit) if unit else ())))
     try:
-        with Fleet(access, caller) as fleet:
+        with Fleet(access, caller) as fleet, using(flags):
             yield fleet
     except RecoveryError as error:
         raise RecoveryError(f"{error}; {caller.note}") from None
 
 
 def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
-    with planning(access, caller) as fleet:
+    with planning(access, caller, request.unit) as fleet:
         draft = make_draft(fleet, request)
     work = partial(coordinator.carry_out, access, draft)
     weakref.finalize(work, draft.file.close)

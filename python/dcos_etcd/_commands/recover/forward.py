@@ -5,7 +5,6 @@ A failure is undone without a question only while no client can have used the ne
 
 from __future__ import annotations
 
-import os
 from typing import TYPE_CHECKING, NoReturn
 
 from dcos_etcd._base.output.commands import Command
@@ -15,7 +14,6 @@ from dcos_etcd._commands.recover.planning import survey_hosts
 from dcos_etcd._commands.recover.proof import Proof, prove_hash, wait_for_quorum
 from dcos_etcd._commands.recover.run import exchange_step, stop_steps
 from dcos_etcd._commands.recover.survey import LATE_WRITES
-from dcos_etcd._commands.recover.wire import CHUNK_SIZE
 from dcos_etcd._machine.journal import Log, Staged
 from dcos_etcd.exceptions import RecoveryError
 
@@ -36,14 +34,10 @@ _PATIENCE = 5.0
 
 def stage(run: Run, draft: Draft) -> Staged:
     """Send the data to all members, and restore it next to their old data. A failure removes it again."""
-    descriptor = draft.file.fileno()
-    size = os.fstat(descriptor).st_size
 
     def send(host: Host) -> Staged:
         host.call("open", recovery=run.recovery, setup=run.planned[host.name].setup)
-        for offset in range(0, size, CHUNK_SIZE):
-            host.report("receiving", offset, size)
-            host.call("receive", os.pread(descriptor, CHUNK_SIZE, offset))
+        host.send(draft.file)
         host.report("staging")
         changes = draft.request.changes.to_json()
         return host.ask(Staged, "stage", revision=draft.export.cut_revision, changes=changes)

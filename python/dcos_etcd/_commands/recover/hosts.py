@@ -21,7 +21,7 @@ from dcos_etcd._base.output.commands import (
 )
 from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.recover.transport import SSH_FAILED, is_refusal
-from dcos_etcd._commands.recover.wire import LEVEL, PROTOCOL, Channel, ChannelLostError, choose_silence
+from dcos_etcd._commands.recover.wire import CHUNK_SIZE, LEVEL, PROTOCOL, Channel, ChannelLostError, choose_silence
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import RecoveryProgress
 from dcos_etcd.models._convert import build_model
@@ -58,6 +58,10 @@ class Access:
     user: tuple[str, str] | None
     timeout: float
 
+    def flags(self) -> tuple[str, ...]:
+        """Return the flags with which another command reaches the members."""
+        return (*self.transport.flags(), *([f"--user={self.user[0]}"] if self.user else []))
+
     def command(self, action: str, hosts: Iterable[str], without: Iterable[str], recovery_id: str) -> str:
         """Return the command line that continues a recovery."""
         values = {"--hosts": ",".join(hosts), "--without": ",".join(without), "--user": self.user and self.user[0]}
@@ -76,12 +80,13 @@ class Host:
         name: The host, as `ssh` gets it.
         is_lost: True if `ssh` can't reach the machine. Later steps then fail at once.
         is_refusing: True if the machine has answered, but `ssh` has not logged in.
-        is_current: False if the agent lacks the calls of this release.
+        is_current: False if the agent lacks the calls of level 2.
+        can_examine: False if it lacks those of level 3.
     """
 
     def __init__(self, name: str, access: Access, caller: Caller) -> None:
         self.name = name
-        self.is_lost = self.is_refusing = self.is_current = False
+        self.is_lost = self.is_refusing = self.is_current = self.can_examine = False
         self._access, self._caller = access, caller
         self._resources = ExitStack()
         self._channel: Channel | None = None
@@ -127,6 +132,21 @@ class Host:
     def ask(self, model: type[R], name: str, **arguments: object) -> R:
         """Return the result of a call as a model."""
         return self.read(model, self.call(name, b"", **arguments))
+
+    def fetch(self, file: IO[bytes]) -> None:
+        """Copy the file that the last call has written."""
+        file.seek(0)
+        file.truncate()
+        while chunk := self.call("fetch", offset=file.tell()):
+            file.write(chunk)
+        file.flush()
+
+    def send(self, file: IO[bytes]) -> None:
+        """Copy a file into the one that the last call has opened."""
+        size = os.fstat(file.fileno()).st_size
+        for offset in range(0, size, CHUNK_SIZE):
+            self.report("receiving", offset, size)
+            self.call("receive", os.pread(file.fileno(), CHUNK_SIZE, offset))
 
     def read(self, model: type[R], answer: object) -> R:
         try:
@@ -187,7 +207,8 @@ class Host:
             raise RecoveryError(message) from None
         self.is_lost = self.is_refusing = False
         _check_greeting(greeting)
-        self.is_current = greeting.get("level", 1) >= LEVEL
+        level = greeting.get("level", 1)
+        self.is_current, self.can_examine = level > 1, level >= LEVEL
         channel.silence = choose_silence(self._access.timeout)
 
     def _spawn(self) -> tuple[subprocess.Popen[bytes], IO[bytes]]:

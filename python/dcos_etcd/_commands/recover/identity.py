@@ -8,8 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.options import option
-from dcos_etcd._commands.recover.membership import url_hosts
-from dcos_etcd._machine.system import is_loopback
+from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.exceptions import RecoveryError
 
 if TYPE_CHECKING:

@@ -2,22 +2,26 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from dcos_etcd._commands.recover import identity, membership
+from dcos_etcd._commands.judge import copies
+from dcos_etcd._commands.judge.evidence import Unknown
+from dcos_etcd._commands.recover import identity
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from dcos_etcd._commands.judge.evidence import Evidence
+    from dcos_etcd._commands.judge.steps import Verdict
     from dcos_etcd._commands.recover.export import Export
     from dcos_etcd._commands.recover.survey import Survey
-    from dcos_etcd._machine.journal import Journal, Log, Recovery
+    from dcos_etcd._machine.journal import Journal, Log, Recovery, Target
 
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """The number of lost revisions. It is `None` if no data is readable, or if `replaced` names another history."""
+    """The number of lost revisions. `None` if too few logs were compared, or if `replaced` names another history."""
 
     revisions: int | None
     replaced: str | None = None
@@ -28,11 +32,34 @@ class Loss:
         return self.replaced or count
 
 
-def find_base(host: str, surveys: Mapping[str, Survey], export: Export, *, is_backup: bool) -> int | None:
+def find_uncompared(verdict: Verdict, source: Evidence | None) -> tuple[str, ...]:
+    """Return the members whose writes the count could miss. A backup is compared with the best readable database."""
+    members = verdict.members
+    best = source or copies.choose_survivor([one for one in members if isinstance(one.revision, int)])
+    if best is None or best.is_blank:
+        return tuple(one.name for one in members if not one.is_blank)
+    unread = [one.name for one in copies.find_ahead(best, members) if isinstance(one.revision, Unknown)]
+    return tuple(dict.fromkeys((*unread, *copies.find_uncompared(best, members))))
+
+
+def compare_target(
+    target: Target, surveys: Mapping[str, Survey], export: Export, verdict: Verdict, source: Evidence | None
+) -> Target:
+    """Add to a member of the new cluster how its old data relates to the new data."""
+    own = next(one for one in verdict.members if one.host == target.host)
+    if (
+        source is not None
+        and own in copies.find_ahead(source, verdict.members)
+        and isinstance(copies.find_gap(source, own), copies.Gap)
+    ):
+        return replace(target, has_own_writes=True)
+    if any(copies.began_empty(own, real) for real in verdict.members):
+        return target
+    return replace(target, base=_find_base(surveys[target.host], surveys, export, is_backup=source is None))
+
+
+def _find_base(survey: Survey, surveys: Mapping[str, Survey], export: Export, *, is_backup: bool) -> int | None:
     """Return the revision after which the writes of a member are missing in exported data, if they share a history."""
-    survey = surveys[host]
-    if host in membership.find_empty_cluster(surveys):
-        return None
     if identity.is_from(export, survey.cluster_id, survey.member_ids):
         return None if is_backup and _has_fallen(survey, surveys, export) else export.revision
     origin = survey.origin
@@ -87,6 +114,8 @@ def _count(recovery: Recovery, surveys: Mapping[str, Survey], logs: Mapping[str,
         revision = max(readable[host].revision for host in others)
         clusters = ", ".join(dict.fromkeys(readable[host].cluster_id or "unknown" for host in others))
         return Loss(None, f"the history of {', '.join(others)} (cluster {clusters}, up to revision {revision})")
+    if recovery.uncompared:
+        return Loss(None)
     return Loss(max((count or 0 for count in found.values()), default=None if logs else 0))
 
 
@@ -99,9 +128,11 @@ def _count_member(recovery: Recovery, name: str, log: Log) -> int | None:
     if target.base is None or target.cluster_id != log.cluster_id:
         return None
     survivor = recovery.survivor_log
-    if survivor is not None and survivor.cluster_id == log.cluster_id and log.has_positions:
-        if log.write <= survivor.end:
-            return 0
-        if survivor.is_overruled_by(log):
-            return None
+    if (
+        survivor is not None
+        and survivor.cluster_id == log.cluster_id
+        and log.has_positions
+        and log.write <= survivor.end
+    ):
+        return 0
     return max(log.revision - target.base, 0)

@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING, Any
 from dcos_etcd import _core
 from dcos_etcd._commands import read
 from dcos_etcd._commands.recover import peers
-from dcos_etcd._commands.recover.survey import LATE_WRITES, inspect, to_log
+from dcos_etcd._commands.recover.survey import LATE_WRITES, to_log
 from dcos_etcd._commands.restore import restore
 from dcos_etcd._machine import replacement, server_log
+from dcos_etcd._machine.data_dir import inspect
 from dcos_etcd._machine.dcos import start_files
 from dcos_etcd._machine.journal import GONE, Before, Journal, Staged, begin_journal, write_journal
 from dcos_etcd._machine.service import find_service, halt

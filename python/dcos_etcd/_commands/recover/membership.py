@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from typing import TYPE_CHECKING
-from urllib.parse import urlsplit
 
 from dcos_etcd._base.output.options import option
-from dcos_etcd._commands.recover.survey import inspect
 from dcos_etcd._commands.recover.transport import check_host
+from dcos_etcd._machine.data_dir import inspect
 from dcos_etcd._machine.journal import Target
-from dcos_etcd._machine.system import is_loopback
+from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.exceptions import DcosError, EtcdError, InvalidArgumentError, RecoveryError
 
 if TYPE_CHECKING:
@@ -132,31 +131,9 @@ def refuse_forgotten(missing: Sequence[Member], surveys: Mapping[str, Survey], w
         )
 
 
-def find_empty_cluster(surveys: Mapping[str, Survey]) -> dict[str, str]:
-    """Return the hosts that serve a cluster which began without data, each with a host that has the real data.
-
-    Such a cluster has its first id. It has never heard from a member that has applied more than its list of members.
-    """
-    return {
-        host: other
-        for host, survey in surveys.items()
-        for other, real in surveys.items()
-        if not real.status.has_quorum and (real.applied_index or 0) > len(real.members)
-        if survey.cluster_id in (real.cluster_id, *(real.origin.former_ids if real.origin else ()))
-        if any(one.id in survey.unstarted and not real.peer_urls.isdisjoint(one.peer_urls) for one in survey.members)
-    }
-
-
 def choose_peer_urls(survey: Survey, *, is_alone: bool) -> tuple[str, ...]:
     """Return the configured peer URLs. etcd ignores them after its first start, so they may have been removed."""
     urls = survey.moved_urls or survey.setup.peer_urls
     if is_alone or not all(map(is_loopback, url_hosts(urls))):
         return urls
     return survey.own.peer_urls if survey.own else urls
-
-
-def url_hosts(urls: Iterable[str]) -> list[str]:
-    try:
-        return [host for url in urls if (host := urlsplit(url).hostname)]
-    except ValueError:
-        return []

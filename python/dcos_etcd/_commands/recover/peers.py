@@ -17,8 +17,8 @@ from urllib.parse import urlsplit
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._calls.tasks import run_quietly
-from dcos_etcd._commands.recover.membership import url_hosts
 from dcos_etcd._machine.discovery.units import is_absent_credential
+from dcos_etcd._machine.system import url_hosts
 from dcos_etcd.exceptions import EtcdError, RecoveryError
 from dcos_etcd.models import Member, Tls
 
@@ -72,6 +72,14 @@ def probe(own: PeerSetup | None, urls: Sequence[str], timeout: float = _TIMEOUT)
     found = [run_quietly(Probe, _core.request_peer(url, access=access)) for url in _web_urls(urls)]
     order = ("answered", "rejected", "silent", "closed", "unreachable")
     return min(found, key=lambda one: order.index(one.reach), default=Probe(reach="unreachable"))
+
+
+def ask(own: PeerSetup | None, urls: Sequence[str], timeout: float = _TIMEOUT) -> Probe:
+    """Do the same as `probe`, but without a certificate if that of this member can't be used."""
+    try:
+        return probe(own, urls, timeout)
+    except (EtcdError, OSError):
+        return probe(None, urls, timeout)
 
 
 def read_chains(setup: MemberSetup) -> Chains:

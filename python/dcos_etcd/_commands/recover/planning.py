@@ -14,12 +14,15 @@ from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import run_task
+from dcos_etcd._commands.judge import copies
+from dcos_etcd._commands.judge.steps import judge
 from dcos_etcd._commands.recover import identity, loss, membership, risks
 from dcos_etcd._commands.recover.export import Export, export_snapshot
 from dcos_etcd._commands.recover.hosts import OTHER_RELEASE, describe_failures
 from dcos_etcd._commands.recover.peers import Chains, Peer, Probe
-from dcos_etcd._commands.recover.survey import WAL_SPACE, Survey
+from dcos_etcd._commands.recover.survey import Survey
 from dcos_etcd._commands.recover.transport import check_host
+from dcos_etcd._machine.data_dir import WAL_SPACE
 from dcos_etcd._machine.journal import Journal, Recovery, newest_journals
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import RecoveryProgress
@@ -28,6 +31,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     from dcos_etcd._calls.arguments import StrPath
+    from dcos_etcd._commands.judge.evidence import Evidence
+    from dcos_etcd._commands.judge.steps import Verdict
     from dcos_etcd._commands.recover.hosts import Fleet, Host
     from dcos_etcd.models import Member, Progress, RecoveryRisk
 
@@ -66,10 +71,14 @@ class Draft:
 
 
 def survey_hosts(
-    fleet: Fleet, hosts: Iterable[str], unit: str | None = None, recovery_id: str | None = None
+    fleet: Fleet, hosts: Iterable[str], unit: str | None = None, recovery_id: str | None = None, *, as_is: bool = False
 ) -> tuple[dict[str, Survey], dict[str, str]]:
+    """With `as_is`, a member that can't be recovered is no failure, unless its agent is older."""
+
     def survey(host: Host) -> Survey:
-        return replace(host.ask(Survey, "survey", unit=unit, recovery_id=recovery_id), is_older=not host.is_current)
+        lenient = {"as_is": True} if as_is and host.can_examine else {}
+        found = host.ask(Survey, "survey", unit=unit, recovery_id=recovery_id, **lenient)
+        return replace(found, is_older=not host.is_current)
 
     return fleet.attempt(hosts, survey)
 
@@ -155,9 +164,11 @@ class _Planner:
         self._check_members(export)
         if not request.skip_peer_check:
             check_peers(self._fleet, self._surveys, {one.host: one.peer_urls for one in targets}, "the new cluster")
-        found = self._find_risks(export, survivor)
-        bases = {host: loss.find_base(host, self._surveys, export, is_backup=not survivor) for host in self._surveys}
-        targets = tuple(replace(one, base=bases[one.host]) for one in targets)
+        verdict = self._judge()
+        source = next((one for one in verdict.members if one.host == survivor), None)
+        uncompared = loss.find_uncompared(verdict, source)
+        found = [*self._find_risks(export, verdict, source), *risks.check_loss(uncompared)]
+        targets = tuple(loss.compare_target(one, self._surveys, export, verdict, source) for one in targets)
         seen = max(
             export.revision, export.highest_revision or 0, *(one.seen_revision for one in self._surveys.values())
         )
@@ -178,6 +189,7 @@ class _Planner:
             last_write_index=export.last_write_index,
             survivor_log=None if survivor is None else self._surveys[survivor].log,
             source_ids=export.ids,
+            uncompared=uncompared,
             former_ids=identity.list_former_ids(export, self._surveys),
         )
         warnings = [
@@ -194,6 +206,9 @@ class _Planner:
             risks=found,
             warnings=warnings,
         )
+
+    def _judge(self) -> Verdict:
+        return judge([survey.to_evidence(host) for host, survey in self._surveys.items()])
 
     def _add_hosts(self, hosts: Iterable[str]) -> None:
         request, hosts = self._request, list(hosts)
@@ -284,7 +299,8 @@ class _Planner:
             raise InvalidArgumentError(f"{option('from_member', name)} is none of the hosts {', '.join(self._surveys)}")
         if survey.inode is None:
             raise RecoveryError(f"{host} has no data in {survey.setup.data_dir}; choose another member, or a backup")
-        if real := membership.find_empty_cluster(self._surveys).get(host):
+        members = {one.host: one for one in self._judge().members}
+        if real := next((one.host for one in members.values() if copies.began_empty(members[host], one)), None):
             raise RecoveryError(
                 f"{host} is in a cluster that was started without data, and {real} has the data from before; use "
                 f"{option('from_member', real)}. For the keys of {host}, take a backup there and recover from it"
@@ -297,14 +313,20 @@ class _Planner:
             raise RecoveryError(f"{survivor} can't do {switch('salvage')}: {OTHER_RELEASE}")
         salvage = {"salvage": request.salvage} if request.salvage else {}
 
+        lender = self._fetch_base(survivor) if request.salvage is True else None
+
         def fetch(host: Host) -> Export:
+            base = {"has_base": True} if lender and host.can_examine else {}
+            if base:
+                host.call("expect", setup=survey.setup)
+                host.send(self._file)
             host.report("reading")
-            export = host.ask(Export, "export", setup=survey.setup, changes=request.changes.to_json(), **salvage)
-            self._file.seek(0)
-            self._file.truncate()
-            while chunk := host.call("fetch", offset=self._file.tell()):
-                self._file.write(chunk)
-            self._file.flush()
+            export = host.ask(
+                Export, "export", setup=survey.setup, changes=request.changes.to_json(), **salvage, **base
+            )
+            host.fetch(self._file)
+            if base:
+                self._warnings.append(f"the salvage had the data of {lender} as its base")
             return export
 
         export = self._fleet.run([survivor], fetch)[survivor]
@@ -316,6 +338,22 @@ class _Planner:
                 f"{option('from_member', others[0])}, or a backup"
             )
         return replace(export, cluster_id=self._surveys[survivor].cluster_id)
+
+    def _fetch_base(self, survivor: str) -> str | None:
+        """Copy the data of the best other member of the same history, and return its host. It has the older keys."""
+        members = {one.host: one for one in self._judge().members}
+        damaged = members.pop(survivor)
+        whole = [one for one in members.values() if one.has_keys and not one.is_damaged and one.database != "deleted"]
+        related = [one for one in whole if not isinstance(copies.find_gap(one, damaged), copies.Gap)]
+        if (lender := copies.choose_survivor(related)) is None:
+            return None
+
+        def fetch(host: Host) -> None:
+            host.report("reading")
+            host.call("export", setup=self._surveys[host.name].setup, changes=Rewrite().to_json())
+            host.fetch(self._file)
+
+        return None if self._fleet.attempt([lender.host], fetch)[1] else lender.host
 
     def _leave_out(self, in_backup: Sequence[Member]) -> list[Member]:
         without = self._request.without
@@ -363,8 +401,8 @@ class _Planner:
     def _check_members(self, export: Export) -> None:
         """Refuse members that lack space, or credentials for the final proof."""
         is_rewritten = any(self._request.changes._replace(disable_auth=False))
-        copies = 2 if is_rewritten or export.cut_revision else 1
-        needed = os.fstat(self._file.fileno()).st_size + copies * export.database_size + WAL_SPACE
+        count = 2 if is_rewritten or export.cut_revision else 1
+        needed = os.fstat(self._file.fileno()).st_size + count * export.database_size + WAL_SPACE
         if export.login_error:
             raise RecoveryError(
                 f"the result could not be checked, because {export.path} {export.login_error}; give {option('user')} "
@@ -392,11 +430,11 @@ class _Planner:
         if failures:
             raise RecoveryError(describe_failures(failures))
 
-    def _find_risks(self, export: Export, survivor: str | None) -> list[RecoveryRisk]:
+    def _find_risks(self, export: Export, verdict: Verdict, source: Evidence | None) -> list[RecoveryRisk]:
         """Return the risks, and add the other warnings."""
         request, surveys, warnings = self._request, self._surveys, self._warnings
         warnings += dict.fromkeys(warning for survey in surveys.values() for warning in survey.setup.warnings)
         warnings += risks.warn_about_members(surveys)
         own = risks.check_own_member(surveys, request.without, request.unit) if request.hosts is None else ()
-        data = risks.check_survivor(survivor, surveys, warnings) if survivor else risks.check_source(export, surveys)
+        data = risks.check_survivor(source, verdict) if source else risks.check_source(export, surveys)
         return [*own, *data, *risks.check_salvage(export), *risks.check_agents(surveys, risks.OLDER_RECOVERY)]

@@ -5,17 +5,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.options import option
+from dcos_etcd._base.output.options import option, switch
+from dcos_etcd._commands.judge import copies
 from dcos_etcd._commands.recover import identity, membership
-from dcos_etcd._machine.system import is_loopback
+from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.models import RecoveryRisk
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
+    from dcos_etcd._commands.judge.evidence import Evidence
+    from dcos_etcd._commands.judge.steps import Verdict
     from dcos_etcd._commands.recover.export import Export
     from dcos_etcd._commands.recover.survey import Survey
-    from dcos_etcd._machine.journal import Log
 
 OLDER_RECOVERY = (
     "whether etcd can listen and reach the other members, which services stop with it, and whether it gets writes "
@@ -53,10 +55,10 @@ def check_own_member(
 ) -> Iterator[RecoveryRisk]:
     """Check that default hosts include the member of this machine, if it has one."""
     setup, data = membership.find_own_member(unit)
-    if setup is None or not {setup.name, *membership.url_hosts(setup.peer_urls)}.isdisjoint(without):
+    if setup is None or not {setup.name, *url_hosts(setup.peer_urls)}.isdisjoint(without):
         return
     # A package that was installed for its etcdctl leaves a member with the default URL, and without keys.
-    if all(map(is_loopback, membership.url_hosts(setup.peer_urls))) and not (data and (data.highest_revision or 0) > 1):
+    if all(map(is_loopback, url_hosts(setup.peer_urls))) and not (data and (data.highest_revision or 0) > 1):
         return
     member_id = data and data.member_id
     if not any(
@@ -71,62 +73,51 @@ def check_own_member(
         )
 
 
-def check_survivor(survivor: str, surveys: Mapping[str, Survey], warnings: list[str]) -> Iterator[RecoveryRisk]:
-    """Compare the log of the survivor with those of the other members, as raft does."""
-    own, empty = surveys[survivor].present_log, membership.find_empty_cluster(surveys)
-    logs = {host: log for host, one in surveys.items() if (log := one.present_log) and host not in (survivor, *empty)}
-    if own is None:
-        return
-    for host, log in logs.items():
-        origin = surveys[host].origin
-        if log.cluster_id != own.cluster_id and origin is not None and own.cluster_id in origin.former_ids:
-            message = (
-                f"{survivor} has the data from before the recovery {origin.id}, and {host} has the data from after it. "
-                f"To keep that, use {option('from_member', host)}"
-            )
-            yield RecoveryRisk(code="survivor-behind", message=message)
-            return
-    # A member that has just confirmed a read with the majority has all acknowledged writes.
-    if not surveys[survivor].status.has_quorum:
-        related = {host: log for host, log in logs.items() if log.cluster_id == own.cluster_id}
-        placed = {host: log for host, log in related.items() if log.has_positions and own.has_positions}
-        others = {host: log for host, log in related.items() if host not in placed}
-        yield from _compare_positions(survivor, own, placed, warnings)
-        yield from _compare_revisions(survivor, own, others)
-
-
-def _compare_revisions(survivor: str, own: Log, logs: Mapping[str, Log]) -> Iterator[RecoveryRisk]:
-    if ahead := {host: log.revision for host, log in logs.items() if log.revision > own.revision}:
-        host = max(ahead, key=ahead.__getitem__)
-        evidence = f"{host} has up to revision {ahead[host]}, and {survivor} up to {own.revision}"
-        yield _survivor_behind(survivor, ahead, host, evidence)
-
-
-def _compare_positions(survivor: str, own: Log, logs: Mapping[str, Log], warnings: list[str]) -> Iterator[RecoveryRisk]:
-    if not (ahead := {host: log for host, log in logs.items() if log.end > own.end}):
-        return
-    host, log = max(ahead.items(), key=lambda pair: pair[1].end)
-    ends = (
-        f"the log of {host} ends in term {log.end[0]} at index {log.end[1]}, and that of {survivor} in term "
-        f"{own.end[0]} at index {own.end[1]}"
-    )
-    if log.write <= own.end and not own.is_overruled_by(log):
-        warnings.append(f"{ends}; the later entries have no writes")
+def check_survivor(source: Evidence, verdict: Verdict) -> Iterator[RecoveryRisk]:
+    """Report the members with writes that the source lacks. Those of a cluster that began empty are only a warning."""
+    best = verdict.survivor or source
+    ahead = {
+        one: gap
+        for one, gap in copies.find_ahead(source, verdict.members).items()
+        if not copies.began_empty(one, source)
+    }
+    if copies.is_left_out(source, best):
+        evidence = (
+            f"{source.host} has the data from before the last recovery, and {best.host} has the data from after it"
+        )
+    elif ahead:
+        evidence = ahead.get(best, next(iter(ahead.values()))).evidence
     else:
-        yield _survivor_behind(survivor, ahead, host, ends)
+        return
+    hosts = ", ".join(one.host for one in ahead or [best])
+    if best is source:
+        yield RecoveryRisk(
+            code="other-history",
+            message=f"{hosts} has another history than {source.host}: {evidence}. These writes stay in its old data, "
+            "and the report says how to put their keys back",
+        )
+    else:
+        salvage = f" with {switch('salvage')}" if best.is_damaged else ""
+        yield RecoveryRisk(
+            code="survivor-behind",
+            message=f"{hosts} has newer data than {source.host}: {evidence}. To keep the acknowledged writes, use "
+            f"{option('from_member', best.host)}{salvage}, unless {best.host} was started without data",
+        )
 
 
-def _survivor_behind(survivor: str, ahead: Collection[str], best: str, evidence: str) -> RecoveryRisk:
-    return RecoveryRisk(
-        code="survivor-behind",
-        message=f"{', '.join(ahead)} has newer data than {survivor}: {evidence}. To keep the acknowledged writes, use "
-        f"{option('from_member', best)}, unless {best} was started without data and has another history",
-    )
+def check_loss(uncompared: Collection[str]) -> Iterator[RecoveryRisk]:
+    if uncompared:
+        yield RecoveryRisk(
+            code="loss-unknown",
+            message=f"the logs of {', '.join(uncompared)} are lost, or could not be compared. They may have had "
+            "acknowledged writes that no other member has",
+        )
 
 
 def warn_about_members(surveys: Mapping[str, Survey]) -> Iterator[str]:
     """Yield the warnings about members whose data is going to be replaced."""
-    if empty := membership.find_empty_cluster(surveys):
+    members = [survey.to_evidence(host) for host, survey in surveys.items()]
+    if empty := {one.host: real.host for one in members for real in members if copies.began_empty(one, real)}:
         yield (
             f"{', '.join(empty)} serve a cluster that was started without data; {next(iter(empty.values()))} has "
             "the data from before, and its etcd must stay stopped"
@@ -134,7 +125,7 @@ def warn_about_members(surveys: Mapping[str, Survey]) -> Iterator[str]:
     elif any(survey.status.has_quorum for survey in surveys.values()):
         yield (
             "the cluster still has a quorum. A recovery replaces all keys, and also loses the writes from now "
-            "until the stop. If only some keys are wrong, use 'dcos-etcdctl put-back'. If only one member is "
+            "until the stop. If only some keys are wrong, use 'dcos-etcdctl revert'. If only one member is "
             "broken, 'dcos-etcdctl diagnostic' says how to replace it"
         )
     for host, survey in surveys.items():

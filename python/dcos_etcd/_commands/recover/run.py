@@ -5,9 +5,7 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Literal
 
-from dcos_etcd._base.output.commands import (
-    Command,
-)
+from dcos_etcd._base.output.commands import PROGRAM, Command
 from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.recover import loss
 from dcos_etcd._commands.recover.hosts import TakenOverError, announce, describe_failures
@@ -19,8 +17,9 @@ from dcos_etcd.models import RecoveryReport
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+    from pathlib import Path
 
-    from dcos_etcd._commands.recover.hosts import Fleet, Host
+    from dcos_etcd._commands.recover.hosts import Access, Fleet, Host
     from dcos_etcd._commands.recover.survey import Survey
     from dcos_etcd._commands.recover.wire import Message
     from dcos_etcd._machine.journal import Recovery
@@ -117,6 +116,7 @@ class Run:
             members=tuple(survey.describe(host, recovery.id) for host, survey in surveys.items()),
             warnings=(
                 *(dropped if lost.describe() and (is_more or is_undo) else ()),
+                *([] if is_undo else self._advise_put_back(surveys)),
                 *warn_about_absent(self.absent),
                 *warnings,
                 *_warn_about_services(surveys),
@@ -124,6 +124,13 @@ class Run:
             lost_revisions=lost.revisions,
             replaced=lost.replaced,
         )
+
+    def _advise_put_back(self, surveys: Mapping[str, Survey]) -> Iterator[str]:
+        for target in self.recovery.members:
+            survey, planned = surveys.get(target.host), self.planned.get(target.host)
+            if target.has_own_writes and survey and survey.journal and planned:
+                is_damaged = planned.to_evidence(target.host).is_damaged
+                yield advise_put_back(target.host, survey.journal.side_dir, self.fleet.access, is_damaged=is_damaged)
 
     def start(self, hosts: Iterable[str]) -> dict[str, str]:
         """Start etcd, and return the failures.
@@ -141,6 +148,19 @@ class Run:
                 host.call("wait_for_port")
 
         return {name: text for host in hosts for name, text in self.fleet.attempt([host], start_first)[1].items()}
+
+
+def advise_put_back(host: str, kept: Path, access: Access, *, is_damaged: bool) -> str:
+    """Return the warning for old data with keys that the cluster lacks."""
+    source = f"{kept}-saved" if is_damaged else str(kept)
+    save = [Command(PROGRAM, "restore", str(kept), "--salvage", "--data-dir", source)] if is_damaged else []
+    user = [f"--user={access.user[0]}"] if access.user else []
+    put_back = Command(PROGRAM, "put-back", source, "--prefix", "", "--missing", *user, "--dry-run")
+    return (
+        f"to list the keys that only the old data of {host} has, run there: "
+        f'"{" && ".join(map(str, [*save, put_back]))}". '
+        "They include those that the cluster has deleted since. Without --dry-run, put-back creates them"
+    )
 
 
 def stop_steps(answers: Mapping[str, Message]) -> Iterator[tuple[list[str], Callable[[Host], object]]]:

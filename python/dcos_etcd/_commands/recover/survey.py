@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import shutil
 from dataclasses import dataclass, replace
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._calls.tasks import run_quietly
+from dcos_etcd._commands.examine.causes import read_version
+from dcos_etcd._commands.judge import evidence, sources
+from dcos_etcd._commands.judge.evidence import Evidence, Unknown
+from dcos_etcd._machine.data_dir import inspect, nearest_dir
 from dcos_etcd._machine.discovery.access import current_tls, leads_here
 from dcos_etcd._machine.discovery.units import is_absent_credential
 from dcos_etcd._machine.journal import SIDE_PREFIX, Before, Journal, Log, Recovery
@@ -25,9 +28,6 @@ if TYPE_CHECKING:
 _STATUS_TIMEOUT = 2.0
 
 _MAX_TERMS = 10_000
-
-WAL_SPACE = 140 << 20
-"""Bytes for the two first segments of a WAL, and for the small files of a member."""
 
 LATE_WRITES = (
     "etcd has got writes since its data was copied, and they would be lost; before a new recovery, stop its clients, "
@@ -49,6 +49,7 @@ class Status:
     error: str | None
     is_learner: bool = False
     version: str | None = None
+    applied_index: int | None = None
 
     @property
     def is_leader(self) -> bool:
@@ -78,7 +79,9 @@ class Survey:
         terms: As in `DataDirInspection`, like `database_size`.
         defects: The codes of the defects that were found without a check of all pages.
         replacement: The journal of the last replacement of a member.
-        is_older: True if the agent lacks the calls and the fields of this release. The coordinator sets it.
+        evidence: The member for the judge, from an agent of level 3. `to_evidence` works for all agents.
+        obstacle: Why a recovery can't stop and start this member. Only a survey that takes it as it is has one.
+        is_older: True if the agent has level 1. The coordinator sets it.
     """
 
     setup: MemberSetup
@@ -109,6 +112,8 @@ class Survey:
     database_size: int = 0
     defects: tuple[str, ...] = ()
     replacement: Replacement | None = None
+    evidence: Evidence | None = None
+    obstacle: str | None = None
     is_older: bool = False
 
     @property
@@ -191,6 +196,34 @@ class Survey:
             return self.has_side_dir and self.has_before
         return self.has_old_data or (self.has_new_data and self.side_inode == self.before.inode)
 
+    def to_evidence(self, host: str) -> Evidence:
+        if self.evidence is not None:
+            return replace(self.evidence, host=host)
+        status, log = self.status, self.log
+        ids = sources.to_ids(
+            status.cluster_id or self.cluster_id, status.member_id or self.member_id, self.members, is_live=False
+        )
+        if isinstance(ids, evidence.Ids):
+            ids = replace(ids, unstarted=self.unstarted, former=self.origin.former_ids if self.origin else ())
+        found: evidence.Log | Unknown = Unknown("its agent is too old to read the log")
+        if log is not None and log.has_positions:
+            ends = [*(first - 1 for first, _ in self.terms[1:]), log.end[1]]
+            runs = tuple(
+                evidence.Run(first, last, term, None) for (first, term), last in zip(self.terms, ends, strict=False)
+            )
+            committed = log.write[1] if log.write[1] <= log.committed else 0
+            is_whole = not any(code.startswith("wal-") for code in self.defects)
+            found = evidence.Log(runs=runs, write=log.write[1], committed_write=committed, is_whole=is_whole)
+        return replace(
+            _from_status(self.setup, status, is_started=self.is_started),
+            host=host,
+            ids=ids,
+            database="none" if self.inode is None else "unchecked",
+            log=found,
+            revision=Unknown("its database can't be read") if self.revision is None else self.revision,
+            applied=Unknown("its database can't be read") if self.applied_index is None else self.applied_index,
+        )
+
     def describe(self, host: str, recovery_id: str) -> RecoveryMember:
         journal = self.journal
         has_kept = journal and journal.recovery.id == recovery_id and journal.is_finished and self.side_inode
@@ -235,11 +268,25 @@ def take_survey(setup: MemberSetup, journal: Journal | None, user: tuple[str, st
     # The data directories may have been lost since the last recovery.
     raised = journal.recovery.new_revision if journal and journal.before else 0
     space = shutil.disk_usage(nearest_dir(setup.data_dir))
+    listed, is_started = _list_live(setup, user) if status.has_quorum else (), service.is_started()
+    own = _from_status(setup, status, is_started=is_started)
+    own = replace(
+        own,
+        ids=sources.to_ids(status.cluster_id, status.member_id, listed, is_live=True),
+        version=own.version if status.answers else read_version(setup),
+    )
+    is_new = journal is not None and journal.staged is not None and journal.staged.inode == inode
+    own = sources.add_data(
+        own,
+        data or Unknown(f"{setup.data_dir} can't be read"),
+        journal.recovery.former_ids if journal and is_new else (),
+    )
     return Survey(
         setup=setup,
         journal=journal,
         status=status,
-        is_started=service.is_started(),
+        is_started=is_started,
+        evidence=own,
         member_id=data.member_id if data else None,
         cluster_id=data.cluster_id if data else None,
         members=data.members_at_start if data else (),
@@ -251,7 +298,7 @@ def take_survey(setup: MemberSetup, journal: Journal | None, user: tuple[str, st
         side_inode=_core.member_inode(str(journal.side_dir)) if journal else None,
         side_revision=kept.get(journal.side_dir) if journal else None,
         has_side_dir=journal is not None and journal.side_dir in inspected,
-        unstarted=_list_unstarted(setup, user) if status.has_quorum else (),
+        unstarted=tuple(member.id for member in listed if not member.client_urls),
         log=log,
         side_log=to_log(inspected.get(journal.side_dir)) if journal else None,
         kept_ids=tuple(one for data in inspected.values() if data for one in _list_ids(data)),
@@ -300,9 +347,25 @@ def _find_moved_urls(setup: MemberSetup, data: DataDirInspection | None) -> tupl
     return urls if leads_here(urls, setup.peer) and not leads_here(setup.peer_urls, setup.peer) else ()
 
 
-def _list_unstarted(setup: MemberSetup, user: tuple[str, str] | None) -> tuple[str, ...]:
+def _from_status(setup: MemberSetup, status: Status, *, is_started: bool) -> Evidence:
+    answer: evidence.Answer = "hangs" if is_started else "refuses"
+    if status.answers:
+        is_following = status.is_learner and status.leader is not None
+        answer = "serves" if status.has_quorum else "follows" if is_following else "no-quorum"
+    own = sources.from_setup(setup)
+    return replace(
+        own,
+        answer=answer,
+        process="running" if status.answers or is_started else "stopped",
+        version=sources.parse_version(status.version),
+        revision=own.revision if status.revision is None else status.revision,
+        applied=own.applied if status.applied_index is None else status.applied_index,
+    )
+
+
+def _list_live(setup: MemberSetup, user: tuple[str, str] | None) -> tuple[Member, ...]:
     try:
-        return tuple(member.id for member in list_members(setup, user) if not member.client_urls)
+        return list_members(setup, user)
     except EtcdError:
         return ()
 
@@ -322,16 +385,3 @@ def request_status(setup: MemberSetup, user: tuple[str, str] | None) -> Status:
             Status, unknown | {"answers": False, "has_quorum": False, "denied": False, "error": "stopped"}
         )
     return run_quietly(Status, _core.request_status(access=local_access(setup, user, _STATUS_TIMEOUT)))
-
-
-def inspect(data_dir: Path) -> DataDirInspection | None:
-    """Read a data directory. Returns `None` if it can't be read, because such data must still be replaceable."""
-    try:
-        return run_quietly(DataDirInspection, _core.inspect_member_dir(str(data_dir), wal_dir=None, check_pages=False))
-    except OSError:
-        return None
-
-
-def nearest_dir(path: Path) -> Path:
-    """Return the directory itself, or its nearest parent that exists."""
-    return next(one for one in (path, *path.parents) if one.is_dir())

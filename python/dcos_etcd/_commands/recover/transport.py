@@ -43,8 +43,12 @@ _HOST = re.compile(r"\w[\w.@:%+-]*|::[\da-fA-F:.]*", re.ASCII)
 SSH_FAILED, _NOT_FOUND, _USAGE = 255, 127, 2
 
 
+def is_host(text: str) -> bool:
+    return bool(_HOST.fullmatch(text))
+
+
 def check_host(host: str, origin: str) -> str:
-    if not _HOST.fullmatch(host):
+    if not is_host(host):
         raise InvalidArgumentError(
             f"{origin}: {host!r} is no host name; write [USER@]HOST with letters, digits, dots and dashes, and put "
             f"ports and options into the configuration of ssh or into {option('ssh')}"

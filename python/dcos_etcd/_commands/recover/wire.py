@@ -22,10 +22,11 @@ if TYPE_CHECKING:
 PROTOCOL = 1
 """Changes if a coordinator and an agent of different releases can't work together."""
 
-LEVEL = 2
+LEVEL = 3
 """Rises when calls or fields are added within one `PROTOCOL`. A side that names none has level 1.
 
-A plan leaves out the checks for which an agent lacks the calls, and names them in the risk `older-agent`.
+A plan leaves out the checks for which an agent lacks the calls, and names them in the risk `older-agent`. Level 2
+replaces a member and checks the peers. Level 3 sends evidence, examines its machine, and exchanges files with others.
 """
 
 CHUNK_SIZE = 4 << 20

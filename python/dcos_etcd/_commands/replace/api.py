@@ -116,7 +116,8 @@ def plan_replacement(
         progress: See `dcos_etcd.recovering`.
 
     Raises:
-        RecoveryError: The others have no quorum or differ, or the member is healthy or has writes that they lack.
+        RecoveryError: The others have no quorum or differ, the new member could not join, or the old one is
+            healthy or has writes that they lack.
         InvalidArgumentError: There is no such member.
     """
     if not name:
@@ -133,7 +134,7 @@ def plan_replacement(
 
 
 def _plan(access: Access, request: Request, caller: Caller) -> ReplacementPlan:
-    with planning(access, caller) as fleet:
+    with planning(access, caller, request.unit) as fleet:
         scene = Finder(fleet, request).find()
         warnings = checks.check(fleet, request, scene)
     rest = "start it as a learner, promote it, and compare the hashes"
@@ -143,7 +144,7 @@ def _plan(access: Access, request: Request, caller: Caller) -> ReplacementPlan:
         host=scene.host,
         peer_urls=scene.peer_urls,
         cluster_id=scene.cluster_id,
-        removed=() if is_joining else tuple(member.id for member in scene.old),
+        removed=() if is_joining else tuple(member.id for member in (*scene.old, *scene.unstarted)),
         summary=f"go on with the new member: {rest}" if is_joining else f"stop etcd, and move its data aside; {rest}",
         members=tuple(survey.describe(host, "") for host, survey in scene.surveys.items()),
         warnings=tuple(warnings),

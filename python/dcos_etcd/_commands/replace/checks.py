@@ -4,25 +4,28 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dcos_etcd._base.output.commands import PROGRAM, Command, Need
+from dcos_etcd._base.output.commands import PROGRAM, Command, Need, using
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import switch
+from dcos_etcd._commands.examine.api import to_flags
+from dcos_etcd._commands.judge import copies
+from dcos_etcd._commands.judge.by_hand import etcdctl
+from dcos_etcd._commands.judge.evidence import Unknown
 from dcos_etcd._commands.recover import membership, risks
 from dcos_etcd._commands.recover.forward import advise_leaving
 from dcos_etcd._commands.recover.hosts import describe_failures
 from dcos_etcd._commands.recover.planning import check_peers
 from dcos_etcd._commands.recover.proof import compare_members
-from dcos_etcd._commands.recover.survey import WAL_SPACE
-from dcos_etcd._commands.replace.writes import find_own_writes, is_left_out
-from dcos_etcd._machine.system import is_loopback
+from dcos_etcd._commands.replace.finding import DIAGNOSE
+from dcos_etcd._machine.data_dir import WAL_SPACE
+from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.exceptions import RecoveryError
 
 if TYPE_CHECKING:
+    from dcos_etcd._commands.judge.steps import Step, Verdict
     from dcos_etcd._commands.recover.hosts import Fleet
     from dcos_etcd._commands.replace.finding import Request, Scene
     from dcos_etcd.models import RecoveryRisk
-
-_DIAGNOSE = Command(PROGRAM, "diagnostic", Need.MEMBERS)
 
 
 def check(fleet: Fleet, request: Request, scene: Scene) -> list[str]:
@@ -31,13 +34,14 @@ def check(fleet: Fleet, request: Request, scene: Scene) -> list[str]:
     _check_place(scene)
     if failures := compare_members(fleet, scene.helpers, scene.setups).failures:
         raise RecoveryError(
-            f'the other members must have the same keys. {describe_failures(failures)}. Run "{_DIAGNOSE}"'
+            f'the other members must have the same keys. {describe_failures(failures)}. Run "{DIAGNOSE}"'
         )
     if _seems_healthy(scene) and not compare_members(fleet, scene.setups, scene.setups).failures:
         raise RecoveryError(
             f"{scene.target.setup.name} is healthy: it serves the same keys as the others. To replace it anyway, first "
             "stop its etcd"
         )
+    _check_join(fleet, scene)
     if not request.skip_peer_check:
         urls = {host: one.own.peer_urls if one.own else one.setup.peer_urls for host, one in scene.others.items()}
         check_peers(fleet, scene.surveys, urls | {scene.host: scene.peer_urls}, "the new member")
@@ -52,17 +56,67 @@ def find_risks(scene: Scene) -> tuple[RecoveryRisk, ...]:
     return tuple(risks.check_agents(scene.others, unchecked))
 
 
+def find_loss(scene: Scene) -> copies.Gap | Unknown | None:
+    """Return what the others lack of the member's writes. They must have been surveyed after it."""
+    return next((step.loss for step in scene.judge().steps if step.action == "replace"), None)
+
+
 def check_writes(request: Request, scene: Scene) -> list[str]:
     """Refuse a member that has writes which the others lack, unless they may be dropped."""
-    name, evidence = scene.target.setup.name, find_own_writes(scene.host, scene.target, scene.others)
-    if evidence is None:
+    name, gap = scene.target.setup.name, find_loss(scene)
+    if gap is None:
         return []
+    if isinstance(gap, Unknown):
+        return [f"it is unknown whether {name} has writes that the others lack, because {gap.reason}. Its data is kept"]
     if request.drop_writes:
-        return [f"writes that only {name} has stay in its old data, and are not in the cluster: {evidence}"]
+        return [f"writes that only {name} has stay in its old data, and are not in the cluster: {gap.evidence}"]
     recover = Command(PROGRAM, "recover", "--from-member", scene.host, "--hosts", ",".join(scene.surveys), Need.MEMBERS)
     raise RecoveryError(
-        f"{name} has writes that the others lack: {evidence}. To give its data to all members instead, see the plan of "
-        f'"{recover}". To give up these writes, add {switch("drop_writes")}'
+        f'{name} has writes that the others lack: {gap.evidence}. "{DIAGNOSE}" says which history to keep. To give its '
+        f'data to all members instead, see the plan of "{recover}". To give up these writes, add '
+        f"{switch('drop_writes')}"
+    )
+
+
+def _check_join(fleet: Fleet, scene: Scene) -> None:
+    """Refuse a replacement whose new member could not join."""
+    verdict, name = scene.judge(), scene.target.setup.name
+    if first := [step for step in verdict.steps if step.action != "replace"]:
+        # A learner that is listed already only needs a program that can start.
+        if first := [step for step in first if step.action == "upgrade" or not is_joining(scene)]:
+            steps = ". Then ".join(_explain(fleet, scene, verdict, step) for step in first)
+            raise RecoveryError(f"{name} could not join. First {steps}. Then repeat this command")
+    elif not verdict.steps:
+        raise RecoveryError(
+            f'{name} can\'t be replaced, because the others do not agree on one history. Run "{DIAGNOSE}"'
+        )
+    if outdated := scene.outdated:
+        can_seed = scene.target.evidence and any(one.evidence for one in scene.others.values())
+        # A snapshot lacks the keys of the v2 API.
+        if not can_seed or any(one.setup.peer and one.setup.peer.serves_v2 for one in scene.surveys.values()):
+            raise RecoveryError(
+                f"{name} could not find the leader, because the initial-advertise-peer-urls of {', '.join(outdated)} "
+                "is not its peer URL in the member list; correct this setting there, and restart one member after the "
+                "other"
+            )
+
+
+def _explain(fleet: Fleet, scene: Scene, verdict: Verdict, step: Step) -> str:
+    listed = step.member and verdict.cluster and step.member.find_in(verdict.cluster)
+    if step.action == "upgrade" or not listed:
+        return f"install the etcd of the other members on {scene.host}, because {step.problem.evidence}"
+    host, survey = next(iter(scene.others.items()))
+    with using(to_flags(survey.setup, fleet.access.user)):
+        remove, promote = (f'"{etcdctl("member", verb, listed.id)}" on {host}' for verb in ("remove", "promote"))
+    who = f"{listed.name or listed.id} at {', '.join(listed.peer_urls)}"
+    if listed.is_learner:
+        return (
+            f"give the learner {who} a vote with {promote}, because etcd allows only one learner. If it is broken, "
+            f"remove it with {remove}"
+        )
+    return (
+        f'bring back {who}, because this etcd adds no member while a voter is down; "{DIAGNOSE}" says how. If it is '
+        f"gone or broken too, remove it with {remove}, and replace it after this one"
     )
 
 
@@ -77,18 +131,12 @@ def _check_journals(fleet: Fleet, scene: Scene) -> None:
 def _check_place(scene: Scene) -> None:
     """Refuse a machine that can't become this member."""
     setup, host = scene.target.setup, scene.host
-    if all(map(is_loopback, membership.url_hosts(scene.peer_urls))):
+    if all(map(is_loopback, url_hosts(scene.peer_urls))):
         raise RecoveryError(f"{host} has no peer URL that the others can reach; set one in {setup.source}")
-    for other in (one for one in scene.members if one not in scene.old):
+    for other in (one for one in scene.members if one not in (*scene.old, *scene.unstarted)):
         if other.name == setup.name or set(other.peer_urls) & set(scene.peer_urls):
             raise RecoveryError(f"{host} is set up as the member {other.name}; check the host, and {setup.source}")
-        if other.is_learner:
-            remove = Command("etcdctl", "member", "remove", other.id)
-            raise RecoveryError(
-                f"etcd allows only one learner, and {other.name or other.id} at {', '.join(other.peer_urls)} is one. "
-                f'Finish its replacement, or remove it with "{remove}"'
-            )
-    needed = WAL_SPACE + max(one.database_size for one in scene.others.values())
+    needed = WAL_SPACE + (2 if scene.outdated else 1) * max(one.database_size for one in scene.others.values())
     if not is_joining(scene) and (free := scene.target.free_space) is not None and free < needed:
         raise RecoveryError(
             f"{host} has only {format_size(free)} free in {setup.data_dir}, and needs {format_size(needed)} next to "
@@ -117,7 +165,17 @@ def _seems_healthy(scene: Scene) -> bool:
 
 def _warn(scene: Scene) -> list[str]:
     target, warnings = scene.target, [*scene.target.setup.warnings]
-    if target.cluster_id != scene.cluster_id and is_left_out(target, scene.others):
+    own = target.to_evidence(scene.host)
+    if isinstance(own.version, Unknown):
+        warnings.append(
+            f"the version of etcd on {scene.host} is unknown. If it is older than the others, it can't join"
+        )
+    warnings += [
+        f"the learner {one.id} at {', '.join(one.peer_urls)} has never started. It is removed, because etcd allows "
+        "only one"
+        for one in scene.unstarted
+    ]
+    if any(copies.is_left_out(own, one.to_evidence(host)) for host, one in scene.others.items()):
         warnings.append(f"{scene.host} has data from before the last recovery. It is kept, and not used")
     for old in scene.old:
         if not membership.is_covered(old, {scene.host: target}):

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._base.output.options import option
+from dcos_etcd._commands.judge import copies, sources
+from dcos_etcd._commands.judge.evidence import Ids
+from dcos_etcd._commands.judge.steps import Verdict, judge
 from dcos_etcd._commands.recover import membership
 from dcos_etcd._commands.recover.hosts import OTHER_RELEASE, describe_failures
 from dcos_etcd._commands.recover.planning import survey_hosts
 from dcos_etcd._commands.recover.transport import check_host
-from dcos_etcd._machine.system import is_loopback
+from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Member, MemberSetup, RecoveryProgress
 
@@ -21,6 +24,8 @@ if TYPE_CHECKING:
 
     from dcos_etcd._commands.recover.hosts import Fleet
     from dcos_etcd._commands.recover.survey import Survey
+
+DIAGNOSE = Command(PROGRAM, "diagnostic", "--all-members", Need.MEMBERS)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -52,6 +57,35 @@ class Scene:
     others: dict[str, Survey]
     members: tuple[Member, ...]
     old: tuple[Member, ...]
+
+    @property
+    def unstarted(self) -> tuple[Member, ...]:
+        """The other learners that have never started. They are removed, because etcd allows only one."""
+        return tuple(one for one in self.members if one.is_learner and not one.client_urls and one not in self.old)
+
+    @property
+    def outdated(self) -> list[str]:
+        """The hosts whose `initial-advertise-peer-urls` is not in the list. A new member could not answer them."""
+        listed = {one.id: set(one.peer_urls) for one in self.members}
+        return [
+            host
+            for host, one in self.others.items()
+            if listed.get(one.status.member_id or "", set()).isdisjoint(one.setup.peer_urls)
+        ]
+
+    def judge(self) -> Verdict:
+        """Judge the replacement. The new member takes the place of the old one in the list."""
+        urls = tuple(url for one in self.old for url in one.peer_urls)
+        target = replace(self.target.to_evidence(self.host), peer_urls=urls or self.peer_urls)
+        members = [target]
+        for host, survey in self.others.items():
+            one = survey.to_evidence(host)
+            members.append(
+                replace(one, ids=replace(one.ids, members=self.members)) if isinstance(one.ids, Ids) else one
+            )
+        serving = {one.status.member_id for one in self.others.values()}
+        members += [sources.from_list(one) for one in self.members if one not in self.old and one.id not in serving]
+        return judge(members, replacing=target)
 
     @property
     def cluster_id(self) -> str:
@@ -104,6 +138,8 @@ class Finder:
             way_on = "" if request.host else f". If it is gone, name a new machine with {option('host')}"
             raise RecoveryError(describe_failures({host: self._failures[host]}) + way_on)
         target = self._surveys[host]
+        if target.obstacle:
+            raise RecoveryError(describe_failures({host: target.obstacle}))
         if target.is_older:
             raise RecoveryError(f"{host} can't take the new member: {OTHER_RELEASE}")
         urls = set(membership.choose_peer_urls(target, is_alone=False))
@@ -120,7 +156,7 @@ class Finder:
         new = [host for host in dict.fromkeys(hosts) if host not in (*self._surveys, *self._failures)]
         for host in new:
             self._fleet.caller.report(RecoveryProgress(host=check_host(host, "the list of members"), step="checking"))
-        surveys, failures = survey_hosts(self._fleet, new, self._request.unit)
+        surveys, failures = survey_hosts(self._fleet, new, self._request.unit, as_is=True)
         self._surveys |= surveys
         self._failures |= failures
 
@@ -142,7 +178,7 @@ class Finder:
         return _remote_hosts(url for one in setups if one.peer for url in one.peer.initial_urls if url not in known)
 
     def _is_named(self, host: str, survey: Survey) -> bool:
-        names = (host, host.rpartition("@")[2], survey.setup.name, *membership.url_hosts(survey.peer_urls))
+        names = (host, host.rpartition("@")[2], survey.setup.name, *url_hosts(survey.peer_urls))
         return self._request.name in (*names, survey.member_id)
 
     def _was_named(self, target: Survey) -> bool:
@@ -166,10 +202,13 @@ class Finder:
             raise self._no_quorum("no other member has a quorum")
         if denied := {host: one.status.error or "" for host, one in serving.items() if one.status.denied}:
             raise RecoveryError(f"{describe_failures(denied)}; give {option('user')} with the role root")
-        clusters = {one.status.cluster_id: host for host, one in serving.items()}
-        if len(clusters) > 1:
-            listed = ", ".join(f"{host} in {cluster_id}" for cluster_id, host in clusters.items())
-            raise RecoveryError(f"the others are in different clusters ({listed}); name one with {option('hosts')}")
+        groups = copies.find_groups([survey.to_evidence(host) for host, survey in serving.items()])
+        if len(groups) > 1:
+            listed = "; ".join(", ".join(one.host for one in group) for group in groups)
+            raise RecoveryError(
+                f'the others are split into different clusters ({listed}); run "{DIAGNOSE}", or name the machines of '
+                f"one with {option('hosts')}"
+            )
         return list_members(self._fleet, *_find_helper(serving))
 
     def _find_host(self, named: list[Member], members: tuple[Member, ...]) -> str:
@@ -201,10 +240,9 @@ class Finder:
 
     def _no_quorum(self, cause: str) -> RecoveryError:
         states = {host: one.describe(host, "").state for host, one in self._surveys.items()}
-        diagnose = Command(PROGRAM, "diagnostic", Need.MEMBERS)
         return RecoveryError(
             f"{self._request.name} can't be replaced, because {cause} ({describe_failures(states | self._failures)}). "
-            f'Run "{diagnose}" on each member, which names the repair, or name other machines with {option("hosts")}'
+            f'Run "{DIAGNOSE}", which names the repair, or name other machines with {option("hosts")}'
         )
 
 
@@ -220,7 +258,7 @@ def _find_helper(serving: dict[str, Survey]) -> tuple[str, Survey]:
 
 
 def _remote_hosts(urls: Iterable[str]) -> list[str]:
-    return [host for host in membership.url_hosts(urls) if not is_loopback(host)]
+    return [host for host in url_hosts(urls) if not is_loopback(host)]
 
 
 def _unknown(name: str, members: Iterable[Member]) -> InvalidArgumentError:

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import tempfile
 import time
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from typing import IO, TYPE_CHECKING, Any, Literal, TypeVar
 
+from dcos_etcd._base.output.commands import UserFlags, using
+from dcos_etcd._commands.judge.copies import Gap
 from dcos_etcd._commands.recover.hosts import Fleet, TakenOverError, describe_failures
 from dcos_etcd._commands.recover.planning import survey_hosts
 from dcos_etcd._commands.recover.proof import compare_members
+from dcos_etcd._commands.recover.run import advise_put_back
 from dcos_etcd._commands.recover.survey import Status
 from dcos_etcd._commands.replace import checks
 from dcos_etcd._commands.replace.finding import Finder, list_members
+from dcos_etcd._commands.replace.seed import Seed
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import RecoveryProgress, ReplacementReport
 from dcos_etcd.models._convert import build_model
@@ -20,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from dcos_etcd._calls.job import Caller
-    from dcos_etcd._commands.recover.hosts import Access, Step
+    from dcos_etcd._commands.recover.hosts import Access, Host, Step
     from dcos_etcd._commands.replace.finding import Request, Scene
     from dcos_etcd.models import HashKv, Member
 
@@ -34,7 +39,7 @@ class _NotYetError(Exception):
 
 
 def carry_out(access: Access, request: Request, planned: Scene, caller: Caller) -> ReplacementReport:
-    with Fleet(access, caller) as fleet:
+    with Fleet(access, caller) as fleet, using(UserFlags(members=access.flags())):
         run = _Run(fleet, request, planned)
         try:
             return run.replace()
@@ -48,6 +53,7 @@ class _Run:
     def __init__(self, fleet: Fleet, request: Request, planned: Scene) -> None:
         self._fleet, self._scene = fleet, planned
         self._request = replace(request, host=planned.host, hosts=list(planned.others))
+        self._has_own_writes = False
         self.outcome: Literal["unchanged", "unfinished"] = "unchanged"
 
     def replace(self) -> ReplacementReport:
@@ -63,13 +69,13 @@ class _Run:
         else:
             self._report("stopping")
             self._call(scene.host, "halt")
-            warnings += checks.check_writes(self._request, self._survey_again())
+            stopped = self._survey_again()
+            warnings += checks.check_writes(self._request, stopped)
+            self._has_own_writes = isinstance(checks.find_loss(stopped), Gap)
             self._report("exchanging")
             self._repeat(self._remove_old)
             new = self._repeat(self._add_learner)
-        others = [f"{one.name}={url}" for one in scene.members if one not in scene.old for url in one.peer_urls]
-        cluster = ",".join([*others, *(f"{name}={url}" for url in new.peer_urls)])
-        self._call(scene.host, "join", member_id=new.id, initial_cluster=cluster)
+        self._join(new)
         self._report("starting")
         self._call(scene.host, "start")
         self._repeat(lambda host: self._promote(host, new))
@@ -77,6 +83,38 @@ class _Run:
         self._call(scene.host, "finish")
         self._fleet.caller.note = "the member is replaced"
         return self._build_report(new, key_space, warnings)
+
+    def _join(self, new: Member) -> None:
+        scene, setup = self._scene, self._scene.target.setup
+        staying = [one for one in scene.members if one not in (*scene.old, *scene.unstarted)]
+        pairs = [
+            *((one.name, url) for one in staying for url in one.peer_urls),
+            *((setup.name, url) for url in new.peer_urls),
+        ]
+        arguments = {"member_id": new.id, "initial_cluster": ",".join(f"{name}={url}" for name, url in pairs)}
+        if not scene.outdated:
+            self._call(scene.host, "join", **arguments)
+            return
+        with tempfile.TemporaryFile() as file:
+            seed = self._repeat(lambda host: self._fetch_seed(host, new, file))
+
+            def join(host: Host) -> None:
+                host.call("expect", setup=setup)
+                host.send(file)
+                host.call("replace", step="join", setup=setup, seed=seed, **arguments)
+
+            self._fleet.run([scene.host], join)
+
+    def _fetch_seed(self, name: str, new: Member, file: IO[bytes]) -> Seed:
+        def fetch(host: Host) -> Seed:
+            seed = host.ask(Seed, "seed", setup=self._scene.others[name].setup)
+            host.fetch(file)
+            return seed
+
+        seeds, failures = self._fleet.attempt([name], fetch)
+        if failures or all(one.id != new.id for one in seeds[name].members):
+            raise _NotYetError(describe_failures(failures) or f"{name} does not list the new member")
+        return seeds[name]
 
     def _take_over(self) -> list[str]:
         """Lock the machines, and plan again."""
@@ -93,7 +131,7 @@ class _Run:
         """The others come last, so that their logs are not older than that of the stopped member."""
         scene = self._scene
         target, failures = survey_hosts(self._fleet, [scene.host], self._request.unit)
-        others, more = survey_hosts(self._fleet, scene.others, self._request.unit)
+        others, more = survey_hosts(self._fleet, scene.others, self._request.unit, as_is=True)
         if failures or more:
             raise RecoveryError(describe_failures(failures | more))
         return replace(scene, target=target[scene.host], others=others)
@@ -131,7 +169,7 @@ class _Run:
     def _remove_old(self, host: str) -> None:
         old = {one.id for one in self._scene.old}
         for member in self._list(host):
-            if member.id in old:
+            if member.id in old or member in self._scene.unstarted:
                 self._change(host, "remove", member_id=member.id)
 
     def _add_learner(self, host: str) -> Member:
@@ -149,12 +187,13 @@ class _Run:
         return learner
 
     def _promote(self, host: str, new: Member) -> None:
+        """A learner accepts no password, so it may not say who it is. etcd promotes only one that has caught up."""
         status = self._probe()
         listed = next((one for one in self._list(host) if one.id == new.id), None)
         if listed is None:
             raise _NotYetError(f"the cluster no longer lists the new member {new.id}")
         if listed.is_learner:
-            if status.member_id != new.id and not status.denied:
+            if status.member_id not in (None, new.id):
                 raise _NotYetError(f"the member {status.member_id} answers instead of {new.id}")
             self._change(host, "promote", member_id=new.id)
 
@@ -180,10 +219,14 @@ class _Run:
 
     def _build_report(self, new: Member, key_space: HashKv, warnings: list[str]) -> ReplacementReport:
         scene = self._scene
-        surveys, _ = survey_hosts(self._fleet, scene.surveys, self._request.unit)
+        surveys, _ = survey_hosts(self._fleet, scene.surveys, self._request.unit, as_is=True)
         target = surveys.get(scene.host)
         if target and (stopped := target.stopped_dependents):
             warnings.append(f"these services are stopped on {scene.host}: {', '.join(stopped)}")
+        kept = target.replacement.kept if target and target.replacement else None
+        if self._has_own_writes and kept:
+            is_damaged = scene.target.to_evidence(scene.host).is_damaged
+            warnings.append(advise_put_back(scene.host, kept, self._fleet.access, is_damaged=is_damaged))
         return ReplacementReport(
             name=scene.target.setup.name,
             host=scene.host,
@@ -191,7 +234,7 @@ class _Run:
             member_id=new.id,
             revision=key_space.revision,
             hash=key_space.hash,
-            kept=target.replacement.kept if target and target.replacement else None,
+            kept=kept,
             members=tuple(survey.describe(host, "") for host, survey in surveys.items()),
             warnings=tuple(dict.fromkeys(warnings)),
             not_compared=tuple(host for host in scene.others if host not in scene.helpers),

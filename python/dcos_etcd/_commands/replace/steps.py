@@ -8,12 +8,14 @@ from typing import TYPE_CHECKING, Any
 from dcos_etcd import _core
 from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd._commands.recover.survey import local_access, request_status
+from dcos_etcd._commands.replace.seed import Seed
 from dcos_etcd._machine import server_log
 from dcos_etcd._machine.dcos import start_files
 from dcos_etcd._machine.journal import SIDE_PREFIX, read_journal, write_journal
 from dcos_etcd._machine.replacement import PATH, Replacement, read_replacement, write_replacement
 from dcos_etcd._machine.service import find_service, halt
 from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -68,8 +70,10 @@ class Steps:
     def on_halt(self) -> None:
         halt(self._service, self._setup.data_dir, self._pause, self._timeout)
 
-    def on_join(self, member_id: str, initial_cluster: str) -> None:
-        """Put the WAL of a listed learner in the place of the data, which is kept."""
+    def on_join(
+        self, member_id: str, initial_cluster: str, seed: dict[str, Any] | None = None, snapshot: str = ""
+    ) -> None:
+        """Put the WAL of a listed learner in the place of the data, which is kept. `snapshot` belongs to the `seed`."""
         journal, setup = self._journal(), self._setup
         data_dir = str(setup.data_dir)
         if journal.member_id != member_id or journal.state == "staging":
@@ -79,7 +83,14 @@ class Steps:
             journal = self._update(state="staging", member_id=member_id, side_name=side_name, inode=None)
             side_dir, ids = str(setup.data_dir / side_name), (int(journal.cluster_id, 16), int(member_id, 16))
             start_files.forbid_new_cluster(setup)
-            _core.stage_join(side_dir, cluster_id=ids[0], member_id=ids[1], owner=setup.owner)
+            start = None
+            if seed is not None:
+                known = build_model(Seed, seed)
+                listed = [
+                    (int(one.id, 16), one.name, one.peer_urls, one.client_urls, one.is_learner) for one in known.members
+                ]
+                start = (snapshot, known.index, known.term, listed)
+            _core.stage_join(side_dir, cluster_id=ids[0], member_id=ids[1], owner=setup.owner, seed=start)
             has_data = _core.member_inode(data_dir) is not None
             kept = journal.kept or (setup.data_dir / side_name if has_data else None)
             journal = self._update(state="staged", inode=_core.member_inode(side_dir), kept=kept)

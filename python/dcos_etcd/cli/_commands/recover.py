@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from dcos_etcd._commands.recover.api import RecoveryPlan, plan_recovery, plan_resume, plan_undo
-from dcos_etcd.cli._members import add_hosts_flag, add_member_flags, read_access, show_progress
+from dcos_etcd.cli._members import add_member_flags, read_access, show_progress
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, failure_note, print_json, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.rewrite import CHANGE_FLAGS, PREFIX_FLAGS, add_change_flags
@@ -25,7 +25,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("path", metavar="PATH", nargs="?", help="snapshot, or a repository to restore its newest data")
     add("--yes", action="store_true", help="carry out the plan; without this flag, it is only printed")
-    add_hosts_flag(parser)
+    shared.add_hosts_flag(parser.add_argument)
     add("--from-member", metavar="HOST", help="use the data of this member instead of a backup")
     add(
         "--without",

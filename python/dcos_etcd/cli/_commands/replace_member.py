@@ -3,7 +3,7 @@
 import argparse
 
 from dcos_etcd._commands.replace.api import plan_replacement
-from dcos_etcd.cli._members import add_hosts_flag, add_member_flags, read_access, show_progress
+from dcos_etcd.cli._members import add_member_flags, read_access, show_progress
 from dcos_etcd.cli._output import DONE, failure_note, print_json, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
@@ -16,7 +16,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     add("name", metavar="NAME", help="name, id or address of the member")
     add("--yes", action="store_true", help="carry out the plan; without this flag, it is only printed")
     add("--host", metavar="HOST", help="machine of the new member (default: that of the old one)")
-    add_hosts_flag(parser)
+    shared.add_hosts_flag(parser.add_argument)
     add("--drop-writes", action="store_true", help="replace it even if it has writes that the others lack")
     shared.add_output_flags(parser, "table", "json")
     add_member_flags(parser)

@@ -349,3 +349,19 @@ def add_reading_flags(parser: argparse.ArgumentParser) -> None:
         help="check all change files, and not only the newest 1,000 or 64 MiB; verify all backups of other tools",
     )
     add_identity_flag(parser)
+
+
+def add_hosts_flag(add: Callable[..., object]) -> None:
+    add(
+        "--hosts",
+        action="append",
+        default=[],
+        metavar="HOST,...",
+        help="machines of the members, as ssh accepts them (default: the DC/OS masters, or the members in the data)",
+    )
+
+
+def add_transport_flags(add: Callable[..., object]) -> None:
+    add("--ssh", metavar="COMMAND", help="command to run instead of ssh, such as 'ssh -l core'")
+    add("--remote-command", metavar="COMMAND", help="runs this program as root there (default: sudo -n dcos-etcdctl)")
+    add("--unit", metavar="NAME", help="systemd unit of etcd, if there are several")

@@ -1,20 +1,20 @@
 //! Checks that each cluster has a quorum, and that every member is reachable, grants access, has a leader, answers
 //! reads and applies writes.
 
-use super::steps::{self, NEVER_START_WITHOUT_DATA, VoterReachability};
-use super::{by_cluster, has_no_leader, is_reachable, join_endpoints, known_members, recover};
-use crate::base::advice::steps;
+use super::answers::{by_cluster, has_no_leader, has_quorum, is_reachable, join_endpoints, known_members};
 use crate::base::option::{CACERT, CERT, COMMAND_TIMEOUT, ENDPOINTS, KEY, USER};
-use crate::commands::diagnose::{EndpointFacts, Finding, RAFT_REQUESTS, Severity, TestReadResult};
+use crate::commands::diagnose::{EndpointFacts, Finding, Severity, TestReadResult};
 
 pub(super) fn check_quorum(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     for reachable in by_cluster(endpoints).values() {
-        let votes = VoterReachability::new(reachable, None);
-        if votes.is_read_possible || votes.voters.is_empty() || votes.has_majority() {
+        let mut voters = known_members(reachable.iter().copied());
+        voters.retain(|_, member| !member.is_learner);
+        let is_voter = |entry: &&&EndpointFacts| entry.member_id.is_some_and(|id| voters.contains_key(&id));
+        let answering: Vec<String> = reachable.iter().filter(is_voter).map(|entry| entry.label()).collect();
+        let (answering_count, voter_count, needed) = (answering.len(), voters.len(), voters.len() / 2 + 1);
+        if reachable.iter().any(|entry| has_quorum(entry)) || voters.is_empty() || answering_count >= needed {
             continue;
         }
-        let answering: Vec<String> = votes.answering.iter().map(|entry| entry.label()).collect();
-        let (answering_count, voter_count, needed) = (answering.len(), votes.voters.len(), votes.needed_votes());
         let answering = if answering.is_empty() { "none".to_owned() } else { answering.join(", ") };
         let mut errors: Vec<String> = endpoints
             .iter()
@@ -22,14 +22,12 @@ pub(super) fn check_quorum(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
             .map(|entry| format!("; {}: {}", entry.label(), entry.error.as_deref().unwrap_or("no answer")))
             .collect();
         errors.sort();
-        let (advice, repair) = steps::quorum_steps(endpoints, &votes);
-        let finding = Severity::Critical.for_cluster(
+        findings.push(Severity::Critical.for_cluster(
             "quorum-lost",
             format!("quorum lost: {answering_count} of {voter_count} voting members answer, and {needed} are needed"),
             format!("answering: {answering}{}", errors.concat()),
-            advice,
-        );
-        findings.push(finding.with_repair(repair));
+            "",
+        ));
     }
 }
 
@@ -37,8 +35,7 @@ pub(super) fn check_quorum(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
 ///
 /// Only a linearizable read shows a quorum. A learner answers none, and keeps naming a leader that is gone.
 pub(super) fn check_quorum_proof(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
-    let has_read = endpoints.iter().any(|entry| entry.linearizable.as_ref().is_some_and(|read| read.healthy));
-    if has_read || findings.iter().any(|finding| finding.severity == Severity::Critical) {
+    if endpoints.iter().any(has_quorum) || findings.iter().any(|finding| finding.severity == Severity::Critical) {
         return;
     }
     let describe = |entry: &EndpointFacts| {
@@ -84,16 +81,7 @@ pub(super) fn check_access(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
             "cluster-unreachable",
             "no endpoint answered",
             endpoints.iter().map(error).collect::<Vec<_>>().join("; "),
-            steps![
-                format!(
-                    "Check the addresses ({ENDPOINTS}) and the certificates ({CACERT}, {CERT}, {KEY}). If they are \
-                     right, start etcd on all members that have their data: after a start, etcd answers only when a \
-                     majority of the members runs. {NEVER_START_WITHOUT_DATA}\nOnly if most members have lost their \
-                     data, "
-                ),
-                recover::open_steps(),
-                "\nWithout SSH, stop etcd, and run 'dcos-etcdctl restore' with the same data on every member."
-            ],
+            format!("Check the addresses ({ENDPOINTS}) and the certificates ({CACERT}, {CERT}, {KEY})."),
         ));
         return;
     }
@@ -144,13 +132,14 @@ pub(super) fn check_access(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
     // client URLs.
     for member in known_members(endpoints).values() {
         if !member.is_unstarted() && !endpoints.iter().any(|entry| entry.member_id == Some(member.id)) {
-            findings.push(Severity::Critical.for_cluster(
+            let finding = Severity::Critical.for_cluster(
                 "member-unreachable",
                 format!("member {} can't be reached", member.label()),
                 format!("no client URL reaches it: {}", member.client_urls.join(", ")),
                 "Check that it runs, and set its --advertise-client-urls to addresses that other machines can reach. \
                  localhost is not such an address.",
-            ));
+            );
+            findings.push(finding.about(member.id));
         }
     }
 }
@@ -160,26 +149,12 @@ fn unreachable_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, error
         Some(id) if !is_reachable(endpoints, id) => {
             let members = known_members(endpoints);
             let name = members.get(&id).map_or_else(|| entry.label(), |member| member.label());
-            let (steps, repair) = steps::replace_advice(endpoints, id, "Only if its data is permanently lost,");
-            let finding = Severity::Critical.for_endpoint(
-                "member-unreachable",
-                entry,
-                format!("member {name} can't be reached"),
-                format!("{}: {error}", entry.endpoint),
-                steps!["Start etcd there again if it has its data; if it does not start, its log says why. ", steps],
-            );
-            return finding.with_repair(repair);
+            let (message, evidence) =
+                (format!("member {name} can't be reached"), format!("{}: {error}", entry.endpoint));
+            return Severity::Critical.for_endpoint("member-unreachable", entry, message, evidence, "");
         }
         Some(_) => (Severity::Warning, "The member answers at another URL. Remove this endpoint or repair it."),
-        None if endpoints.iter().any(recover::may_be_empty) => (
-            Severity::Critical,
-            "Check the address. No known member has this client URL. Before you start etcd there, read the finding \
-             member-unstarted.",
-        ),
-        None => (
-            Severity::Critical,
-            "Check the address, and that etcd is running there. No known member has this client URL.",
-        ),
+        None => (Severity::Critical, "Check the address. No known member has this client URL."),
     };
     let message = format!("endpoint {} can't be reached", entry.endpoint);
     severity.for_endpoint("endpoint-unreachable", entry, message, error, advice)
@@ -212,12 +187,9 @@ pub(super) fn check_failed_reads(endpoints: &[EndpointFacts], findings: &mut Vec
                          it. Run this diagnosis with the addresses of the members ({ENDPOINTS})."
                     )
                 } else {
-                    format!(
-                        "This read needs a leader and a majority of the members. Start etcd on all members that have \
-                         their data. {NEVER_START_WITHOUT_DATA} If they all run, check the network between the \
-                         members, and the log of this member. Do not remove or add a member before this read works \
-                         again."
-                    )
+                    "This read needs a leader and a majority of the members. If they all run, check the network between \
+                     the members, and the log of this member."
+                        .to_owned()
                 },
             ));
         }
@@ -230,44 +202,25 @@ pub(super) fn check_failed_reads(endpoints: &[EndpointFacts], findings: &mut Vec
 pub(super) fn check_timeouts(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     for reachable in by_cluster(endpoints).values() {
         let stuck: Vec<_> = reachable.iter().copied().filter(|entry| !entry.overdue_requests.is_empty()).collect();
-        let Some(source) = recover::survivor(stuck.iter().copied()).or(stuck.first().copied()) else { continue };
+        if stuck.is_empty() {
+            continue;
+        }
         let describe = |entry: &&EndpointFacts| {
             let (names, error) = (entry.overdue_requests.join(" and "), entry.error.as_deref().unwrap_or_default());
             format!("{}: {names} timed out twice ({error})", entry.label())
         };
-        let mut advice = steps![format!(
-            "Check the log, the load and the disk latency (etcd_disk_wal_fsync_duration_seconds) of each of these \
-             members. To see if a member is only slow, use a longer {COMMAND_TIMEOUT}."
-        )];
-        let mut problem = "other requests time out";
-        if stuck.iter().any(|entry| is_write_stuck(entry)) {
-            problem = "no write is applied in time";
-            advice.push(
-                " A member also applies no write if its WAL was removed or has lost its end. Only in this case, ",
-            );
-            if reachable.iter().any(|entry| applies_writes(entry)) {
-                advice.push("stop it. This diagnosis then shows how to replace it.");
-            } else {
-                advice.push("create a new cluster from its data. ");
-                advice.push(steps::rebuild_steps(endpoints, source));
-            }
-        }
+        let is_write_stuck = stuck.iter().any(|entry| entry.is_write_stuck());
+        let problem = if is_write_stuck { "no write is applied in time" } else { "other requests time out" };
         findings.push(Severity::Critical.for_cluster(
             "requests-time-out",
             format!("reads work, but {problem} on {}", join_endpoints(&stuck)),
             stuck.iter().map(describe).collect::<Vec<_>>().join("; "),
-            advice,
+            format!(
+                "Check the log, the load and the disk latency (etcd_disk_wal_fsync_duration_seconds) of each of these \
+                 members. To see if a member is only slow, use a longer {COMMAND_TIMEOUT}."
+            ),
         ));
     }
-}
-
-fn is_write_stuck(entry: &EndpointFacts) -> bool {
-    entry.overdue_requests.iter().any(|name| RAFT_REQUESTS.contains(name))
-}
-
-/// Returns whether a member has a quorum, and nothing shows that it applies no writes.
-pub(super) fn applies_writes(entry: &EndpointFacts) -> bool {
-    entry.linearizable.as_ref().is_some_and(|read| read.healthy) && !is_write_stuck(entry)
 }
 
 pub(super) fn check_slow_reads(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{by_cluster, has_no_leader, join_endpoints, known_members, steps};
-use crate::base::advice::{Command, steps};
+use super::answers::{by_cluster, has_no_leader, join_endpoints, known_members};
+use crate::base::advice::{Command, Steps, steps};
 use crate::base::facts::Alarm;
+use crate::base::option::ENDPOINTS;
 use crate::base::size::format_size;
 use crate::base::version::EtcdVersion;
 use crate::commands::diagnose::{EndpointFacts, Finding, Severity};
@@ -50,7 +51,7 @@ pub(super) fn check_alarms(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
                 "alarm-nospace",
                 format!("the database of member {name} reached its quota: the cluster rejects writes"),
                 steps![
-                    steps::shrink_steps(endpoints),
+                    shrink_steps(endpoints),
                     "\nThen clear the alarm:\n  ",
                     disarm(),
                     "\nIf the alarm comes back at once, the current values need the space: delete keys, or start every \
@@ -158,7 +159,7 @@ pub(super) fn check_fragmentation(endpoints: &[EndpointFacts], findings: &mut Ve
                 steps![
                     "Defragment the database. The member does not answer during this time, so do one member after the \
                      other, and the leader last:\n  ",
-                    steps::defrag_command(&entry.endpoint)
+                    Command::etcdctl(&["defrag", "--command-timeout=10m"]).at(Some(&entry.endpoint))
                 ],
             ));
         }
@@ -190,10 +191,32 @@ fn quota_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, database_by
             format_size(quota)
         ),
         steps![
-            steps::shrink_steps(endpoints),
+            shrink_steps(endpoints),
             "\nIf this is not enough, delete keys, or start every member with a larger --quota-backend-bytes."
         ],
     ))
+}
+
+/// Returns steps that delete old versions of keys, and free their space in the databases of a cluster. Current values
+/// are not deleted.
+fn shrink_steps(endpoints: &[EndpointFacts]) -> Steps {
+    let revision = endpoints.iter().filter_map(|entry| entry.revision).max();
+    let revision = revision.map_or_else(|| "REVISION".to_owned(), |revision| revision.to_string());
+    if known_members(endpoints).is_empty() && endpoints.iter().any(|entry| entry.is_proxy) {
+        return format!(
+            "A proxy can't defragment all members. Run this diagnosis with the address of a member ({ENDPOINTS}), and \
+             free space as it advises."
+        )
+        .into();
+    }
+    // With the default timeout, etcdctl gives up on a long compaction, and the defragmentation keeps the old versions.
+    steps![
+        "Delete old versions of the keys, and free their space. Each member stops answering while it is defragmented, \
+         one after the other:\n  ",
+        Command::etcdctl(&["compact", "--physical", &revision, "--command-timeout=10m"]),
+        "\n  ",
+        Command::etcdctl(&["defrag", "--cluster", "--command-timeout=10m"])
+    ]
 }
 
 /// Returns `part` as a percentage of `whole`. Returns 0 if `whole` is 0 or negative.

@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{by_cluster, join_endpoints, known_members, recover, steps};
-use crate::base::advice::{Steps, steps};
+use super::answers::{by_cluster, join_endpoints, known_members};
 use crate::base::facts::HashKv;
 use crate::base::hex::hex_id;
 use crate::base::option::{COMMAND_TIMEOUT, ENDPOINTS, USER};
 use crate::base::version::EtcdVersion;
-use crate::commands::diagnose::{EndpointFacts, Finding, MemberPosition, Repair, Severity};
+use crate::commands::diagnose::{EndpointFacts, Finding, KeyGroup, MemberPosition, Severity};
 use crate::snapshot::read::HashKvVariant;
 
 /// Members that have equal results, by the description of the result.
@@ -19,14 +18,12 @@ pub(super) fn compare_keys(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
     let clusters = members_by_cluster(endpoints);
     let mismatches: Vec<_> = clusters.iter().filter_map(|members| find_mismatch(members)).collect();
     for (subject, groups) in &mismatches {
-        let (advice, repair) = mismatch_advice(endpoints, groups);
-        let finding = Severity::Critical.for_cluster(
+        findings.push(Severity::Critical.for_cluster(
             "key-space-mismatch",
             "the members have different keys",
             format!("{subject}: {}", describe_groups(groups)),
-            advice,
-        );
-        findings.push(finding.with_repair(repair));
+            "",
+        ));
     }
     if !mismatches.is_empty() || all_compared(endpoints) {
         return;
@@ -168,34 +165,14 @@ fn explain_uncompared(endpoints: &[EndpointFacts]) -> (String, String) {
     )
 }
 
-/// Returns steps to repair a cluster whose members have different keys.
-///
-/// The steps replace a member only if a majority of all members agrees, and no other member has a higher revision. Such
-/// a member may have the only copy of newer data, so the operator must choose.
-fn mismatch_advice(endpoints: &[EndpointFacts], groups: &Groups<'_>) -> (Steps, Option<Repair>) {
-    let members = known_members(endpoints);
-    let member_count = members.len().max(groups.values().map(Vec::len).sum());
-    let (right, wrong): (Vec<_>, Vec<_>) = groups.values().partition(|members| members.len() * 2 > member_count);
-    let [right, wrong] = [right, wrong].map(|groups| groups.into_iter().flatten().copied().collect::<Vec<_>>());
-    let is_ahead = |entry: &&EndpointFacts| {
-        let mut others = right.iter().filter_map(|other| other.position);
-        entry.position.is_some_and(|position| others.any(|other| other.contradicts(position)))
-    };
-    let reason = match wrong.first().and_then(|entry| entry.member_id) {
-        _ if wrong.iter().any(is_ahead) => "Most members agree, but another one has more revisions",
-        Some(id) if !right.is_empty() => {
-            let (steps, repair) = steps::replace_advice(endpoints, id, "To repair it,");
-            let advice = format!(
-                "Most members agree, so {} is wrong. Keep its data directory until you are sure that it has no keys \
-                 that you need. ",
-                join_endpoints(&wrong)
-            );
-            return (steps![advice, steps], repair);
-        }
-        _ => "No majority agrees",
-    };
-    let servers: Vec<&EndpointFacts> = endpoints.iter().filter(|entry| entry.reachable && !entry.is_proxy).collect();
-    let steps =
-        steps::choice_steps(&servers, "", recover::member_hosts(endpoints), &steps::initial_cluster_of(&members));
-    (steps![reason, ", so the correct data is unknown. ", steps], Some(Repair::Restore))
+/// Returns the group of members with the same keys as `entry`, if the members of its cluster differ.
+pub(in crate::commands::diagnose) fn group_keys(
+    endpoints: &[EndpointFacts],
+    entry: &EndpointFacts,
+) -> Option<KeyGroup> {
+    let members = members_by_cluster(endpoints).into_iter().find(|members| members.contains(&entry))?;
+    let (_, groups) = find_mismatch(&members)?;
+    let group = groups.values().position(|group| group.contains(&entry))?;
+    let mut others = members.iter().filter_map(|other| other.position);
+    Some(KeyGroup { group, is_ahead: entry.position.is_some_and(|own| others.any(|other| other.contradicts(own))) })
 }

@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::steps::{self, can_change_members, can_remove_member};
-use super::{by_cluster, has_no_leader, is_reachable, join_endpoints, join_members, known_members, recover};
+use super::answers::{
+    by_cluster, has_no_leader, has_quorum, is_reachable, join_endpoints, join_members, known_members,
+};
 use crate::base::advice::{Command, Need, Steps, steps};
 use crate::base::error::{Error, Result};
 use crate::base::facts::{Member, MemberList};
 use crate::base::hex::hex_id;
 use crate::base::option::ENDPOINTS;
 use crate::base::size::format_size;
-use crate::commands::diagnose::{EndpointFacts, Finding, Repair, Severity, StatusSample};
+use crate::commands::diagnose::{EndpointFacts, Finding, Severity, StatusSample};
 
 /// Two endpoints count as two servers if the raft term, raft index or revision decreases this many times while their
 /// status is read alternately. A single server can cause one decrease if it restarts between two requests.
@@ -57,23 +58,14 @@ pub(super) fn check_duplicates(endpoints: &[EndpointFacts], findings: &mut Vec<F
             .filter_map(|entry| entry.duplicate_id_proof.windows(2).find(|pair| is_drop(pair)))
             .map(|pair| pair.iter().map(describe_sample).collect::<Vec<_>>().join(", and then "))
             .collect();
-        let names: Vec<String> = (1..=servers.len()).map(|number| format!("NAME{number}=URL{number}")).collect();
         let finding = Severity::Critical.for_cluster(
             "duplicate-member-id",
             format!("{} servers run as the same member {id:x}", servers.len()),
             format!("{}. These values never decrease within one server: {}", described.join("; "), proofs.join("; ")),
-            steps![
-                "If the data directory of a member was copied, stop the copy. Nothing else is needed. Otherwise these \
-                 servers were started with the same peer URL and token. ",
-                steps::choice_steps(
-                    &servers,
-                    "Stop etcd, and give each server its own name and peer URL in its settings. ",
-                    recover::hosts(servers.iter().map(|entry| &entry.endpoint)),
-                    &names.join(",")
-                )
-            ],
+            "If the data directory of a member was copied, stop the copy. Nothing else is needed. Otherwise these \
+             servers were started with the same peer URL and token.",
         );
-        findings.push(finding.with_repair(Some(Repair::Restore)));
+        findings.push(finding.about(id));
     }
 }
 
@@ -103,14 +95,6 @@ pub(super) fn check_cluster_ids(endpoints: &[EndpointFacts], findings: &mut Vec<
         let urls: Vec<&str> = members.iter().map(|entry| entry.endpoint.as_str()).collect();
         Command::own(&["diagnostic", "--endpoints", &urls.join(",")], &[Need::Login])
     });
-    let unite = recover::member_hosts(endpoints).map_or_else(Steps::default, |hosts| {
-        steps![
-            "\nOnly if they should be one cluster, give all members the data of the HOST that has the correct keys. ",
-            recover::commands(&[&["--from-member", "HOST", "--hosts", &hosts]]),
-            "\nWithout SSH, back up this member, stop etcd, and run 'dcos-etcdctl restore' with this backup on every \
-             member."
-        ]
-    });
     findings.push(Severity::Critical.for_cluster(
         "cluster-id-mismatch",
         format!("the endpoints belong to {} clusters", clusters.len()),
@@ -119,8 +103,7 @@ pub(super) fn check_cluster_ids(endpoints: &[EndpointFacts], findings: &mut Vec<
             "If these are different clusters, give only the endpoints of one. If they should be one cluster, a member \
              was restored or started with another backup, other flags or another list of members: stop that member \
              before clients write to both. Check each cluster separately:\n  ",
-            Steps::join(commands, "\n  "),
-            unite
+            Steps::join(commands, "\n  ")
         ],
     ));
 }
@@ -168,88 +151,69 @@ pub(super) fn check_unstarted(endpoints: &[EndpointFacts], findings: &mut Vec<Fi
         let (name, peer_urls) = (member.label(), member.peer_urls.join(", "));
         // A new member can answer before the member list contains its client URLs.
         if member.is_unstarted() && !is_reachable(endpoints, member.id) {
-            let severity = if member.is_learner { Severity::Warning } else { Severity::Critical };
-            let (advice, repair) = unstarted_advice(endpoints, member);
-            let finding = severity.for_cluster(
+            let finding = Severity::Critical.for_cluster(
                 "member-unstarted",
                 format!("member {name} is in the member list but has never started"),
                 format!("it has no client URL, which a member publishes when it starts; peer URLs {peer_urls}"),
-                advice,
+                "",
             );
-            findings.push(finding.with_repair(repair));
+            findings.push(finding.about(member.id));
         }
     }
 }
 
-fn unstarted_advice(endpoints: &[EndpointFacts], member: &Member) -> (Steps, Option<Repair>) {
-    const BY_HAND: &str = "Restore the same backup with the same flags there too, and start it.";
-    let lists_it = |entry: &&EndpointFacts| known_members([*entry]).contains_key(&member.id);
-    let peers = endpoints.iter().filter(lists_it);
-    let start =
-        if !recover::is_absent_founder(member) {
-            let warning = if member.is_learner { "" } else { "It already counts for the majority. " };
-            steps![warning, "Start etcd there with --initial-cluster-state existing."]
-        } else if peers.clone().any(recover::may_be_empty) {
-            let advice = steps![
-                "If it did run before, and the other members were started without their data, they have formed a new, \
-             empty cluster. Then do not start or remove it, because it has the only data. Give this data to all \
-             members. ",
-                steps::before_manual(recover::from_member(endpoints, member.id)),
-                "Stop all members, and restore them from its data or from a backup.\nIf the cluster is new, start etcd \
-             there. If it was restored: ",
-                BY_HAND
-            ];
-            return (advice, Some(Repair::Rescue(member.id)));
-        } else {
-            let source = recover::survivor(peers).and_then(|entry| entry.member_id);
-            let give_data = source.and_then(|id| recover::from_member(endpoints, id)).map(|command| {
-            steps![
-                "If 'recover' was interrupted, run it with --resume. Otherwise stop the programs that write to etcd, \
-                 and give all members the data of the running cluster. ", command]
-        });
-            steps![
-                "The cluster was restored. Start etcd there if it has the restored data. If not, it was skipped. ",
-                steps::before_manual(give_data),
-                BY_HAND
-            ]
-        };
-    if !can_remove_member(endpoints, member.id) {
-        return (start, None);
+/// Reports members that answer clients, while nothing listens at their peer URLs. They still reach the others, so the
+/// cluster works until the members with right URLs fail.
+///
+/// A firewall can refuse connections too. So this counts only if another peer URL accepts one.
+pub(super) fn check_peer_urls(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
+    if !endpoints.iter().any(|entry| entry.is_peer_listening == Some(true)) {
+        return;
     }
-    let remove = steps::remove_command(endpoints, member.id);
-    (steps![start, " If it is listed by mistake, remove it:\n  ", remove], Some(Repair::Remove(member.id)))
+    for entry in endpoints.iter().filter(|entry| entry.is_peer_listening == Some(false)) {
+        findings.push(Severity::Critical.for_endpoint(
+            "peer-url-unused",
+            entry,
+            format!("nothing listens at the peer URL of {}", entry.label()),
+            format!("the member list has {}, which refuses connections", entry.peer_urls().join(", ")),
+            "The other members can't connect to it. Run this diagnosis on its machine, as root and without flags. It \
+             prints the command that corrects the list. If the list is right, check its --listen-peer-urls, and the \
+             firewall.",
+        ));
+    }
 }
 
+/// Reports learners. Next to an even number of voters, a learner is half of a replacement, and its vote is missing.
 pub(super) fn check_learners(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
-    for member in known_members(endpoints).values() {
-        if member.is_learner {
-            let (name, peer_urls) = (member.label(), member.peer_urls.join(", "));
-            findings.push(Severity::Info.for_cluster(
-                "member-is-learner",
-                format!("member {name} is a learner and has no vote"),
-                format!("isLearner is true; peer URLs {peer_urls}"),
-                steps::learner_advice(endpoints, member.id),
-            ));
-        }
+    let members = known_members(endpoints);
+    let (learners, voters): (Vec<&Member>, Vec<&Member>) = members.values().partition(|member| member.is_learner);
+    let severity = if voters.len().is_multiple_of(2) { Severity::Critical } else { Severity::Info };
+    for member in learners {
+        let finding = severity.for_cluster(
+            "member-is-learner",
+            format!("member {} is a learner and has no vote", member.label()),
+            format!("isLearner is true; peer URLs {}", member.peer_urls.join(", ")),
+            "",
+        );
+        findings.push(finding.about(member.id));
     }
 }
 
 pub(super) fn check_voter_count(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     let members = known_members(endpoints);
     let voters = members.values().filter(|member| !member.is_learner).count();
-    // An even number of voters is not reported if there is a learner, because the finding `member-is-learner` already
-    // advises to promote the learner.
-    if voters < members.len() || !voters.is_multiple_of(2) || !can_change_members(endpoints) {
+    let is_working = by_cluster(endpoints).len() == 1 && endpoints.iter().any(has_quorum);
+    // A learner has a finding of its own.
+    if voters == 0 || voters < members.len() || !voters.is_multiple_of(2) || !is_working {
         return;
     }
     let (needed, spare) = (voters / 2 + 1, voters / 2 - 1);
-    let finding = Severity::Info.for_cluster(
+    findings.push(Severity::Info.for_cluster(
         "even-voter-count",
         format!("the cluster has {voters} voting members"),
         format!("{needed} are needed for a majority, so {spare} can fail, as with {} members", voters - 1),
-        steps!["Add a member, so that one more can fail:\n  ", steps::rejoin_steps(None, "NAME", "URL")],
-    );
-    findings.push(finding.with_repair(Some(Repair::Add)));
+        "With one more member, one more can fail.",
+    ));
 }
 
 /// The members that a cluster should have, and the flag with which the user has named them.
@@ -299,50 +263,22 @@ pub(super) fn check_expected(
         return;
     }
     let is_missing = |item: &&str| !members.values().any(|member| is_match(member, item));
-    let missing: Vec<&str> = expected.iter().copied().filter(is_missing).collect();
-    let can_add = can_change_members(endpoints);
-    let add_steps = if can_add {
-        let steps = steps::rejoin_steps(None, "NAME", "URL");
-        steps!["If the member is really missing, add it with its NAME and peer URL:\n  ", steps]
-    } else {
-        "A member can be added when the cluster has a quorum again.".into()
-    };
-    for item in &missing {
-        let finding = Severity::Critical.for_cluster(
+    for item in expected.iter().copied().filter(is_missing) {
+        findings.push(Severity::Critical.for_cluster(
             "expected-member-missing",
             format!("{item} is expected, but it is not a member"),
             format!("members: {}", join_members(members.values())),
-            steps![format!("First check {flag}: it takes names, IPs and peer URLs. "), add_steps.clone()],
-        );
-        findings.push(finding.with_repair(can_add.then_some(Repair::Add)));
+            format!("First check {flag}: it takes names, IPs and peer URLs."),
+        ));
     }
-    let is_unexpected = |member: &&&Member| !expected.iter().any(|item| is_match(member, item));
-    // The advice removes only one member at a time, because the cluster could lose its quorum if two members are
-    // removed.
-    let mut can_remove = missing.is_empty();
-    for member in members.values().filter(is_unexpected) {
-        let mut advice = steps![format!("First check {flag}: if this member belongs to the cluster, add it there.")];
-        let mut repair = None;
-        let is_voting_now = !member.is_learner && is_reachable(endpoints, member.id);
-        if can_remove && can_remove_member(endpoints, member.id) {
-            can_remove = false;
-            advice.push(" Otherwise ");
-            // The advice never removes a healthy member at once, because `expected_members` may be incomplete.
-            if is_voting_now {
-                advice.push("stop its etcd, and run this diagnosis again. It then prints the command that removes it.");
-            } else {
-                advice.push("remove it, and run this diagnosis again:\n  ");
-                advice.push(steps::remove_command(endpoints, member.id));
-                repair = Some(Repair::Remove(member.id));
-            }
-        }
+    for member in members.values().filter(|member| !expected.iter().any(|item| is_match(member, item))) {
         let finding = Severity::Critical.for_cluster(
             "unexpected-member",
             format!("member {} is not expected", member.label()),
             format!("peer URLs {}; expected: {}", member.peer_urls.join(", "), expected.join(", ")),
-            advice,
+            format!("First check {flag}: if this member belongs to the cluster, add it there."),
         );
-        findings.push(finding.with_repair(repair));
+        findings.push(finding.about(member.id));
     }
 }
 
@@ -366,7 +302,7 @@ fn is_match(member: &Member, name_url_or_host: &str) -> bool {
         })
 }
 
-pub(super) fn split_port(url_or_host: &str) -> (&str, Option<&str>) {
+fn split_port(url_or_host: &str) -> (&str, Option<&str>) {
     let address = url_or_host.split_once("://").map_or(url_or_host, |(_, address)| address);
     let address = address.split('/').next().unwrap_or(address);
     if let Some((host, port)) = address.strip_prefix('[').and_then(|inside| inside.split_once(']')) {

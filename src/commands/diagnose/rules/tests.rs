@@ -1,14 +1,9 @@
 //! Tests of the diagnosis rules. Each test changes the facts about a healthy cluster, and checks the findings.
 
-mod repairs;
-
 use super::membership::{are_two_servers, require_expected};
-use super::{Expected, all_compared, apply_rules};
+use super::{Expected, all_compared, apply_rules, group_keys};
 use crate::base::facts::{Alarm, HashKv, Member, MemberList, MemberListHeader};
-use crate::base::hex::hex_id;
-use crate::commands::diagnose::{
-    EndpointFacts, Finding, MemberPosition, Repair, Severity, StatusSample, TestReadResult,
-};
+use crate::commands::diagnose::{EndpointFacts, Finding, MemberPosition, Severity, StatusSample, TestReadResult};
 
 const MIB: i64 = 1024 * 1024;
 const COPY_URL: &str = "http://10.0.9.1:2379";
@@ -108,27 +103,8 @@ fn ids(findings: &[Finding]) -> Vec<&'static str> {
     findings.iter().map(|finding| finding.id).collect()
 }
 
-/// Returns the findings, after it has checked that the `repair` of each one is what its commands do.
 fn check(endpoints: &[EndpointFacts], members: &[String]) -> Vec<Finding> {
-    let findings = apply_rules(endpoints, Expected { members, flag: "--expect" });
-    for Finding { id, advice, repair, .. } in &findings {
-        let text = advice.text();
-        let removed = text.split_once("etcdctl member remove ").and_then(|(_, rest)| rest.split_whitespace().next());
-        let found = (
-            removed.map(str::to_owned),
-            advice.text().contains("etcdctl member add "),
-            advice.text().contains("ctl diff "),
-        );
-        let expected = match *repair {
-            None | Some(Repair::Rescue(_)) => (None, false, false),
-            Some(Repair::Add) => (None, true, false),
-            Some(Repair::Remove(member_id)) => (Some(hex_id(member_id)), false, false),
-            Some(Repair::Replace(member_id)) => (Some(hex_id(member_id)), true, false),
-            Some(Repair::Restore) => (None, false, true),
-        };
-        assert_eq!(found, expected, "{id}");
-    }
-    findings
+    apply_rules(endpoints, Expected { members, flag: "--expect" })
 }
 
 /// Returns the findings for a cluster with `member_count` members after a change of the facts.
@@ -150,18 +126,19 @@ fn reports_a_cluster_without_answers() {
 }
 
 #[test]
-fn advises_a_restore_only_if_no_member_applies_writes() {
-    let one = findings_after(3, |all| all[1].overdue_requests = vec!["Alarm"]);
-    let all = findings_after(3, |all| {
-        make_unreachable(&mut all[2]);
-        all[..2].iter_mut().for_each(|entry| entry.overdue_requests = vec!["Alarm"]);
-    });
+fn names_the_members_that_apply_no_writes() {
+    let found = findings_after(3, |all| all[1].overdue_requests = vec!["Alarm"]);
 
-    assert_eq!(one[0].message, "reads work, but no write is applied in time on m2 (http://10.0.0.2:2379)");
-    assert!(one[0].advice.text().ends_with("shows how to replace it."));
-    assert_eq!(ids(&all)[..2], ["member-unreachable", "requests-time-out"]);
-    assert_eq!(all[0].repair, None);
-    assert!(all[1].advice.text().contains("\n  dcos-etcdctl recover rescue-"));
+    assert_eq!(found[0].message, "reads work, but no write is applied in time on m2 (http://10.0.0.2:2379)");
+}
+
+#[test]
+fn a_closed_peer_url_counts_only_next_to_an_open_one() {
+    let find = |first| {
+        ids(&findings_after(3, |all| (all[0].is_peer_listening, all[1].is_peer_listening) = (first, Some(false))))
+    };
+
+    assert_eq!([find(Some(true)), find(Some(false)), find(None)], [vec!["peer-url-unused"], vec![], vec![]]);
 }
 
 /// A change of the facts about a cluster with three members, and the ids of the expected findings.
@@ -218,18 +195,7 @@ fn findings_name_the_affected_members() {
     assert!(found[0].message.contains("m3 (3)"));
 
     let found = findings_after(3, |all| all[1].hash_kv.as_mut().unwrap().hash = 1);
-    assert!(found[0].advice.text().contains("so m2 (http://10.0.0.2:2379) is wrong"), "{}", found[0].advice.text());
     assert!(found[0].evidence.contains("43981: m1"), "{}", found[0].evidence);
-
-    // Two of three members that answer agree, but they are no majority of five members.
-    for (member_count, answering) in [(2, 2), (5, 3)] {
-        let found = findings_after(member_count, |all| {
-            all[1].hash_kv.as_mut().unwrap().hash = 1;
-            all[answering..].iter_mut().for_each(make_unreachable);
-        });
-        let mismatch = found.iter().find(|finding| finding.id == "key-space-mismatch").unwrap();
-        assert!(mismatch.advice.text().contains("the correct data is unknown"));
-    }
 }
 
 #[test]
@@ -304,17 +270,16 @@ fn a_voter_that_never_started_is_critical() {
 
 #[test]
 fn a_lower_revision_is_a_mismatch_only_after_the_same_raft_entries() {
-    for (applied, revision, advice) in
-        [(99, 49, None), (100, 50, None), (100, 49, Some("so m3 ")), (100, 51, Some("the correct data is unknown"))]
+    for (applied, revision, is_ahead) in
+        [(99, 49, None), (100, 50, None), (100, 49, Some(false)), (100, 51, Some(true))]
     {
-        let found = findings_after(3, |all| {
-            let position = |index, revision| MemberPosition { applied_before: index, revision, committed_after: index };
-            (all[0].position, all[1].position) = (Some(position(100, 50)), Some(position(100, 50)));
-            all[2].position = Some(position(applied, revision));
-        });
+        let mut all = healthy_cluster(3);
+        let position = |index, revision| MemberPosition { applied_before: index, revision, committed_after: index };
+        (all[0].position, all[1].position) = (Some(position(100, 50)), Some(position(100, 50)));
+        all[2].position = Some(position(applied, revision));
 
-        assert_eq!(ids(&found), advice.map(|_| "key-space-mismatch").as_slice(), "{applied} {revision}");
-        assert!(advice.is_none_or(|advice| found[0].advice.text().contains(advice)), "{found:?}");
+        assert_eq!(ids(&check(&all, &[])), is_ahead.map(|_| "key-space-mismatch").as_slice(), "{applied} {revision}");
+        assert_eq!(group_keys(&all, &all[2]).map(|group| group.is_ahead), is_ahead);
     }
 }
 
@@ -419,23 +384,6 @@ fn compares_the_members_with_the_expected_ones() {
         let found = check(&healthy_cluster(3), &items);
 
         assert_eq!(ids(&found), expected_ids, "{expected_members}");
-        for finding in found {
-            assert!(!finding.advice.text().contains("etcdctl member remove"), "{}", finding.advice.text());
-        }
-    }
-}
-
-#[test]
-fn advises_to_remove_only_one_unexpected_member_that_does_not_answer() {
-    for (expected_members, removals) in [(&["m1", "m2", "m3"][..], 1), (&["m1", "m2", "m3", "m9"], 0)] {
-        let mut endpoints = healthy_cluster(5);
-        endpoints[3..].iter_mut().for_each(make_unreachable);
-        let expected_members: Vec<String> = expected_members.iter().map(|&name| name.to_owned()).collect();
-        let mut found = check(&endpoints, &expected_members);
-        found.retain(|finding| finding.id == "unexpected-member");
-
-        assert_eq!(found.len(), 2);
-        assert_eq!(found.iter().filter(|finding| finding.advice.text().contains("member remove")).count(), removals);
     }
 }
 

@@ -1,0 +1,78 @@
+"""Reads the keys of a member's data directory, and looks for its last writes in a cluster that serves.
+
+This needs no agent on the other members. It can show that they have the writes, but never that they lack them.
+"""
+
+from __future__ import annotations
+
+import warnings
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from dcos_etcd._calls.tasks import run_quietly
+from dcos_etcd._commands import read
+from dcos_etcd._commands.compare import compare
+from dcos_etcd._commands.verify import verify
+from dcos_etcd.exceptions import EtcdError, SnapshotError, SnapshotWarning, UnsupportedStorageVersionError
+from dcos_etcd.models import Entry
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from dcos_etcd.models import DataDirInspection, KeyDifference
+
+_MAX_VERSIONS, _MAX_KEYS = 10_000, 200
+
+
+class Reading(NamedTuple):
+    """`damage` is why the keys can't be trusted. `is_read` is false if they could not be read for another reason."""
+
+    is_read: bool
+    damage: str | None = None
+    is_held: bool = False
+
+
+def read_keys(data: DataDirInspection, endpoints: Sequence[str], access: Mapping[str, Any]) -> Reading:
+    """Open the data as `recover` would, which compares the database with the WAL."""
+    database = data.data_dir / "member/snap/db"
+    try:
+        written = database.stat().st_mtime_ns
+        try:
+            with warnings.catch_warnings():
+                warnings.simplefilter("ignore", SnapshotWarning)
+                if data.in_use:
+                    verify(data.data_dir, skip_hash_check=True)
+                    return Reading(is_read=True)
+                with read.open(data.data_dir) as snapshot:
+                    return Reading(is_read=True, is_held=bool(endpoints) and _is_held(snapshot, endpoints, access))
+        except UnsupportedStorageVersionError:
+            raise
+        except SnapshotError as error:
+            is_quiet = database.stat().st_mtime_ns == written
+            return Reading(is_read=is_quiet, damage=error.message if is_quiet else None)
+    except (EtcdError, OSError):
+        return Reading(is_read=False)
+
+
+def _is_held(snapshot: read.Snapshot, endpoints: Sequence[str], access: Mapping[str, Any]) -> bool:
+    """Go back through the changes, up to one that the cluster has. It must have changed the other keys again."""
+    versions = run_quietly(tuple[Entry, ...], snapshot._core.last_versions(_MAX_VERSIONS))
+    newest = {entry.key: entry for entry in versions if entry.key}
+    changes = sorted(newest.values(), key=lambda entry: entry.mod_revision, reverse=True)[:_MAX_KEYS]
+    if not changes:
+        return True
+    different: dict[bytes, Entry | None] = {}
+
+    def note(difference: KeyDifference) -> None:
+        if difference.key in newest:
+            different[difference.key] = difference.b
+
+    try:
+        compare(snapshot, endpoints=endpoints, prefix=[one.key for one in changes], on_difference=note, **access)
+    except (EtcdError, OSError):
+        return False
+    for change in changes:
+        if change.key not in different and not change.deleted:
+            return True
+        if change.key in different and getattr(different[change.key], "mod_revision", 0) <= snapshot.revision:
+            return False
+    return False
