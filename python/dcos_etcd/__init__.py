@@ -12,6 +12,7 @@
   of a snapshot to a live cluster.
 - `log` lists the changes of a span of time, and `plan_revert` takes a mistake back.
 - `Repository` keeps all backups of a cluster in one directory or bucket. `drill` tests a restore.
+- `diagnose_all_members` examines all members over SSH, and names the next step for a broken cluster.
 - `plan_recovery` restores all members of a cluster over SSH. `resume_recovery` and `undo_recovery` continue it.
 - `plan_replacement` exchanges one member while the others serve.
 - `discover_member` reads the settings of the etcd on this machine, and `diagnose_member` examines it.
@@ -63,7 +64,7 @@ _MODULE_OF_NAME = {
     **dict.fromkeys(("diagnose_member", "discover_access", "discover_member"), "discovery"),
     "drill": "drilling",
     **dict.fromkeys(("RecoveryPlan", "plan_recovery", "plan_undo", "resume_recovery", "undo_recovery"), "recovering"),
-    **dict.fromkeys(("ReplacementPlan", "plan_replacement", "plan_resume"), "recovering"),
+    **dict.fromkeys(("ReplacementPlan", "diagnose_all_members", "plan_replacement", "plan_resume"), "recovering"),
     **dict.fromkeys(("Repository", "ping"), "repository"),
     **dict.fromkeys(("RevertPlan", "plan_revert"), "reverting"),
     **dict.fromkeys(("PutBackPlan", "plan_put_back", "put_back"), "putting_back"),

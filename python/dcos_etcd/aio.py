@@ -50,6 +50,7 @@ __all__ = [
     "backup",
     "compare",
     "diagnose",
+    "diagnose_all_members",
     "diagnose_member",
     "drill",
     "log",
@@ -97,6 +98,7 @@ verify: Final = _make_async(api.verify)
 status: Final = _make_async(api.status)
 restore: Final = _make_async(api.restore)
 diagnose: Final = _make_async(api.diagnose)
+diagnose_all_members: Final = _make_async(recovering.diagnose_all_members)
 diagnose_member: Final = _make_async(discovery.diagnose_member)
 drill: Final = _make_async(drilling.drill)
 ping: Final = _make_async(pinging.ping)

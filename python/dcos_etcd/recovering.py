@@ -1,4 +1,4 @@
-"""Restores a whole cluster from one machine, over SSH, takes such a recovery back, and replaces one member.
+"""Diagnoses or restores a whole cluster from one machine, over SSH, takes a recovery back, and replaces one member.
 
     >>> import dcos_etcd
     >>> plan = dcos_etcd.plan_recovery("s3://backups/etcd/", hosts=["m1", "m2", "m3"])  # doctest: +SKIP
@@ -24,6 +24,7 @@ Ctrl-C, a cancelled coroutine and an exception of `progress` take effect before 
 again. A note of the exception says what is left to do.
 """
 
+from dcos_etcd._commands.examine.cluster import diagnose_all_members
 from dcos_etcd._commands.recover.api import (
     TIMEOUT,
     RecoveryPlan,
@@ -38,6 +39,7 @@ from dcos_etcd._commands.replace.api import ReplacementPlan, plan_replacement
 __all__ = [
     "RecoveryPlan",
     "ReplacementPlan",
+    "diagnose_all_members",
     "plan_recovery",
     "plan_replacement",
     "plan_resume",

@@ -76,7 +76,7 @@ def test_one_name_has_one_type():
         ("deleted", "revisions"),
         ("recipients", "recipients_file"),
         ("at", "revision identity"),
-        ("ssh", "hosts remote_command unit user timeout progress"),
+        ("ssh", "hosts remote_command unit user progress"),
         ("tls", "endpoints user dial_timeout command_timeout"),
         ("endpoints", "tls"),
     ],
@@ -329,7 +329,7 @@ def test_each_table_has_its_columns_even_without_rows(name, table):
 COUNTERPARTS = {
     "backup": "backup dcos.backup",
     "check": "Repository.check",
-    "diagnostic": "diagnose diagnose_member dcos.diagnostic",
+    "diagnostic": "diagnose diagnose_member diagnose_all_members dcos.diagnostic",
     "diff": "compare",
     "drill": "drill",
     "get": "open Snapshot.range",
@@ -352,6 +352,7 @@ COUNTERPARTS = {
 }
 # Flags that are an argument with another name, or a function or method.
 OTHER_NAMES = {
+    "all_members": "diagnose_all_members",
     "all_namespaces": "namespace",
     "expect": "expected_members",
     "history": "Snapshot.history",

@@ -58,6 +58,7 @@ BACKUP_TIMEOUTS: dict[str, Any] = {**TIMEOUTS, "stall_timeout": ENDLESS}
 NOT_CALLED = {
     "dcos.is_master",
     # These need a machine with a member. A recovery runs its tasks on a thread of its own.
+    "diagnose_all_members",
     "diagnose_member",
     "discover_access",
     "discover_member",

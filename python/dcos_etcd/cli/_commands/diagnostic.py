@@ -9,7 +9,7 @@ from dcos_etcd._base.compat import add_old_keys
 from dcos_etcd._base.output.commands import using
 from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd.cli._local_member import complete_connection, find_examined
-from dcos_etcd.cli._output import DONE, FAILED, print_json, print_quiet_failure
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_json, print_quiet_failure
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import given_connection_flags, read_connection, read_user_flags
 from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
@@ -32,13 +32,26 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
     add_master_flags(parser, "--expect or cluster flags", with_masters_flag=True)
+    add = parser.add_argument_group("flags for all members").add_argument
+    add("--all-members", action="store_true", help="examine every member over SSH, and name one step for the cluster")
+    shared.add_hosts_flag(add)
+    add("--without", action="append", default=[], metavar="NAME,...", help="members that are gone for good")
+    shared.add_transport_flags(add)
 
 
 def _run(flags: argparse.Namespace) -> int:
     connection = read_connection(flags, os.environ)
     given_flags = given_connection_flags(connection) + (["--expect"] if flags.expect else [])
-    master = read_master_flags(flags, given_flags)
-    if master is None:
+    remote = {"hosts": ",".join(flags.hosts) or None, "without": ",".join(flags.without)}
+    remote |= {name: getattr(flags, name) for name in ("unit", "ssh", "remote_command")}
+    if not flags.all_members and (given := [name for name, value in remote.items() if value]):
+        raise UsageError(f"--{given[0].replace('_', '-')} needs --all-members")
+    master = None if flags.all_members else read_master_flags(flags, given_flags)
+    dcos_fields = {}
+    if flags.all_members:
+        diagnosis = _diagnose_all(flags, connection, remote)
+        report = diagnosis._printable()
+    elif master is None:
         completed = complete_connection(connection, must_find=False)
         setup = None if flags.expect else find_examined(connection, completed)
         with using(read_user_flags(flags, None if completed == connection else completed)):
@@ -49,7 +62,7 @@ def _run(flags: argparse.Namespace) -> int:
 
                 access = {name: completed[name] for name in ("user", "dial_timeout", "command_timeout")}
                 diagnosis = diagnose_member(setup, **access)
-        report, dcos_fields = diagnosis._printable(), {}
+        report = diagnosis._printable()
     else:
         from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master
 
@@ -69,16 +82,31 @@ def _run(flags: argparse.Namespace) -> int:
     return DONE if diagnosis.healthy else FAILED
 
 
+def _diagnose_all(flags: argparse.Namespace, connection: dict[str, Any], remote: dict[str, Any]) -> Diagnosis:
+    from dcos_etcd._commands.examine.cluster import diagnose_all_members  # noqa: PLC0415 - slow
+
+    for name in ("endpoints", "expect", "masters", "root"):
+        if getattr(flags, name, None) and f"ETCDCTL_{name.upper()}" not in os.environ:
+            raise UsageError(f"--{name} cannot be used with --all-members", "name the machines with --hosts")
+    access = {name: connection[name] for name in ("user", "dial_timeout", "command_timeout")}
+    return diagnose_all_members(**remote, **access, progress=flags.progress)
+
+
 def diagnosis_json(diagnosis: Diagnosis) -> dict[str, Any]:
     """Build the JSON document of a diagnosis. It begins with the same fields as `etcdctl member list -w json`."""
     return {
         "header": diagnosis.header._to_etcd_json() if diagnosis.header else None,
         "members": [member._to_etcd_json() for member in diagnosis.members],
         "endpoints": [_endpoint_json(endpoint) for endpoint in diagnosis.endpoints],
-        "findings": diagnosis.findings,
+        "findings": [_finding_json(finding) for finding in diagnosis.findings],
         "healthy": diagnosis.healthy,
         "keys_compared": diagnosis.keys_compared,
     }
+
+
+def _finding_json(finding: Finding) -> dict[str, Any]:
+    """Only a finding for another machine has the key `host`."""
+    return {name: value for name, value in to_json_value(finding).items() if name != "host" or value}
 
 
 def _endpoint_json(endpoint: EndpointFacts) -> dict[str, Any]:
@@ -100,7 +128,7 @@ def _failed_report(error_id: str, message: str) -> dict[str, object]:
         evidence=message,
         advice="Remove the cause of the error, and repeat the command.",
     )
-    return {"healthy": False, "keys_compared": False, "findings": [finding]}
+    return {"healthy": False, "keys_compared": False, "findings": [_finding_json(finding)]}
 
 
 SPEC = Spec(
