@@ -179,7 +179,7 @@ target/old-pytest: | $(TOOLS)
 machines: ## Build the Debian systems of the test machines in ~/.cache/dcos-etcd. Needs root
 	tools/machine_images.sh
 
-campaign: $(TOOLS) $(MODULE) etcd-binaries machines ## Run ROUNDS recoveries with two faults each. Needs root
+campaign: $(TOOLS) $(MODULE) etcd-binaries machines ## Run ROUNDS recoveries and ROUNDS repairs, with random faults. Needs root
 	DCOS_ETCD_TEST_ROUNDS=$(ROUNDS) $(PYTEST) --numprocesses=$(WORKERS) -rP $(ARGS) tests/recover/test_campaign.py
 
 soak: $(TOOLS) $(MODULE) etcd-binaries ## Record and restore a failing cluster, and compare the results. ARGS='--help' lists the options

@@ -12,6 +12,9 @@ from support.waiting import wait_until
 
 OLDER_PYTHON = ROOT / "target/releases/6e4d08471a/venv/bin/python"
 
+UNCOMPARED = {"older-agent", "loss-unknown"}
+"""The risks of a plan that has only the revisions of the members."""
+
 
 @pytest.fixture
 def downgrade(site):
@@ -80,9 +83,9 @@ def test_compares_survivors_by_revision(site, downgrade):
     for older in ([first, second], [behind], site.members):
         downgrade(*older)
         plan = site.succeed("--from-member=m3", site.hosts)["plan"]
-        assert (set(list_risks(plan)), plan["lost_revisions"]) == ({"survivor-behind", "older-agent"}, 1)
+        assert (set(list_risks(plan)), plan["lost_revisions"]) == ({"survivor-behind", *UNCOMPARED}, None)
     check_error(site.recover("--from-member=m1", "--salvage", site.hosts), "m1 can't do --salvage", "install")
     done = site.succeed("--from-member=m1", "--yes", site.hosts)
 
-    assert (set(list_risks(done["plan"])), done["report"]["lost_revisions"]) == ({"older-agent"}, 0)
+    assert (set(list_risks(done["plan"])), done["report"]["lost_revisions"]) == (UNCOMPARED, None)
     site.check_new(keys)

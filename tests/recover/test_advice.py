@@ -1,14 +1,17 @@
-"""Runs the `recover` commands that `diagnostic` advises. Other tests follow the steps by hand of the same advice."""
+"""Follows the advice for a whole cluster. Other tests follow the steps by hand."""
 
 from __future__ import annotations
 
 import json
 import shutil
+import sys
 from typing import TYPE_CHECKING, Any
 
+from recover.breaking import Round
 from recover.coordinators import Point, kill_at
+from recover.following import Operator
 from recover.sites import BACKUP, JOURNAL, SAVED, build_command, lose_data, on_sites
-from support.etcd.diagnosing import list_commands, list_recoveries, run_until_accepted
+from support.etcd.diagnosing import list_recoveries, run_until_accepted
 from support.machines.hosts import TEMPORARY, as_operator
 from support.waiting import repeat_until, wait_until
 
@@ -32,13 +35,6 @@ def diagnose(site: Site, member: Member, *, as_root: bool = True) -> list[dict[s
     return [] if report["healthy"] else report["findings"]
 
 
-def wait_for_advice(site: Site, member: Member, name: str, part: str = "dcos-etcdctl recover ") -> str:
-    def read() -> list[str]:
-        return [one["advice"] for one in diagnose(site, member) if one["id"] == name and part in one["advice"]]
-
-    return repeat_until(read, bool)[0]
-
-
 def run(member: Member, command: str) -> None:
     run_until_accepted(lambda: member.machine.run("sh", "-c", f"cd /root && {command}"))
 
@@ -60,32 +56,21 @@ def restore_by_hand(site: Site, members: Sequence[Member], *flags: str) -> None:
     site.wait(members)
 
 
-def choose_first_backup(member: Member, advice: str) -> None:
-    """Save the keys of each member, and recover the cluster from those of the first."""
-    [recover] = list_recoveries(advice)
-    for command in list_commands(advice):
-        if "dcos-etcdctl backup " in command:
-            run(member, command)
-    file = recover.split()[2]
-    run(member, f"mv {file.replace('.tar', '-1.tar')} {file} && {recover} --yes")
-
-
 @on_sites("dcos", "systemd")
 def test_advice_for_a_lost_quorum_uses_the_survivor(site: Site) -> None:
     first, survivor, third = site.members
     for member in (first, third):
         lose_data(member)
 
-    advice = wait_for_advice(site, survivor, "quorum-lost")
+    [recover] = Operator(site).repair(first)
 
-    [recover] = list_recoveries(advice)
-    assert advice.index(recover) < advice.index("dcos-etcdctl backup") < advice.index("dcos-etcdctl restore")
-    run(survivor, f"{recover} --yes")
+    assert recover.startswith(f"dcos-etcdctl recover --from-member {survivor.ip} ")
     site.check_new(site.old.keys)
 
 
 @on_sites("dcos", "systemd")
-def test_advice_for_an_empty_cluster_uses_the_member_that_is_off(site: Site) -> None:
+def test_advice_for_an_empty_cluster_uses_the_member_that_is_off(new_site: Site) -> None:
+    site = new_site
     survivor, *reinstalled = site.members
     survivor.crash(survivor.unit)
     for member in reinstalled:
@@ -99,17 +84,15 @@ def test_advice_for_an_empty_cluster_uses_the_member_that_is_off(site: Site) -> 
     for _ in range(20):
         reinstalled[0].connect().put(b"in the empty cluster", b"")
 
-    [recover] = list_recoveries(wait_for_advice(site, survivor, "member-unstarted"))
+    [recover] = Operator(site).repair(survivor)
 
-    assert not [
-        one for one in diagnose(site, survivor) if one["advice"].startswith(("Start", "Check the address, and"))
-    ]
-    run(survivor, f"{recover} --yes")
-    site.check_new(site.old.keys)
+    assert recover.startswith(f"dcos-etcdctl recover --from-member {survivor.ip} ")
+    site.check_new(site.old.keys | {b"in the empty cluster": b""})
 
 
 @on_sites("dcos", "systemd")
-def test_advice_for_a_member_that_a_restore_has_skipped(site: Site) -> None:
+def test_advice_for_a_member_that_a_restore_has_skipped(own_site: Site) -> None:
+    site = own_site
     *restored, skipped = site.members
     if site.kind == "dcos":
         restore_by_hand(site, restored, *BUMP_FLAGS)
@@ -119,45 +102,30 @@ def test_advice_for_a_member_that_a_restore_has_skipped(site: Site) -> None:
     restored[0].connect().put(b"after the restore", b"")
     site.read(restored)
 
-    name = "master-not-restored" if site.kind == "dcos" else "member-unstarted"
-    [recover] = list_recoveries(wait_for_advice(site, skipped, name))
+    [replace] = Operator(site).repair(skipped)
 
-    run(skipped, f"{recover} --yes")
-    site.check_new({**SAVED, b"after the restore": b""})
+    assert replace.startswith(f"dcos-etcdctl replace-member {skipped.name} --drop-writes ")
+    site.check_new(site.old.keys | SAVED | {b"after the restore": b""})
 
 
 @on_sites("dcos", "systemd")
-def test_advice_unites_several_clusters(site: Site) -> None:
-    first = site.members[0]
+def test_advice_unites_several_clusters(own_site: Site) -> None:
+    site, first = own_site, own_site.members[0]
     alone = (
         ["--masters={ip}"] if site.kind == "dcos" else ["--name={name}", "--initial-cluster={name}=https://{ip}:2380"]
     )
     restore_by_hand(site, site.members, *alone)
     first.connect().put(b"correct", b"")
+    operator = Operator(site)
 
-    if site.kind == "dcos":
-        choose_first_backup(first, wait_for_advice(site, first, "masters-split", "-3.tar.gz"))
-    else:
-        [recover] = list_recoveries(wait_for_advice(site, first, "cluster-id-mismatch"))
-        run(first, f"{recover.replace('HOST', first.ip)} --yes")
+    for _ in "ab":
+        operator.follow(first, operator.diagnose(first, f"dcos-etcdctl diagnostic --all-members {site.hosts}"))
 
     assert site.read().keys == {**SAVED, b"correct": b""}
 
 
-def test_advice_unites_servers_with_the_same_member_id(site: Site) -> None:
-    first = site.members[0]
-    restore_by_hand(site, site.members)
-    for _ in range(3):
-        first.connect().put(b"correct", b"")
-    site.members[1].connect().put(b"wrong", b"")
-
-    choose_first_backup(first, wait_for_advice(site, first, "duplicate-member-id", "-3.tar.gz"))
-
-    assert site.read().keys == {**SAVED, b"correct": b""}
-
-
-def test_advice_for_different_keys_without_a_majority(site: Site) -> None:
-    first, *others = site.members
+def test_advice_for_different_keys_without_a_majority(own_site: Site) -> None:
+    site, (first, *others) = own_site, own_site.members
     for member, value in zip(others, (b"LIve", b"liVE"), strict=True):
         database = member.machine.path(f"{member.data_dir}/member/snap/db")
         wait_until(lambda database=database: site.old.keys[b"written later"] in database.read_bytes())
@@ -165,9 +133,58 @@ def test_advice_for_different_keys_without_a_majority(site: Site) -> None:
         database.write_bytes(database.read_bytes().replace(b"live", value))
         member.systemctl("start", member.unit)
 
-    choose_first_backup(first, wait_for_advice(site, first, "key-space-mismatch", "-3.tar.gz"))
+    assert f"--from-member {first.ip} " in Operator(site).repair()[-1]
 
     site.check_new(site.old.keys)
+
+
+def test_a_stopped_cluster_is_started_with_its_longest_log_first(site: Site) -> None:
+    behind, *others = site.members
+    behind.crash("etcd")
+    site.wait(others)
+    others[0].connect().put(b"late", b"")
+    site.group.run_on_each(lambda one: one.crash("etcd"), others)
+    program = "import dcos_etcd; print(dcos_etcd.diagnose_all_members('m1,m2,m3').findings[0].host)"
+
+    with site.untouched():
+        host = site.workstation.machine.run_checked(*as_operator(sys.executable, "-c", program)).strip()
+    commands = Operator(site).repair(behind)
+
+    assert host in (one.name for one in others)
+    assert [command.rpartition(" && ")[2] for command in commands] == ["systemctl start --no-block etcd.service"] * 3
+    assert site.read().keys == site.old.keys | {b"late": b""}
+
+
+def test_the_writes_in_the_wal_of_a_damaged_member_are_kept(new_site: Site) -> None:
+    played = Round(new_site, 0)
+    damaged, _, behind = new_site.members
+    played.cause("stopped", [behind])
+    new_site.wait(new_site.members[:2])
+    played.write()
+    played.cause("wiped", new_site.members[1:2])
+    played.cause("stopped", [damaged])
+    damaged.run(f"rm {damaged.data_dir}/member/snap/db")
+
+    wrong = new_site.succeed(f"--from-member={behind.name}", new_site.hosts)["plan"]
+    [recover] = played.operator.repair(behind)
+
+    assert (wrong["risks"][0]["code"], wrong["lost_revisions"]) == ("survivor-behind", None)
+    assert recover.startswith(f"dcos-etcdctl recover --from-member {damaged.ip} --salvage ")
+    assert played.acknowledged <= new_site.read().keys.keys()
+
+
+def test_a_partition_is_named_and_no_data_is_touched(own_site: Site) -> None:
+    played, cut = Round(own_site, 0), own_site.members[2]
+    played.cause("partition", [cut])
+
+    finding = repeat_until(lambda: played.operator.diagnose(cut), bool)
+    from_outside = own_site.workstation.machine.run(
+        *build_command(own_site.workstation, "diagnostic", "--all-members", own_site.hosts)
+    )
+
+    assert "the network is partitioned" in finding["advice"]
+    assert from_outside.stdout.startswith("unhealthy: a partition cuts member m3 off from the others [partition]")
+    assert played.operator.repair(cut) == ["by hand"]
 
 
 @on_sites("dcos")

@@ -1,4 +1,4 @@
-"""Runs rounds of `campaign.py`. `make campaign` runs many, and shows what they did."""
+"""Runs rounds of `campaign.py` and `breaking.py`. `make campaign` runs many, and shows what they did."""
 
 from __future__ import annotations
 
@@ -6,16 +6,24 @@ import os
 
 import pytest
 
+from recover import breaking
 from recover.campaign import Round
 from recover.sites import Site
 from support.etcd.releases import LINES
 
 ROUNDS = int(os.environ.get("DCOS_ETCD_TEST_ROUNDS", "2"))
 
-
-@pytest.mark.parametrize(
+each_seed = pytest.mark.parametrize(
     ("seed", "site_name"), [(seed, f"systemd-{LINES[seed % len(LINES)]}") for seed in range(ROUNDS)]
 )
+
+
+@each_seed
+def test_the_advice_repairs_up_to_three_faults_and_keeps_each_stored_write(new_site: Site, seed: int) -> None:
+    breaking.Round(new_site, seed).run()
+
+
+@each_seed
 def test_two_faults_leave_one_cluster_a_named_loss_and_a_way_out(own_site: Site, seed: int) -> None:
     played = Round(own_site, seed)
     try:

@@ -9,9 +9,10 @@ from datetime import datetime, timedelta, timezone
 
 import pytest
 
+from recover.following import Operator
 from recover.replacing import break_database, check_whole
 from recover.sites import lose_data, on_sites
-from support.etcd.diagnosing import list_commands, run_until_accepted
+from support.etcd.diagnosing import run_until_accepted
 from support.etcd.releases import find_etcd
 from support.machines.hosts import as_operator
 from support.waiting import repeat_until, wait_until
@@ -101,9 +102,10 @@ def test_the_others_lead_to_the_machine_of_a_member_without_data(site):
     first, _, member = site.members
     lose_data(member)
 
-    assert f"Run this diagnosis on {member.ip}" in find(first, "member-unreachable", "replace-member m3")["advice"]
-    follow(member, "data-dir-missing", "replace-member")
+    find(first, "member-unreachable", "diagnostic --all-members")
+    [command] = Operator(site).repair(first)
 
+    assert command.startswith(f"dcos-etcdctl replace-member m3 --host {member.ip} ")
     check_whole(site)
 
 
@@ -151,6 +153,38 @@ def test_a_failed_unit_shows_the_fatal_line_of_its_log(own_site):
     follow(member, "local-etcd-silent", "Start it")
 
     check_whole(site)
+
+
+def test_a_failure_before_the_start_of_etcd_shows_the_line_of_systemd(own_site):
+    member = own_site.members[2]
+    member.write(f"/etc/systemd/system/{member.unit}.service.d/fail.conf", "[Service]\nExecStartPre=/bin/false\n")
+    member.systemctl("daemon-reload")
+    member.systemctl("reset-failed", member.unit)
+    member.machine.run("systemctl", "restart", member.unit)
+
+    repeat_until(lambda: find(member, "local-etcd-silent")["evidence"], lambda text: "Control process exited" in text)
+
+
+def test_an_empty_mount_point_is_never_started_and_gets_its_owner(site):
+    member = site.members[2]
+    lose_data(member)
+    member.run(f"chown root: {member.data_dir}")
+
+    finding = follow(member, "data-dir-missing", "replace-member")
+
+    assert ("not mounted" in finding["advice"], "systemctl" in finding["advice"]) == (True, False)
+    check_whole(site)
+
+
+def test_the_only_member_that_has_started_empty_says_so(new_site):
+    member = make_single(new_site)
+    for _ in "ab":  # the first start gives it the id that the second one has again
+        assert "started-empty" not in [one["id"] for one in diagnose(member)]
+        lose_data(member)
+        member.systemctl("reset-failed", member.unit)
+        member.systemctl("start", member.unit)
+
+    assert [one["id"] for one in diagnose(member)] == ["started-empty"]
 
 
 def test_a_full_disk_is_named_before_and_after_the_stop(own_site):
@@ -217,11 +251,12 @@ def test_a_cluster_of_its_own_is_named_and_its_writes_are_not_dropped_unasked(ow
     )
     member.connect().put(b"only here", b"")
 
-    [command] = list_commands(find(member, "own-cluster")["advice"])
+    find(member, "own-cluster", "diagnostic --all-members")
+    refused = member.machine.run("dcos-etcdctl", "replace-member", member.name, "--yes")
+    [command] = Operator(own_site).repair(member)
 
-    assert "--drop-writes" in member.machine.run("sh", "-c", f"{command} --yes").stderr
-    member.run(f"{command} --yes --drop-writes")
-    assert check_whole(own_site).keys == own_site.old.keys
+    assert ("add --drop-writes" in refused.stderr, " --drop-writes " in command) == (True, True)
+    assert check_whole(own_site).keys == own_site.old.keys | {b"only here": b""}
 
 
 def test_a_deleted_database_is_named_while_etcd_serves(site):
@@ -239,8 +274,10 @@ def test_two_damaged_members_use_the_survivor(site):
     broken[1].crash(broken[1].unit)
     broken[1].run(f"truncate -s 1000 {broken[1].data_dir}/member/snap/db")
 
-    follow(broken[0], "data-dir-damaged", f"--from-member {survivor.ip}")
+    find(broken[0], "data-dir-damaged", "diagnostic --all-members")
+    [command] = Operator(site).repair(broken[0])
 
+    assert f"--from-member {survivor.ip} " in command
     site.check_new(site.old.keys)
 
 

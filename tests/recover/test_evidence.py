@@ -203,5 +203,5 @@ def test_cluster_that_starts_empty_after_a_recovery_is_no_survivor(new_site: Sit
     check_error(site.recover("--from-member=m2", site.hosts, "--yes"), "started without data", "--from-member m1")
     plan = site.succeed("--from-member=m1", site.hosts, "--yes")["plan"]
 
-    assert (list_risks(plan), plan["lost_revisions"]) == ([], None)
+    assert (list_risks(plan), plan["lost_revisions"]) == (["loss-unknown"], None)
     site.check_new()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import sys
 
 import pytest
@@ -10,9 +11,10 @@ import pytest
 from recover.coordinators import Coordinator, Point
 from recover.replacing import break_database, check_whole, list_members, replace, serving, succeed
 from recover.sites import BACKUP, SAVED, check_error, each_release, list_sides, lose_data, on_sites
+from support.etcd.releases import find_etcd
 from support.machines.etcd_machines import MANIFESTS
 from support.machines.hosts import as_operator
-from support.waiting import wait_until
+from support.waiting import repeat_until, wait_until
 
 
 @each_release
@@ -135,13 +137,66 @@ def test_bad_input_gets_one_answer_and_changes_nothing(own_site):
         check_error(replace(site, "m3", "--yes", on=first), "m3 is healthy")
         check_error(replace(site, "m3", "--yes"), "name them with --hosts")
     break_database(site, third)
-    learner = first.connect().call("cluster/member/add", {"peerURLs": ["https://10.0.0.9:2380"], "isLearner": True})
-    with site.untouched():
-        check_error(replace(site, "m3", "--yes", site.hosts), "etcd allows only one learner")
-    first.connect().call("cluster/member/remove", {"ID": learner["member"]["ID"]})
     second.crash(second.unit)
     with site.untouched():
         check_error(replace(site, "m3", "--yes", on=first), "can't be replaced", "nothing was changed")
+
+
+def test_removes_a_learner_that_has_never_started(site):
+    first, second, broken = site.members
+    break_database(site, broken)
+    learner = first.connect().call("cluster/member/add", {"peerURLs": ["https://10.0.0.9:2380"], "isLearner": True})
+
+    with serving(site, [first, second]):
+        plan = succeed(site, broken.name, on=first)["plan"]
+
+    assert f"{int(learner['member']['ID']):x}" in plan["removed"]
+
+
+@on_sites("systemd-3.4", "systemd-3.7")
+def test_works_if_the_others_have_outdated_peer_urls_in_their_settings(own_site):
+    site = own_site
+    *others, broken = site.members
+    for member in others:
+        member.configure({"initial-advertise-peer-urls": None, "initial-cluster": None})
+        member.systemctl("restart", member.unit)
+    break_database(site, broken)
+
+    with serving(site, others):
+        succeed(site, broken.name, site.hosts)
+
+    broken.systemctl("restart", broken.unit)
+    check_whole(site)
+
+
+@on_sites("systemd-3.5", "systemd-3.6")
+def test_works_with_a_password(own_site):
+    first, _, broken = own_site.members
+    etcdctl = ["etcdctl", *own_site.access]
+    for words in ("user add root:secret", "role add root", "user grant-role root root", "auth enable"):
+        first.machine.run_checked(*etcdctl, *words.split())
+    broken.crash(broken.unit)
+    broken.run(f"rm -r {broken.data_dir}/member")
+
+    report = repeat_until(
+        lambda: replace(own_site, "m3", "--user=root:secret", "--yes", on=first),
+        lambda done: "quorum" not in done.stderr,
+    )
+
+    assert report.returncode == 0, report.stderr
+    assert first.machine.run_checked(*etcdctl, "--user=root:secret", "member", "list").count(", false") == 3
+
+
+def test_refuses_an_older_etcd_before_any_change(own_site):
+    site, member = own_site, own_site.members[2]
+    lose_data(member)
+    shutil.copy(find_etcd("3.5").etcd, member.host_path("/root/etcd"))
+    member.machine.run_checked("mount", "--bind", "/root/etcd", "/usr/bin/etcd")
+    site.wait(site.members[:2])
+
+    with site.untouched():
+        check_error(replace(site, "m3", "--yes", site.hosts), "could not join", "the cluster needs 3.6")
+    assert len(list_members(site.members[0])) == 3
 
 
 def test_strict_checks_and_python_with_asyncio(own_site):

@@ -51,7 +51,7 @@ def test_addresses_and_files_that_etcd_could_not_use_stop_nothing(own_site: Site
     check(f"who can't read {PEER_KEY}")
     member.host_path(PEER_KEY).chmod(0o644)
     lose_data(member)
-    member.machine.run_checked("chown", "root:", member.data_dir)
+    member.machine.run_checked("chown", "nobody:", member.data_dir)
     check(f"who can't write to {member.data_dir}")
     member.machine.run_checked("chown", "etcd:", member.data_dir)
     member.configure({"listen-peer-urls": "https://10.0.0.77:2380"})

@@ -31,6 +31,7 @@ COVERING = (
     "discovery/test_machines.py",
     # Each command that acts on machines, and each way of `recover`.
     "docs/test_procedures.py::test_replace_a_lost_member[hardway]",
+    "recover/test_advice.py::test_the_writes_in_the_wal_of_a_damaged_member_are_kept",
     "recover/test_causes.py::test_a_damaged_member_of_three_is_replaced[database-truncated]",
     "recover/test_causes.py::test_the_only_member_is_salvaged",
     "recover/test_evidence.py::test_deposed_leader_is_behind_although_its_revision_is_higher",

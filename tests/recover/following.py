@@ -1,0 +1,109 @@
+"""An operator who does what the emergency page says: run `diagnostic`, follow the first finding, and repeat."""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from recover.sites import BACKUP
+from support.machines.hosts import as_operator
+from support.waiting import wait_until
+
+if TYPE_CHECKING:
+    from recover.sites import Site
+
+DIAGNOSTIC = "dcos-etcdctl diagnostic"
+
+MAX_STEPS = 10
+
+
+@dataclass
+class Operator:
+    """`steps` has the id of each finding that was followed, and its command. `log` has all that was printed."""
+
+    site: Site
+    steps: list[tuple[str, str]] = field(default_factory=list)
+    log: list[str] = field(default_factory=list)
+    has_named_loss: bool = False
+
+    def diagnose(self, member, command=DIAGNOSTIC):
+        """Return the first finding of an unhealthy cluster."""
+        done = member.machine.run("sh", "-c", f"{command} -w json --command-timeout=2s --dial-timeout=2s")
+        self.log.append(f"{member.name}$ {command}\n{done.stderr}")
+        report = json.loads(done.stdout)
+        assert done.returncode == (0 if report["healthy"] else 1), done.stderr
+        first = next(iter(report["findings"]), None)
+        self.log.append(json.dumps(first, indent=1))
+        self.has_named_loss |= any(one["id"] == "started-empty" for one in report["findings"])
+        return None if report["healthy"] else first
+
+    def diagnose_all(self, member):
+        """Return the first finding on a member, or that of the command which it advises."""
+        finding = self.diagnose(member)
+        commands = list_unconditional(finding["advice"]) if finding else []
+        is_open = commands and "--all-members" in commands[0]
+        return self.diagnose(member, commands[0]) if is_open and not self._use_hands(finding) else finding
+
+    def repair(self, *first):
+        """Follow the advice until each member says that the cluster is healthy. `first` are asked before the others."""
+        members = list(dict.fromkeys((*first, *self.site.members)))
+
+        def is_healthy():
+            for member in (one for one in members if one.machine.is_on):
+                if finding := self.diagnose_all(member):
+                    self.follow(member, finding)
+                    return False
+            return True
+
+        for _ in range(MAX_STEPS):
+            count = len(self.steps)
+            if wait_until(lambda count=count: "healthy" if is_healthy() else len(self.steps) > count) == "healthy":
+                return [command for _, command in self.steps]
+        raise AssertionError("\n".join(["there is no way out", *self.log]))
+
+    def follow(self, member, finding):
+        machine = self._find(finding.get("host"), member)
+        if finding["id"] == "force-new-cluster":
+            self.steps.append((finding["id"], "by hand"))
+            machine.configure({"force-new-cluster": None})
+        elif not self._use_hands(finding):
+            for command in list_unconditional(finding["advice"]):
+                if "--all-members" not in command:
+                    self.steps.append((finding["id"], command))
+                    self._paste(machine, command)
+
+    def _use_hands(self, finding):
+        """Switch the machines on, and repair the network, if the advice says so."""
+        if "heck the network" not in finding["advice"]:
+            return False
+        off = [one for one in self.site.members if not one.machine.is_on]
+        for member in off:
+            self.site.power_on(member)
+        cut = [one for one in self.site.members if one.machine.run_checked("ip", "route", "show", "type", "blackhole")]
+        for member in cut:
+            member.machine.run_checked("ip", "route", "flush", "type", "blackhole")
+        self.steps += [(finding["id"], "by hand")] if off or cut else []
+        return bool(off or cut)
+
+    def _paste(self, member, command):
+        if " recover BACKUP" in command:  # only the workstation has it
+            words = command.replace("BACKUP", BACKUP).split()
+            done = self.site.workstation.machine.run(*as_operator(*words, "--yes"))
+        else:
+            is_planned = re.match("dcos-etcdctl (recover|replace-member)", command)
+            done = member.machine.run("sh", "-c", f"{command} --yes" if is_planned else command)
+        self.log.append(f"{member.name}$ {command}\n{done.stdout}{done.stderr}")
+        self.has_named_loss |= bool(re.search(r"lost revisions: +(?!0\b)|stay in its old data", self.log[-1]))
+        for host, put_back in dict.fromkeys(re.findall(r'old data of (\S+) has, run there: "([^"]+)"', done.stderr)):
+            self._paste(self._find(host, member), put_back.replace("--dry-run", "--yes"))
+
+    def _find(self, host, default):
+        return next(one for one in self.site.members if host in (one.name, one.ip)) if host else default
+
+
+def list_unconditional(advice):
+    """Return the lines with commands, up to the first condition."""
+    text = re.split(r"\n(?:Only if|Without SSH)", advice)[0]
+    return [line.strip() for line in text.splitlines() if line.startswith("  ")]
