@@ -44,7 +44,7 @@ def own_site(site_name: str, spare_sites: list[Site], tmp_path_factory: pytest.T
 
 
 @pytest.fixture
-def new_site(spare_sites: list[Site], request: pytest.FixtureRequest) -> Site:
+def new_site(site_name: str, spare_sites: list[Site], request: pytest.FixtureRequest) -> Site:  # noqa: ARG001 - `on_sites` needs it
     """An `own_site` that still has the ids of its backup."""
     while spare_sites:
         spare_sites.pop().group.close()

@@ -277,6 +277,7 @@ SAME_AS_ON_OTHER_CLUSTERS = {
     "members-unknown",
     "mixed-versions",
     "no-leader",
+    "peer-url-unused",
     "quorum-unknown",
     "raft-index-lagging",
     "requests-time-out",
@@ -293,7 +294,9 @@ On DC/OS, their commands are the same apart from endpoints and certificates, or 
 def test_each_finding_has_a_scenario() -> None:
     """A new finding needs a scenario or an entry in one of the sets above."""
     of_dcos = set(re.findall(r'\bid="([a-z-]+)"', inspect.getsource(_diagnostic)))
-    of_dcos |= {"data-dir-damaged", "data-dir-write-cut-off"}  # they are the same on every machine
+    # They are the same on every machine.
+    of_dcos |= {"data-dir-damaged", "data-dir-missing", "data-dir-unreadable", "data-dir-write-cut-off"}
+    of_dcos |= {"local-etcd-silent"}
 
     followed = SCENARIOS.finding_ids | FOLLOWED_BY_OTHER_TESTS
     assert of_dcos <= followed
