@@ -117,6 +117,8 @@ impl Verdict {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Replay<'a> {
     state: State<'a>,
+    /// Raft index and term of the last applied entry, if the WAL has one after the database.
+    pub position: Option<(u64, u64)>,
     /// Number of entries that have changed keys, or have granted or revoked a lease.
     pub writes: u64,
     /// Raft index of the last write in the WAL, even if it was rejected or is in the database.
@@ -195,7 +197,8 @@ impl<'a> Replay<'a> {
             ));
         }
         let Log { last_write_index, is_whole, began_empty, .. } = log;
-        Ok(Self { state, writes, last_write_index, is_whole, is_certain, is_compared, began_empty, warnings })
+        let position = log.entries.last().map(|entry| (entry.index, entry.term));
+        Ok(Self { state, position, writes, last_write_index, is_whole, is_certain, is_compared, began_empty, warnings })
     }
 
     /// Returns the revision after the last write.
@@ -209,19 +212,22 @@ impl<'a> Replay<'a> {
     }
 
     /// Writes the database with the changes into `empty_file`. No SHA-256 is appended.
+    ///
+    /// Its consistent index is that of the last entry, so that a WAL of any member of the cluster can continue it.
     pub fn write(&self, empty_file: &File, progress: &dyn Progress) -> Result<()> {
         let (base, revision) = (self.state.keys.database, self.state.keys.revision);
         let stored = base.contents().meta.compact_revision().unwrap_or_default();
         let compaction = if self.state.compacted > stored { self.state.compacted } else { 0 };
-        Extension { base, revision, compaction, progress }.write(&mut &self.state, empty_file)
+        Extension { base, revision, compaction, progress }.write(&mut &*self, empty_file)
     }
 }
 
-impl Changes for &State<'_> {
+impl Changes for &Replay<'_> {
     fn visit(&mut self, last_revision: i64, visit: &mut EntryVisitor<'_>) -> Result<()> {
-        let blame = |defect| Error::Corrupt { path: self.keys.database.path().to_owned(), defects: vec![defect] };
-        for &(at, span) in self.keys.changes.iter().take_while(|(at, _)| at.revision.main <= last_revision) {
-            visit(&Entry { at, stored_value: &self.keys.spool.read(span)?, blame: Some(&blame) })?;
+        let keys = &self.state.keys;
+        let blame = |defect| Error::Corrupt { path: keys.database.path().to_owned(), defects: vec![defect] };
+        for &(at, span) in keys.changes.iter().take_while(|(at, _)| at.revision.main <= last_revision) {
+            visit(&Entry { at, stored_value: &keys.spool.read(span)?, blame: Some(&blame) })?;
         }
         Ok(())
     }
@@ -229,11 +235,16 @@ impl Changes for &State<'_> {
     fn update(&mut self, bucket: &[u8], entries: &mut EntryMap, _: &BTreeSet<i64>) {
         match bucket {
             buckets::LEASE => {
-                let leases = self.leases.values();
+                let leases = self.state.leases.values();
                 *entries = leases.map(|lease| (lease.id.to_be_bytes().to_vec(), lease.encode_to_vec())).collect();
             }
             buckets::ALARM => {
-                *entries = self.alarms.stored().map(|alarm| (alarm.encode_to_vec(), Vec::new())).collect();
+                *entries = self.state.alarms.stored().map(|alarm| (alarm.encode_to_vec(), Vec::new())).collect();
+            }
+            buckets::META => {
+                let Some((index, term)) = self.position else { return };
+                entries.insert(buckets::META_CONSISTENT_INDEX.to_vec(), index.to_be_bytes().to_vec());
+                entries.entry(buckets::META_TERM.to_vec()).and_modify(|old| *old = term.to_be_bytes().to_vec());
             }
             _ => {}
         }

@@ -50,14 +50,21 @@ pub fn export_member(
     // The database comes first, because the WAL of a running member must not be older.
     let copy = copy_quiet(&member_dir, data_dir, options.compact, progress)
         .map_err(|error| explain_database(error, data_dir))?;
-    let (extended, wal_writes, last_write_index, warnings) = with_temp_file(&member_dir, |spool, dir| {
+    let (extended, position, wal_writes, last_write_index, warnings) = with_temp_file(&member_dir, |spool, dir| {
         let replay = Replay::run(&copy, &files, spool, dir, progress).map_err(|why| explain(why, data_dir))?;
         let extended = replay.has_changes().then(|| extend(&copy, &replay, &member_dir, progress)).transpose()?;
-        Ok((extended, replay.writes, replay.last_write_index, replay.warnings))
+        Ok((extended, replay.position, replay.writes, replay.last_write_index, replay.warnings))
     })?;
+    let stored = (copy.contents().meta.consistent_index.unwrap_or_default(), 0);
+    let (raft_index, raft_term) = position.filter(|_| extended.is_some()).unwrap_or(stored);
     let snapshot = extended.unwrap_or(copy);
-    let mut export =
-        Export { last_write_index, wal_writes, ..describe(&snapshot, data_dir.into(), options, user, progress)? };
+    let mut export = Export {
+        last_write_index,
+        raft_index,
+        raft_term,
+        wal_writes,
+        ..describe(&snapshot, data_dir.into(), options, user, progress)?
+    };
     export.warnings.extend(snapshot.free_list_warning().into_iter().chain(warnings));
     target.write(&snapshot, &export, progress)?;
     Ok(export)

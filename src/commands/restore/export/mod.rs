@@ -73,6 +73,12 @@ pub struct Export {
     pub highest_revision: Option<i64>,
     /// Raft index of the last write in the WAL of an exported member.
     pub last_write_index: Option<u64>,
+    /// Raft index at which the data of an exported member ends, or 0. The manifest has it, for a salvage.
+    #[serde(skip)]
+    pub raft_index: u64,
+    /// Term of that entry if it was taken from the WAL, and so may never have been committed. Otherwise 0.
+    #[serde(skip)]
+    pub raft_term: u64,
     /// Number of writes that were taken from this WAL.
     pub wal_writes: u64,
     /// `Some` if the data was saved from a damaged member.
