@@ -5,25 +5,31 @@ import os
 import random
 import shutil
 import struct
+import tempfile
 from collections import Counter
+from contextlib import closing
 from functools import cache
 
 import pytest
 
 import dcos_etcd
+from dcos_etcd._calls.tasks import run_task
+from dcos_etcd._commands.recover.export import export_member
 from dcos_etcd.testing import Cluster
 from oracle.bbolt import PAGE_SIZE
 from support.command_line import call_main
-from support.etcd.flags import QUICK_START
-from support.etcd.gateway import connect
+from support.etcd.flags import QUICK_START, STABLE_LEADER
+from support.etcd.gateway import connect, encode_base64, open_connection, put_op, wait_until_writes_are_applied
 from support.etcd.member_history import History, all_requests, damage_wal, kubernetes_writes, plain_writes
-from support.etcd.releases import LINES, find_etcd
+from support.etcd.releases import LINES, find_etcd, oldest_and_newest
 from support.etcd.wal_segment import find_frames
+from support.waiting import wait_until
 
 pytestmark = [pytest.mark.damages, pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")]
 
 WORKLOADS = (plain_writes, kubernetes_writes, all_requests)
 DIRECTORIES = int(os.environ.get("DCOS_ETCD_TEST_DIRECTORIES", "120"))
+AGED_DIRECTORIES = int(os.environ.get("DCOS_ETCD_TEST_DIRECTORIES", "36"))
 
 
 @cache
@@ -154,6 +160,183 @@ def test_only_the_right_data_is_called_exact(workload, line, tmp_path):
     assert [seed for seed, outcome in outcomes.items() if outcome == "wrongly exact"] == []
 
 
+@pytest.fixture(scope="module")
+def aged(tmp_path_factory):
+    """The history of a member with a purged WAL, its last moment, and the directory of its backups."""
+    backups = tmp_path_factory.mktemp("backups")
+    history = History.record_aged(find_etcd("3.5"), backups)
+    return history, history.moments[-1], backups
+
+
+def read_rest(path, **options):
+    """Returns the hash of all versions of the keys, the times of the leases, the users and the roles."""
+    with dcos_etcd.open(path, **options) as snapshot:
+        return snapshot.hash_kv(), {lease.id: lease.ttl for lease in snapshot.leases}, snapshot.users, snapshot.roles
+
+
+def damage_page(history, dice):
+    """Returns the last database with one page that is zeroed, overwritten or stale, or with one changed bit."""
+    database = bytearray(history.moments[-1].database)
+    at = dice.randrange(len(database.rstrip(b"\0")) // PAGE_SIZE) * PAGE_SIZE
+    place = slice(at, at + PAGE_SIZE)
+    older = (moment.database[place] for moment in reversed(history.moments))
+    stale = next((page for page in older if page and page != database[place]), bytes(PAGE_SIZE))
+    flipped = (int.from_bytes(database[place], "big") ^ 1 << dice.randrange(8 * PAGE_SIZE)).to_bytes(PAGE_SIZE, "big")
+    database[place] = dice.choice([bytes(PAGE_SIZE), dice.randbytes(PAGE_SIZE), stale, flipped])
+    return database
+
+
+def judge_aged(aged, database, base, data_dir):
+    """Returns what the report says, and what is true of its result."""
+    history, moment, backups = aged
+    how = base == "none" or backups / f"{base}.db"
+    try:
+        found, report = salvage(history.write(data_dir, database, history.wal_at(-1)), how)
+    except dcos_etcd.SnapshotError:
+        return "refused", ""
+    if report.is_exact:
+        (data_dir / "whole.db").write_bytes(moment.database)
+        is_right = found == served(moment) and read_rest(data_dir, salvage=how) == read_rest(data_dir / "whole.db")
+        return "exact", "right" if is_right else "wrong"
+    said = "named loss" if report.missing_revisions or report.suspect_keys or report.uncertain_keys else "unchecked"
+    named = {*report.suspect_keys, *report.uncertain_keys, *report.unchecked_keys}
+    keys = found[1]
+    wrong = {key for key in keys.keys() | moment.keys.keys() if keys.get(key) != moment.keys.get(key)}
+    unnamed = {key for key in wrong if repr(key)[2:-1] not in named}
+    if any(key in keys and (key not in moment.keys or keys[key].value != moment.keys[key].value) for key in unnamed):
+        return said, "unnamed wrong value"
+    if unnamed:
+        return said, "unnamed other difference" if unnamed & keys.keys() else "unnamed missing key"
+    return said, "wrong keys named" if wrong else "right"
+
+
+@pytest.mark.parametrize("base", ["none", "old", "recent"])
+def test_only_the_right_data_of_an_aged_member_is_called_exact(base, aged, tmp_path):
+    seeds = range(["none", "old", "recent"].index(base), AGED_DIRECTORIES, 3)
+
+    outcomes = {
+        seed: judge_aged(aged, damage_page(aged[0], random.Random(seed)), base, tmp_path / "etcd") for seed in seeds
+    }
+
+    print(base, sorted(Counter(outcomes.values()).items()))  # noqa: T201 (the result of a long run)
+    assert [seed for seed, outcome in outcomes.items() if outcome == ("exact", "wrong")] == []
+    assert any(said == "exact" for said, _ in outcomes.values()) == (base == "recent")
+
+
+def find_old_entry(aged):
+    """Returns a large entry that both backups have, and that no later request has changed."""
+    history, moment, _ = aged
+    entries = (entry for entry in moment.keys.values() if entry.mod_revision < history.moments[10].revision)
+    return next(entry for entry in entries if len(entry.value) == 8000)
+
+
+def change_value(database, entry):
+    middle = entry.value[4000:4016]
+    assert middle in database
+    return database.replace(middle, middle[::-1])
+
+
+def test_values_that_nothing_has_checked_are_counted_and_named(aged, tmp_path):
+    history, moment, backups = aged
+    data_dir = history.write(tmp_path, moment.database, history.wal_at(-1))
+    before_wal, after_backup = (history.moments[at].revision for at in (19, 15))
+    old = sorted(key.decode() for key, entry in moment.keys.items() if entry.mod_revision <= before_wal)
+
+    (found, report), (_, with_backup) = salvage(data_dir), salvage(data_dir, backups / "old.db")
+
+    assert (found, report.way, report.is_complete, report.is_exact) == (served(moment), "last-commit", True, False)
+    assert (list(report.unchecked_keys), report.unchecked_count, report.suspect_keys) == (old, len(old), ())
+    assert list(with_backup.unchecked_keys) == [k for k in old if moment.keys[k.encode()].mod_revision > after_backup]
+    warning = call_main("keys", data_dir, "--salvage").stderr
+    assert f"keys whose values nothing has checked ({len(old)}): {old[0]}, " in warning
+    assert "leases, users and roles are unchecked" in warning
+
+
+@pytest.mark.parametrize("base", ["old", "recent"])
+def test_a_backup_corrects_a_value_and_a_role(base, aged, tmp_path):
+    history, moment, backups = aged
+    (tmp_path / "whole.db").write_bytes(moment.database)
+    for damaged in (change_value(moment.database, find_old_entry(aged)), moment.database.replace(b"/bob/", b"/rob/")):
+        data_dir = history.write(tmp_path / "etcd", damaged, history.wal_at(-1))
+
+        found, report = salvage(data_dir, backups / f"{base}.db")
+
+        assert (found, report.is_exact) == (served(moment), base == "recent")
+        assert read_rest(data_dir, salvage=backups / f"{base}.db") == read_rest(tmp_path / "whole.db")
+        assert read_rest(data_dir, salvage=True) != read_rest(tmp_path / "whole.db")
+
+
+def erase_entry(database, entry):
+    """Erases each page with the start of an entry, also the free ones."""
+    revision = entry.mod_revision.to_bytes(8, "big") + b"_"
+    return erase(
+        database, {at for at, page in enumerate(list_pages(database)) if revision in page and entry.key in page}
+    )
+
+
+def test_a_backup_from_before_the_wal_supplies_a_lost_key(aged, tmp_path):
+    history, moment, backups = aged
+    entry = find_old_entry(aged)
+    data_dir = history.write(tmp_path, erase_entry(moment.database, entry), history.wal_at(-1))
+
+    (_, keys, _), report = salvage(data_dir, backups / "old.db")
+
+    assert (keys[entry.key], report.is_exact) == (entry, False)
+    assert entry.key.decode() in report.uncertain_keys
+    assert entry.key not in salvage(data_dir)[0][1]
+
+
+def test_the_wal_is_not_added_to_an_export_without_a_raft_index(aged, tmp_path):
+    history, moment, _ = aged
+    data_dir = history.write(tmp_path / "etcd", moment.database, history.wal_at(-1))
+    with (tmp_path / "base").open("wb") as base:
+        run_task(export_member(data_dir, base, salvage=True))
+
+    found, report = salvage(data_dir, tmp_path / "base")
+
+    assert (found, report.is_exact) == (served(moment), False)
+    assert "does not name its raft index" in report.doubts[-1]
+
+
+def test_a_key_that_differs_from_the_wal_is_named(aged, tmp_path):
+    history, moment, _ = aged
+    large = (entry for entry in moment.keys.values() if len(entry.value) == 8000 and not entry.lease)
+    suspects = 0
+    for entry in sorted(large, key=lambda entry: entry.mod_revision)[-4:]:
+        (_, changed), (found, lost) = (
+            salvage(history.write(tmp_path, damage(moment.database, entry), history.wal_at(-1)))
+            for damage in (change_value, erase_entry)
+        )
+
+        # A put with a condition may not have happened, so its key is only unchecked.
+        assert entry.key.decode() in changed.unchecked_keys
+        assert changed.suspect_keys in ((), (entry.key.decode(),))
+        assert found[1].get(entry.key) != entry
+        suspects += entry.key.decode() in set(changed.suspect_keys) & set(lost.suspect_keys)
+    assert suspects > 0
+
+
+@pytest.mark.parametrize("lost", ["files", "directory", "meta pages too"])
+def test_a_small_database_is_saved_without_its_wal(lost, etcd_cluster):
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
+    cluster.start()
+    for key in (b"/a", b"/b\n\x1b\xff"):
+        connect(cluster).put(key, b"1")
+    keys, [member] = connect(cluster).read_keys(), cluster.members
+    cluster.stop()
+    shutil.rmtree(member.wal_dir)
+    if lost == "files":
+        member.wal_dir.mkdir()
+    if lost == "meta pages too":
+        member.db.write_bytes(erase(member.db.read_bytes(), {0, 1}))
+
+    (_, found, _), report = salvage(member.data_dir)
+
+    assert (found, report.way) == (keys, "scan" if lost == "meta pages too" else "last-commit")
+    assert (report.is_exact, report.is_complete) == (False, False)
+    assert report.unchecked_keys == ("/a", r"/b\n\x1b\xff")
+
+
 @pytest.mark.parametrize("workload", [plain_writes, kubernetes_writes])
 def test_a_scan_names_the_revisions_and_keys_that_it_may_have_wrong(workload, tmp_path):
     history = record("3.6", workload)
@@ -164,14 +347,14 @@ def test_a_scan_names_the_revisions_and_keys_that_it_may_have_wrong(workload, tm
 
         (_, keys, _), report = salvage(tmp_path)
 
-        assert (report.way, report.is_exact) == ("scan", False)
+        assert not report.is_exact
         missing = {one for first, last in report.missing_revisions for one in range(first, last + 1)}
         for key, entry in moment.keys.items():
             assert keys.get(key) == entry or entry.mod_revision in missing or entry.mod_revision > report.revision
         for key in keys.keys() - moment.keys.keys():
             is_named = key.decode() in report.uncertain_keys or report.revision < moment.revision
             assert is_named or max(missing, default=0) > keys[key].mod_revision, (erased, key)
-        assert keys == moment.keys or erased != {0, 1}
+        assert (keys, report.way) == (moment.keys, "scan") or erased != {0, 1}
         losses += keys != moment.keys
     assert losses > 0
 
@@ -191,12 +374,7 @@ def test_etcd_starts_with_a_scan_and_the_later_writes_of_the_wal(etcd_cluster, t
     wal, database = history.wal_at(149), history.moments[140].database
     wal[600:700] = bytes(100)
     key, entry = min(history.moments[149].keys.items(), key=lambda pair: abs(pair[1].mod_revision - 50))
-    erased = {
-        at
-        for at, page in enumerate(list_pages(database))
-        if entry.mod_revision.to_bytes(8, "big") + b"_" in page and key in page
-    }
-    data_dir = history.write(tmp_path / "etcd", erase(database, erased), wal)
+    data_dir = history.write(tmp_path / "etcd", erase_entry(database, entry), wal)
     before, cluster = read_files(data_dir), etcd_cluster(1, extra_args=QUICK_START)
 
     done = call_main("restore", data_dir, "--salvage", *cluster.members[0].restore_flags, "-w", "json")
@@ -242,6 +420,122 @@ def test_a_backup_is_continued_only_by_the_wal_of_its_cluster(tmp_path):
         salvage(data_dir)
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="is not from the cluster"):
         salvage(data_dir, other)
+
+
+@pytest.mark.parametrize("shared", [0, 30], ids=["from the start", "after a restore"])
+def test_a_backup_of_another_history_supplies_nothing(shared, etcd_cluster, tmp_path):
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
+    cluster.start()
+    [member] = cluster.members
+    for number in range(shared):
+        connect(cluster).put(b"/shared/%d" % number, b"s" * 2000)
+    dcos_etcd.backup(tmp_path / "shared.db", **cluster.access)
+    for name in ("theirs", "ours"):
+        member.kill()
+        dcos_etcd.restore(tmp_path / "shared.db", **member.restore_arguments, existing="discard")
+        cluster.start()
+        for number in range(20):
+            # The WAL can't show that such a write has happened.
+            is_new = {"key": encode_base64(b"/key/%d" % number), "target": "VERSION", "version": 0}
+            put = put_op(b"/key/%d" % number, name.encode() * 400)
+            connect(cluster).call("kv/txn", {"compare": [is_new], "success": [put]})
+        dcos_etcd.backup(tmp_path / f"{name}.tar.zst", **cluster.access)
+    keys = connect(cluster).read_keys()
+    cluster.stop()
+    member.db.write_bytes(erase_entry(member.db.read_bytes(), keys[b"/key/9"]))
+
+    (_, found, _), report = salvage(member.data_dir, tmp_path / "theirs.tar.zst")
+
+    assert b"/key/9" not in found
+    assert not any(b"theirs" in entry.value for entry in found.values())
+    assert "the backup was not used: it " in report.doubts[-1]
+    assert "another history" in report.doubts[-1]
+    assert salvage(member.data_dir, tmp_path / "ours.tar.zst")[0][1] == keys
+    member.db.write_bytes(b"")
+    with pytest.raises(dcos_etcd.SnapshotError, match="nothing can be saved"):
+        salvage(member.data_dir, tmp_path / "theirs.tar.zst")
+
+
+def start_restored(etcd_cluster, directory):
+    """Returns three members whose WALs alone are of no use, and that write their databases only when they stop."""
+    cluster = etcd_cluster(3, extra_args=(*STABLE_LEADER, "--backend-batch-interval=1h"))
+    cluster.start()
+    connect(cluster).put(b"/old", b"o" * 100)
+    wait_until_writes_are_applied(cluster)
+    dcos_etcd.backup(directory / "first.db", **cluster.access)
+    for member in cluster.members:
+        member.kill()
+        dcos_etcd.restore(directory / "first.db", **member.restore_arguments, existing="discard")
+    cluster.start()
+    return cluster
+
+
+def salvage_with_export(damaged, other):
+    """Exports `other`, and with this base `damaged`, as a recovery does. Returns the keys and both results."""
+    with tempfile.TemporaryFile() as base, tempfile.NamedTemporaryFile() as target:
+        exported = run_task(export_member(other.data_dir, base))
+        saved = run_task(export_member(damaged.data_dir, target, salvage=f"/proc/self/fd/{base.fileno()}"))
+        with dcos_etcd.open(target.name) as snapshot:
+            return {entry.key: entry for entry in snapshot.range()}, saved.salvage, exported
+
+
+@oldest_and_newest
+def test_the_export_of_a_lagging_member_is_a_base(etcd_cluster, tmp_path):
+    cluster = start_restored(etcd_cluster, tmp_path)
+    leader = cluster.leader()
+    lagging = next(member for member in cluster.members if member is not leader)
+    gateway = connect(cluster, leader.client_url)
+    for number in range(20):
+        # Only the version shows how often such a write was applied.
+        gateway.put(b"/same", b"")
+        if number == 10:
+            wait_until_writes_are_applied(cluster)
+            lagging.kill()
+    keys = gateway.read_keys()
+    leader.stop()
+
+    for database in (leader.db.read_bytes().replace(b"o" * 100, b"x" * 100), b""):
+        leader.db.write_bytes(database)
+
+        found, report, exported = salvage_with_export(leader, lagging)
+
+        assert exported.wal_writes > 0
+        assert (found, report.way, report.is_exact) == (keys, "backup", True)
+
+
+@oldest_and_newest
+def test_writes_of_an_export_that_were_never_committed_are_left_out(etcd_cluster, tmp_path):
+    cluster = start_restored(etcd_cluster, tmp_path)
+    connect(cluster).put(b"/key", b"committed")
+    wait_until_writes_are_applied(cluster)
+    deposed = cluster.leader()
+    damaged, third = (member for member in cluster.members if member is not deposed)
+    for member in (damaged, third):
+        member.kill()
+    with closing(open_connection(deposed.client_url)) as connection:
+        connection.request("POST", "/v3/lease/grant", json.dumps({"ID": 7, "TTL": 3600}))
+        wait_until(lambda: count_leases(deposed) == 1)
+    deposed.kill()
+    for member in (damaged, third):
+        member.start(wait=False)
+    cluster.wait()
+    gateway = connect(cluster, damaged.client_url)
+    gateway.put(b"/after", b"")
+    keys = gateway.read_keys()
+    damaged.stop()
+
+    found, report, _ = salvage_with_export(damaged, deposed)
+
+    assert (found, report.way, report.is_exact) == (keys, "last-commit", False)
+    assert "its last writes are of another leader" in report.doubts[-1]
+    damaged.db.write_bytes(b"")
+    with pytest.raises(dcos_etcd.SnapshotError, match="its last writes are of another leader"):
+        salvage_with_export(damaged, deposed)
+
+
+def count_leases(member):
+    with dcos_etcd.open(member.data_dir) as snapshot:
+        return len(snapshot.leases)
 
 
 def test_a_directory_of_zeros_gets_one_error(tmp_path):

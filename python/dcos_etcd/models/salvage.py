@@ -8,16 +8,25 @@ from typing import Literal
 class Salvage:
     """How the data of a damaged member was saved, and what it lacks.
 
+    A member with version 0.2.0 checks no values, and leaves the attributes after `doubts` at their defaults.
+
     Attributes:
         way: The database to which the WAL was added. `last-commit` and `earlier-commit`: a commit of the member's own.
             `backup`: the named backup. `wal`: an empty one. `scan`: the entries on all pages.
-        is_exact: True if the result has all data that the member had. Other members may have had more.
+        is_exact: True if the result has all data that the member had, and the WAL or a backup proves all of it. Other
+            members may have had more.
         revision: The revision of the result.
         wal_writes: The number of writes that were taken from the WAL.
         missing_revisions: The first and the last revision of each range whose changes are missing, or may be.
         uncertain_keys: The first 1,000 keys that may have been deleted. Bytes outside of ASCII are escaped.
         uncertain_count: The number of such keys.
         doubts: The other reasons why the result is not exact.
+        is_complete: True if no check has found a loss. The values may still be unchecked.
+        suspect_keys: The first 1,000 keys whose last write in the WAL has another result. They are missing, damaged or
+            out of date, unless etcd has rejected this write or its condition was false. They are escaped likewise.
+        suspect_count: The number of such keys.
+        unchecked_keys: The first 1,000 keys whose value is neither in the WAL nor in the backup, escaped likewise.
+        unchecked_count: The number of such keys.
     """
 
     way: Literal["last-commit", "earlier-commit", "backup", "wal", "scan"]
@@ -28,3 +37,8 @@ class Salvage:
     uncertain_keys: tuple[str, ...]
     uncertain_count: int
     doubts: tuple[str, ...]
+    is_complete: bool = False
+    suspect_keys: tuple[str, ...] = ()
+    suspect_count: int = 0
+    unchecked_keys: tuple[str, ...] = ()
+    unchecked_count: int = 0

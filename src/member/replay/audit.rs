@@ -15,7 +15,7 @@ use super::log::Log;
 use super::ranges::key_range;
 use super::rules::{Release, State};
 use super::spool::Spool;
-use super::{Refusal, Step, Verdict};
+use super::{Link, Refusal, Step, Verdict};
 use crate::base::error::{Result, read_error};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::snapshot::raft::requests::{Alarm, AuthAction, Body, Delete, Op, Put, Request, Txn};
@@ -23,9 +23,7 @@ use crate::snapshot::schema::{KeyValue, Lease, RevisionKey, open_key_space};
 use crate::snapshot::verify::VerifiedSnapshot;
 
 /// Returns [`Refusal::Loss`] if the database of `state` contradicts `log`. No entry must have been applied to `state`.
-///
-/// Returns whether a write was compared.
-pub(super) fn check(state: &State<'_>, log: &Log, progress: &dyn Progress) -> Step<bool> {
+pub(super) fn check(state: &State<'_>, log: &Log, progress: &dyn Progress) -> Step<Link> {
     let (database, spool) = (state.keys.database, &state.keys.spool);
     let gap = database.contents().last_gap();
     if let Some(revision) = gap.filter(|_| log.began_empty) {
@@ -39,7 +37,7 @@ pub(super) fn check(state: &State<'_>, log: &Log, progress: &dyn Progress) -> St
     let ahead = if state.release == Release::V3_4 { &log.entries[..] } else { &[] };
     for entry in log.earlier_alarms.iter().chain(ahead) {
         match read(spool, entry)?.map(|request| request.body) {
-            Some(Body::Auth(action, _)) if changes_access(action, database) => return Ok(false),
+            Some(Body::Auth(action, _)) if changes_access(action, database) => return Ok(Link::Unknown),
             Some(Body::Alarm(alarm)) if alarm.action == Alarm::DEACTIVATE => {
                 alarms.insert((alarm.kind, alarm.member_id));
             }
@@ -47,13 +45,13 @@ pub(super) fn check(state: &State<'_>, log: &Log, progress: &dyn Progress) -> St
             _ => {}
         }
     }
-    let Some((entries, keys, granted)) = load(state, &log.earlier, progress)? else { return Ok(false) };
+    let Some((entries, keys, granted)) = load(state, &log.earlier, progress)? else { return Ok(Link::Unknown) };
     if log.began_empty && entries.first().is_some_and(|entry| entry.index == 1) {
         alarms.clear();
     }
     let old_leases = state.leases.keys().filter(|id| !granted.contains(id) && !open.settled_leases.contains(id));
     let mut leases: BTreeSet<_> = old_leases.copied().filter(|_| knows_leases).collect();
-    let mut accepted = Vec::new();
+    let (mut accepted, mut has_put) = (Vec::new(), false);
     for entry in entries {
         let Some(request) = read(spool, entry)? else { continue };
         match request.body {
@@ -67,6 +65,7 @@ pub(super) fn check(state: &State<'_>, log: &Log, progress: &dyn Progress) -> St
         accepted.push((entry, alarms.is_empty() && is_accepted(&request, state, &keys, &mut leases)));
         for_each_op(&request.body, &mut |op| {
             if let Change::Put(put) = op {
+                has_put = true;
                 open.absent.extend(keys.get(&put.key).is_none().then(|| put.key.clone()));
             }
             Ok(())
@@ -102,6 +101,11 @@ pub(super) fn check(state: &State<'_>, log: &Log, progress: &dyn Progress) -> St
             "no entry of its WAL that it has applied can have made its revision {made}"
         )));
     }
+    let link = match open.last {
+        None if entries.iter().any(|entry| entry.is_write) => Link::Found,
+        Some(_) if has_put => Link::Missing,
+        _ => Link::Unknown,
+    };
     // An old page with the position in the log can lead to the newest keys. Their writes would be applied twice.
     if let Some(last) = open.last.filter(|_| open.live.len() < keys.names().count()) {
         for entry in &log.entries {
@@ -111,7 +115,7 @@ pub(super) fn check(state: &State<'_>, log: &Log, progress: &dyn Progress) -> St
             }
         }
     }
-    Ok(entries.iter().any(|entry| entry.is_write))
+    Ok(link)
 }
 
 fn missing_revision(revision: i64) -> Refusal {

@@ -30,7 +30,7 @@ mod auth;
 mod entries;
 mod keys;
 mod log;
-mod ranges;
+pub(super) mod ranges;
 mod rules;
 mod spool;
 
@@ -113,8 +113,18 @@ impl Verdict {
     }
 }
 
+/// Whether the entries that a database has applied include the one that has made its last change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Link {
+    /// One of them can have made it.
+    Found,
+    /// Too few of them were compared.
+    Unknown,
+    /// They have puts, but none for this change. So the database is likely of another history.
+    Missing,
+}
+
 /// The changes that the WAL of a member adds to its database.
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct Replay<'a> {
     state: State<'a>,
     /// Raft index and term of the last applied entry, if the WAL has one after the database.
@@ -127,8 +137,8 @@ pub struct Replay<'a> {
     pub is_whole: bool,
     /// True if the WAL has no damage, and no check was left out.
     pub is_certain: bool,
-    /// True if the database was compared with a write that it has applied.
-    pub is_compared: bool,
+    /// Whether the WAL shows that the database is of its history.
+    pub link: Link,
     /// True if the WAL begins with a cluster that had no data.
     pub began_empty: bool,
     /// Warnings about writes that were taken or left out.
@@ -172,9 +182,9 @@ impl<'a> Replay<'a> {
         let release = rules::Release::read(database)?;
         let log = Log::read(database, release, member, &mut spool, progress)?;
         let mut state = State::load(database, release, &log, spool, progress)?;
-        let (is_compared, unchecked) = match is_audited.then(|| audit::check(&state, &log, progress)) {
-            Some(Err(Refusal::TooLarge)) => (false, Some(UNCHECKED.to_owned())),
-            checked => (checked.unwrap_or(Ok(false))?, None),
+        let (link, unchecked) = match is_audited.then(|| audit::check(&state, &log, progress)) {
+            Some(Err(Refusal::TooLarge)) => (Link::Unknown, Some(UNCHECKED.to_owned())),
+            checked => (checked.unwrap_or(Ok(Link::Unknown))?, None),
         };
         let is_certain = log.is_intact && unchecked.is_none();
         let (mut writes, mut uncommitted) = (0, 0);
@@ -198,7 +208,7 @@ impl<'a> Replay<'a> {
         }
         let Log { last_write_index, is_whole, began_empty, .. } = log;
         let position = log.entries.last().map(|entry| (entry.index, entry.term));
-        Ok(Self { state, position, writes, last_write_index, is_whole, is_certain, is_compared, began_empty, warnings })
+        Ok(Self { state, position, writes, last_write_index, is_whole, is_certain, link, began_empty, warnings })
     }
 
     /// Returns the revision after the last write.

@@ -3,7 +3,7 @@
 use crate::snapshot::read::KeyRange;
 
 /// Returns the keys that the fields `key` and `range_end` of a request select.
-pub(super) fn key_range(key: &[u8], end: &[u8]) -> KeyRange {
+pub(in crate::member) fn key_range(key: &[u8], end: &[u8]) -> KeyRange {
     if end.is_empty() { KeyRange::single_key(key) } else { KeyRange::between(key, Some(end)) }
 }
 

@@ -1,6 +1,6 @@
 //! Saves what is left of a damaged member. Its files are only read.
 //!
-//! Each way finds a database, and adds the WAL to it. The first exact result is taken, or else the newest one.
+//! Each way finds a database, and adds the WAL to it.
 //!
 //! | [`Way`] | database |
 //! |---|---|
@@ -9,43 +9,58 @@
 //! | `Wal` | an empty one, if the WAL begins with the cluster |
 //! | `Scan` | the entries on all pages |
 //!
-//! A result is exact if its database passes all checks and lacks no revision, if the WAL is whole and agrees with it,
-//! and if no page has a later revision. A scan is never exact, because values have no checksum.
+//! A result is *complete* if its database passes all checks and lacks no revision, if the WAL is whole and agrees with
+//! it, and if no page has a later revision. A scan never is.
+//!
+//! Pages have no checksums, so a complete result can still have a changed value, or lack an old key. It is *exact* only
+//! if it was made without the member's pages, by `Backup` or `Wal`, or if it equals such a result. Without an exact
+//! result, the newest one is taken, and its report names the keys that are not proven.
+//!
+//! | module | job |
+//! |---|---|
+//! | `pages` | finds the entries on all pages |
+//! | `rebuild` | writes a database from them |
+//! | `backup` | decides whether a backup is of the member's history, and reads its entries |
+//! | `compare` | compares a result with another one, and with the WAL and the backup |
 
+mod backup;
+mod compare;
 mod pages;
 mod rebuild;
 
 use std::cell::RefCell;
 use std::fs::File;
+use std::io::ErrorKind;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use bbolt::{Database, FileSource, Meta, PGID_NO_FREELIST};
 
+use self::backup::{Backup, History};
+use self::compare::{has_same_data, name_keys};
 use self::pages::Pages;
 use self::rebuild::Rebuilt;
 use super::copy::read_blocks;
-use super::replay::{Refusal, Replay};
+use super::replay::{Link, Refusal, Replay};
 use super::verify::try_open;
-use crate::base::advice::shell_word;
 use crate::base::error::{Error, Result, read_error};
-use crate::base::facts::known_cluster;
-use crate::base::hex::hex_id;
-use crate::base::option::{SALVAGE, SALVAGE_BASE};
+use crate::base::option::SALVAGE;
 use crate::base::progress::{Progress, ProgressStage};
-use crate::snapshot::extend::read_bucket;
 use crate::snapshot::file::{MemberFiles, Salvage, SnapshotFile, Way, WriteDetector, data_dirs_in};
-use crate::snapshot::raft::wal::read_wal_dir;
-use crate::snapshot::read::{HashKvVariant, SnapshotReader};
-use crate::snapshot::schema::buckets;
-use crate::snapshot::verify::{VerifiedSnapshot, VerifyOptions, with_temp_file};
+use crate::snapshot::raft::wal::{WalSummary, read_wal_dir};
+use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
+
+const UNPROVEN: &str = "pages have no checksums, so old keys may be missing or back after their deletion, and \
+                        revisions, leases, users and roles are unchecked. Only a backup that the WAL continues can \
+                        prove them";
+const UNLINKED: &str = "the WAL has no write of the backup, which may thus have another history";
 
 /// Options of a salvage.
 #[derive(Debug, Clone, Default)]
 pub struct SalvageOptions {
-    /// `--salvage-base`: a backup of the member's cluster, to which the WAL can be added.
+    /// `--salvage-base`: a backup of the member's cluster, or the export of another member.
     pub backup: Option<Location>,
 }
 
@@ -69,9 +84,17 @@ pub fn salvage(
     let database = member.join("snap/db");
     let detector = WriteDetector::new(&database).unwrap_or_default();
     let source = try_open(&database)?.map(|(file, len)| FileSource::new(file, len));
-    let site = Site { path, pages: Pages::scan(source, &database, progress)?, member, progress };
-    let backup = options.backup.as_ref().map(|backup| site.open_backup(backup, identities)).transpose()?;
-    let Saved { file, report } = detector.confirm(site.choose(backup.as_ref()))?;
+    let pages = Pages::scan(source, &database, progress)?;
+    let wal = match read_wal_dir(&member.join("wal")) {
+        Ok(wal) => Some(wal).filter(|wal| wal.entries > 0 || !wal.snapshots.is_empty()),
+        Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => None,
+        // Each way reads it again, and reports the error.
+        Err(_) => Some(WalSummary::default()),
+    };
+    let open = |backup| Backup::open(backup, identities, path, wal.as_ref(), &pages, progress);
+    let backup = options.backup.as_ref().map(open).transpose()?;
+    let site = Site { path, member, pages, wal, backup, progress };
+    let Saved { file, report, .. } = detector.confirm(site.choose())?;
     SnapshotFile::from_salvage(&file, path, report)
 }
 
@@ -97,6 +120,21 @@ fn find_member(path: &Path) -> Option<PathBuf> {
 struct Saved {
     file: File,
     report: Salvage,
+    /// Whether the database is of the member's history. Only a backup can lack this link.
+    link: Link,
+}
+
+impl Saved {
+    /// Returns whether the result was made without the member's pages.
+    fn is_replayed(&self) -> bool {
+        matches!(self.report.way, Way::Backup | Way::Wal)
+    }
+
+    /// Orders the results that are not exact. The highest one is the best.
+    fn rank(&self) -> impl Ord {
+        let Salvage { is_complete, revision, missing_revisions, .. } = &self.report;
+        (*is_complete, self.link == Link::Found, *revision, self.is_replayed(), missing_revisions.is_empty())
+    }
 }
 
 /// A result, or the reason why a way does not work.
@@ -107,31 +145,32 @@ struct Site<'a> {
     path: &'a Path,
     member: PathBuf,
     pages: Pages,
+    /// `None` if the WAL is missing, or has no whole record.
+    wal: Option<WalSummary>,
+    backup: Option<Backup>,
     progress: &'a dyn Progress,
 }
 
 impl Site<'_> {
-    fn choose(&self, backup: Option<&VerifiedSnapshot>) -> Result<Saved> {
+    fn choose(&self) -> Result<Saved> {
         let (mut best, mut reasons): (Option<Saved>, _) = (None, Vec::new());
         for way in [Way::LastCommit, Way::EarlierCommit, Way::Backup, Way::Wal, Way::Scan] {
-            let attempt = match (way, backup) {
+            let complete = best.as_ref().filter(|best| best.report.is_complete);
+            let attempt = match (way, &self.backup) {
+                (Way::EarlierCommit | Way::Scan, _) if complete.is_some() => continue,
                 (Way::LastCommit, _) => self.try_commit(way, self.pages.metas.first()),
                 (Way::EarlierCommit, _) => self.try_commit(way, self.pages.metas.get(1)),
-                (Way::Backup, Some(backup)) => self.add_wal(backup, &Salvage::new(way)),
+                (Way::Backup, Some(backup)) => self.try_backup(backup, complete),
                 (Way::Wal, _) => self.try_wal(),
                 (Way::Scan, _) => self.try_scan(),
                 (Way::Backup, None) => continue,
             };
             match explain(attempt)? {
-                Ok(saved) if saved.report.is_exact => return self.confirm(saved),
-                Ok(saved) if best.as_ref().is_none_or(|best| saved.report.revision > best.report.revision) => {
-                    best = Some(saved);
-                }
-                Ok(_) => {}
+                Ok(saved) => best = Some(self.prefer(best, saved)?),
                 Err(reason) => reasons.push((way, reason)),
             }
         }
-        let Some(mut saved) = best.filter(|saved| saved.report.revision > 1) else {
+        let Some(mut saved) = best.filter(|saved| saved.report.is_complete || saved.report.revision > 1) else {
             let reasons: Vec<_> = reasons.iter().map(|(way, reason)| format!("{}: {reason}", way.describe())).collect();
             let message = format!(
                 "nothing can be saved of {} ({}). Use another member that has its data, or a backup",
@@ -140,53 +179,76 @@ impl Site<'_> {
             );
             return Err(Error::MemberData { path: self.path.to_owned(), message });
         };
-        let unused = reasons.iter().find(|(way, _)| *way == Way::Backup);
-        saved.report.doubts.extend(unused.map(|(_, reason)| format!("the backup was not used: {reason}")));
+        if !saved.report.is_exact {
+            let refusal = reasons.iter().find(|(way, _)| *way == Way::Backup).map(|(_, reason)| reason.as_str());
+            self.add_doubts(&mut saved, refusal)?;
+        }
         Ok(saved)
     }
 
-    /// Returns the result of the WAL alone if that is exact and has other keys. A WAL has checksums, and pages have none.
-    fn confirm(&self, saved: Saved) -> Result<Saved> {
-        if saved.report.way == Way::Wal {
-            return Ok(saved);
+    /// Returns the better of two results. An exact one proves an earlier one that has the same data, which is kept,
+    /// because the WAL does not update the list of members.
+    fn prefer(&self, best: Option<Saved>, next: Saved) -> Result<Saved> {
+        let Some(mut best) = best else { return Ok(next) };
+        if !next.report.is_exact {
+            return Ok(if next.rank() > best.rank() { next } else { best });
         }
-        let hash = |saved: &Saved| {
-            let reader = SnapshotReader::from_file(&saved.file, &self.pages.path, self.progress)?;
-            reader.hash_kv(None, HashKvVariant::SkipsTombstone, self.progress)
-        };
-        match explain(self.try_wal())? {
-            Ok(replayed) if replayed.report.is_exact && hash(&replayed)? != hash(&saved)? => Ok(replayed),
-            _ => Ok(saved),
-        }
+        best.report.is_exact = best.report.is_complete && self.has_same_data(&best, &next)?;
+        Ok(if best.report.is_exact { best } else { next })
     }
 
-    /// Verifies a backup, and refuses that of another cluster.
-    fn open_backup(&self, location: &Location, identities: &Identities) -> Result<VerifiedSnapshot> {
-        if location.as_local().is_some_and(Path::is_dir) {
-            return Err(Error::invalid_argument(format!(
-                "{SALVAGE_BASE} needs one backup, but {location} is a directory: 'dcos-etcdctl list {}' shows its \
-                 files",
-                shell_word(location.to_path())
-            )));
+    fn has_same_data(&self, one: &Saved, other: &Saved) -> Result<bool> {
+        has_same_data(&one.file, &other.file, &self.pages.path, self.progress)
+    }
+
+    /// Says what is not proven in a result. `refusal` is the reason why the WAL does not continue the backup.
+    fn add_doubts(&self, saved: &mut Saved, refusal: Option<&str>) -> Result<()> {
+        let is_source = saved.report.way == Way::Backup;
+        let backup =
+            if is_source { self.backup.as_ref().filter(|_| saved.link == Link::Found) } else { self.own_backup() };
+        let (wal_dir, writes) = (self.member.join("wal"), self.wal.as_ref().map_or(0, |wal| wal.writes_after(0)));
+        name_keys(&saved.file, &self.pages.path, &wal_dir, writes, backup, &mut saved.report, self.progress)?;
+        let is_from_pages = !saved.is_replayed();
+        let doubts = &mut saved.report.doubts;
+        doubts.extend(is_from_pages.then(|| UNPROVEN.to_owned()));
+        if let Some(named) = self.backup.as_ref().filter(|_| !is_source) {
+            doubts.extend(match (&named.history, refusal) {
+                (History::Same, None) => None,
+                (History::Same, Some(reason)) => {
+                    Some(format!("the backup has checked and supplied only its own revisions (the WAL: {reason})"))
+                }
+                (History::Unknown(why), Some(reason)) => {
+                    Some(format!("the backup was not used: {why} (the WAL: {reason})"))
+                }
+                (History::Unknown(why) | History::Other(why), _) => Some(format!("the backup was not used: {why}")),
+            });
         }
-        let options = VerifyOptions { identities: identities.clone(), skip_hash_check: false };
-        let backup = VerifiedSnapshot::open(location, &options, self.progress)?;
-        let Some(own) = read_wal_dir(&self.member.join("wal")).ok().and_then(|wal| wal.metadata) else {
-            return Ok(backup);
-        };
-        let cluster = hex_id(own.cluster_id);
-        let is_ours = match backup.manifest().and_then(|manifest| known_cluster(&manifest.cluster_id)) {
-            Some(id) => id == cluster,
-            None => read_bucket(&backup, buckets::MEMBERS)?.contains_key(hex_id(own.node_id).as_bytes()),
-        };
-        if is_ours {
-            return Ok(backup);
+        Ok(())
+    }
+
+    /// Returns the backup if the pages show that it is of their history.
+    fn own_backup(&self) -> Option<&Backup> {
+        self.backup.as_ref().filter(|backup| backup.history == History::Same)
+    }
+
+    /// `complete` is a result from the pages. If the backup leads to the same data, it is of their history.
+    fn try_backup(&self, backup: &Backup, complete: Option<&Saved>) -> Result<Attempt> {
+        if let Some(reason) = backup.refusal() {
+            return Ok(Err(reason.to_owned()));
         }
-        Err(Error::invalid_argument(format!(
-            "{location} is not from the cluster {cluster} with the member of {}, so the WAL does not continue it. Name \
-             a newer backup of this cluster, or none",
-            self.path.display()
-        )))
+        let mut saved = match self.add_wal(&backup.snapshot, &Salvage::new(Way::Backup))? {
+            Ok(saved) if saved.link != Link::Found => saved,
+            other => return Ok(other),
+        };
+        if complete.map_or(Ok(false), |complete| self.has_same_data(complete, &saved))? {
+            saved.link = Link::Found;
+        } else if saved.link == Link::Missing {
+            return Ok(Err("its last write is not in the WAL, so it has another history".to_owned()));
+        } else {
+            (saved.report.is_exact, saved.report.is_complete) = (false, false);
+            saved.report.doubts.push(UNLINKED.to_owned());
+        }
+        Ok(Ok(saved))
     }
 
     fn try_commit(&self, way: Way, meta: Option<&Meta>) -> Result<Attempt> {
@@ -203,13 +265,25 @@ impl Site<'_> {
             })?;
             (0..2).try_for_each(|page| write(&meta.encode(page), page * database.page_size()))
         })?;
+        if let Some(backup) = self.own_backup()
+            && !backup.agrees_with(&base, self.progress)?
+        {
+            return Ok(Err("it differs from the backup".to_owned()));
+        }
         let mut report = Salvage::new(way);
         if way == Way::LastCommit && self.pages.has_stale_root() {
             report
                 .doubts
                 .push("the database has an old position in the WAL, so writes may be applied twice".to_owned());
         }
-        self.add_wal(&base, &report)
+        if self.wal.is_some() {
+            return self.add_wal(&base, &report);
+        }
+        if let Some(proof) = base.loss() {
+            return Ok(Err(Refusal::Loss(proof.to_owned()).to_string()));
+        }
+        let saved = self.leave_out_wal(&base, report, "it is missing, or has no whole record")?;
+        Ok(Ok(Saved { report: self.find_missing(&base, saved.report), ..saved }))
     }
 
     fn try_wal(&self) -> Result<Attempt> {
@@ -225,24 +299,29 @@ impl Site<'_> {
             return Ok(Err("no page has a key".to_owned()));
         }
         let rebuild = |is_cut| {
-            let rebuilt = Rebuilt::new(&self.pages, is_cut);
+            let rebuilt = Rebuilt::new(&self.pages, self.own_backup(), is_cut);
             let report = RefCell::new(Salvage::new(Way::Scan));
             let base =
                 self.build(|file, dir| rebuilt.write(file, dir, self.progress).map(|new| drop(report.replace(new))));
             base.map(|base| (base, report.into_inner()))
         };
         let mut reason = "the end of the database is damaged".to_owned();
-        if Rebuilt::new(&self.pages, true).has_end() {
+        if Rebuilt::new(&self.pages, None, true).has_end() {
             match explain(rebuild(true).and_then(|(base, report)| self.add_wal(&base, &report)))? {
                 Ok(saved) if saved.report.revision >= self.pages.last_revision() => return Ok(Ok(saved)),
                 Ok(_) => "it ends before the database".clone_into(&mut reason),
                 Err(why) => reason = why,
             }
         }
-        let (base, mut report) = rebuild(false)?;
+        let (base, report) = rebuild(false)?;
+        self.leave_out_wal(&base, report, &reason).map(Ok)
+    }
+
+    /// Returns a database as it is.
+    fn leave_out_wal(&self, base: &VerifiedSnapshot, mut report: Salvage, reason: &str) -> Result<Saved> {
         report.revision = base.contents().current_revision();
         report.doubts.push(format!("writes after this revision may be missing. The WAL was not added: {reason}"));
-        Ok(Ok(Saved { file: self.keep(&base)?, report }))
+        Ok(Saved { file: self.keep(base)?, report, link: Link::Found })
     }
 
     /// Lets `write` fill a temporary file, and verifies it.
@@ -280,7 +359,9 @@ impl Site<'_> {
             } else {
                 self.keep(base)?
             };
-            Ok(Ok(Saved { file, report: self.judge(base, &replay, report.clone()) }))
+            let link =
+                if way == Way::Backup && base.contents().current_revision() > 1 { replay.link } else { Link::Found };
+            Ok(Ok(Saved { file, report: self.judge(base, &replay, report.clone()), link }))
         })
     }
 
@@ -289,17 +370,22 @@ impl Site<'_> {
         if !replay.is_certain {
             report.doubts.extend(replay.warnings.iter().cloned());
         }
+        let mut report = self.find_missing(base, report);
+        let has_loss = !replay.is_certain || !report.doubts.is_empty() || !report.missing_revisions.is_empty();
+        report.is_complete = !has_loss && report.way != Way::Scan;
+        report.is_exact = report.is_complete && matches!(report.way, Way::Backup | Way::Wal);
+        report
+    }
+
+    /// Adds a gap in the database to its report, and the revisions that only other pages have.
+    fn find_missing(&self, base: &VerifiedSnapshot, mut report: Salvage) -> Salvage {
         if let Some(revision) = base.contents().last_gap().filter(|_| report.way != Way::Scan) {
             report.missing_revisions.push((revision, revision));
             report.doubts.push("earlier revisions may be missing too, unless a restore has left out keys".to_owned());
         }
-        if report.way == Way::Backup && !replay.is_compared && base.contents().current_revision() > 1 {
-            report.doubts.push("the WAL has no write of the backup, which may thus have another history".to_owned());
-        }
         if report.revision < self.pages.last_revision() {
             report.missing_revisions.push((report.revision + 1, self.pages.last_revision()));
         }
-        report.is_exact = replay.is_certain && report.doubts.is_empty() && report.missing_revisions.is_empty();
         report
     }
 }
@@ -309,7 +395,7 @@ fn explain(attempt: Result<Attempt>) -> Result<Attempt> {
     match attempt {
         Err(error @ (Error::Corrupt { .. } | Error::NotASnapshot { .. })) => Ok(Err(error.to_string())),
         Err(Error::Io { action, path, source })
-            if action.starts_with("reading") && source.kind() != std::io::ErrorKind::PermissionDenied =>
+            if action.starts_with("reading") && source.kind() != ErrorKind::PermissionDenied =>
         {
             Ok(Err(format!("{}: {source}", path.display())))
         }

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 
-use bbolt::{Database, EntryRef, FileSource, Meta, ReadAt, Scanned, scan_pages, valid_metas};
+use bbolt::{Database, EntryRef, FileSource, Meta, PGID_NO_FREELIST, ReadAt, Scanned, scan_pages, valid_metas};
 
 use crate::base::error::{Error, Result};
 use crate::base::progress::{Progress, ProgressStage};
@@ -38,12 +38,18 @@ impl Found {
         let is_put = kv.mod_revision == at.revision.main && (1..=kv.mod_revision).contains(&kv.create_revision);
         let is_valid = !kv.key.is_empty() && (at.tombstone || is_put && kv.version > 0);
         // A restore raises the revision with an entry that has no fields.
-        (is_valid || entry.value.is_empty()).then(|| Self {
-            at,
-            page: entry.page,
-            offset: entry.offset + entry.key.len() as u64,
-            len: entry.value.len(),
-        })
+        (is_valid || entry.value.is_empty()).then(|| Self::at(at, entry))
+    }
+
+    pub(super) fn at(at: RevisionKey, entry: &EntryRef<'_>) -> Self {
+        Self { at, page: entry.page, offset: entry.offset + entry.key.len() as u64, len: entry.value.len() }
+    }
+
+    /// Reads the value from the file at `path`.
+    pub(super) fn read(&self, source: &FileSource, path: &Path) -> Result<Vec<u8>> {
+        let mut value = vec![0; self.len];
+        source.read_exact_at(&mut value, self.offset).map_err(Error::io("reading", path))?;
+        Ok(value)
     }
 }
 
@@ -93,8 +99,35 @@ impl Pages {
                 return Err(error);
             }
         }
+        pages.source = source;
+        pages.roots.dedup();
+        let inline: Vec<_> = pages.roots.iter().filter_map(|root| pages.list_inline(*root)).flatten().collect();
+        pages.entries.extend(inline);
         pages.entries.sort_unstable_by_key(|entry| (entry.at.revision, entry.offset));
-        Ok(Self { source, ..pages })
+        Ok(pages)
+    }
+
+    /// Opens the file with any page as its list of buckets.
+    pub(super) fn open_at(&self, root: u64) -> Option<Database<&FileSource>> {
+        let (source, page_size) = (self.source.as_ref()?, self.page_size);
+        let high_water_mark = source.len() / u64::from(page_size);
+        let meta = Meta { page_size, root, sequence: 0, freelist: PGID_NO_FREELIST, high_water_mark, txid: 0 };
+        Database::at(source, meta).ok()
+    }
+
+    /// Returns the entries of a bucket `key` that is too small for a page of its own. They are in the list of buckets.
+    pub(super) fn list_inline(&self, root: u64) -> Option<Vec<Found>> {
+        let (database, mut entries) = (self.open_at(root)?, Vec::new());
+        let bucket = database.bucket(buckets::KEY).ok()?.filter(|bucket| bucket.root_page().is_none())?;
+        let listed = database.for_each_entry(&bucket, &mut |entry| {
+            entries.extend(Found::new(&entry));
+            ControlFlow::Continue(())
+        });
+        listed.ok().map(|()| entries)
+    }
+
+    pub(super) fn read(&self, entry: &Found) -> Result<Vec<u8>> {
+        self.source.as_ref().map_or(Ok(Vec::new()), |source| entry.read(source, &self.path))
     }
 
     fn add(&mut self, id: u64, elements: &[Scanned<'_>]) -> ControlFlow<Error> {

@@ -79,6 +79,7 @@ pub use manifest::{FORMAT_VERSION, Manifest};
 pub use member_files::{MemberFiles, PackedMember, data_dirs_in, member_dir};
 pub use origin::Origin;
 pub use random_access::RandomAccessArchive;
+pub(crate) use salvage::MAX_LISTED;
 pub use salvage::{Salvage, Way};
 pub use snapshot_file::{SnapshotFile, SnapshotFileInfo, read_info};
 pub(crate) use write_detector::WriteDetector;

@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 import shutil
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+import dcos_etcd
 from dcos_etcd.models import Entry
 from dcos_etcd.testing import Cluster, EtcdBinaries
 from oracle.bbolt import PAGE_SIZE
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import Gateway, connect, delete_op, encode_base64, put_op
 from support.etcd.random_requests import RandomRequests
-from support.etcd.wal_segment import SECTOR, find_frames
+from support.etcd.wal_segment import SECTOR, WalSegment, find_frames
 
 Workload = Callable[[Gateway, random.Random], Iterator[None]]
 """Sends requests without end, and yields after each."""
@@ -62,6 +64,47 @@ def all_requests(gateway: Gateway, dice: random.Random) -> Iterator[None]:
         yield
 
 
+def mixed_writes(gateway: Gateway, dice: random.Random) -> Iterator[None]:
+    """Some hundred keys of 0.1 to 8 kB, with deletions, transactions, leases and compactions."""
+    leases = [gateway.grant_lease(3600)]
+
+    def put() -> dict[str, object]:
+        value = dice.randbytes(dice.choice([100, 300, 1000, 3000, 8000]))
+        return put_op(b"/key/%03d" % dice.randrange(600), value, dice.choice(leases) * (dice.random() < 0.1))
+
+    for number in itertools.count(1):
+        key, chance = b"/key/%03d" % dice.randrange(600), dice.random()
+        if number % 170 == 0:
+            gateway.compact(gateway.read_revision() - 30)
+        elif chance < 0.01:
+            leases.append(gateway.grant_lease(3600))
+        elif chance < 0.015 and len(leases) > 1:
+            gateway.call("lease/revoke", {"ID": leases.pop(0)})
+        elif chance < 0.1:
+            gateway.transact([delete_op(key)])
+        elif chance < 0.3:
+            exists = {"key": encode_base64(key), "target": "VERSION", "result": "GREATER", "version": 0}
+            gateway.call("kv/txn", {"compare": [exists], "success": [put(), put_op(b"/last", key)], "failure": [put()]})
+        else:
+            gateway.transact([put()])
+        yield
+
+
+def add_user(gateway: Gateway, name: str) -> None:
+    permission = {"permType": "READ", "key": encode_base64(f"/{name}/".encode())}
+    gateway.call("auth/role/add", {"name": name})
+    gateway.call("auth/role/grant", {"name": name, "perm": permission})
+    gateway.call("auth/user/add", {"name": name, "password": name})
+    gateway.call("auth/user/grant", {"user": name, "role": name})
+
+
+def begin_segment(gateway: Gateway, wal_dir: Path) -> None:
+    """Fills the first segment of a WAL with transactions that change nothing."""
+    never = {"key": encode_base64(b"absent"), "target": "VERSION", "version": 1}
+    while len([*wal_dir.glob("*.wal")]) < 2:
+        gateway.call("kv/txn", {"compare": [never], "success": [put_op(b"absent", bytes(1_400_000))]})
+
+
 @dataclass
 class Moment:
     """What etcd has served after a request, and its files at this time."""
@@ -95,6 +138,33 @@ class History:
                 moments.append(Moment(revision, keys, leases, member.db.read_bytes(), end))
             with segment.open("rb") as file:
                 return cls(moments, segment.name, file.read(end))
+
+    @classmethod
+    def record_aged(cls, binaries: EtcdBinaries | None, backups: Path) -> History:
+        """Runs a member whose WAL has only its last 300 of 1,300 requests. A moment is after each 50 of them.
+
+        The directory `backups` gets `old.db` from before the WAL, and `recent.db`, which the WAL continues.
+        """
+        moments, flags = [], (*QUICK_START, "--backend-batch-limit=1", "--snapshot-count=100")
+        with Cluster(1, binaries=binaries, extra_args=flags) as cluster:
+            [member], gateway = cluster.members, connect(cluster)
+            events: dict[int, Callable[[], object]] = {
+                100: lambda: add_user(gateway, "alice"),
+                200: lambda: add_user(gateway, "bob"),
+                800: lambda: dcos_etcd.backup(backups / "old.db", **cluster.access),
+                1000: lambda: begin_segment(gateway, member.wal_dir),
+                1150: lambda: dcos_etcd.backup(backups / "recent.db", **cluster.access),
+            }
+            requests = mixed_writes(gateway, random.Random(0))
+            for done in range(50, 1301, 50):
+                list(itertools.islice(requests, 50))
+                events.get(done, lambda: None)()
+                state = gateway.read_state()
+                moments.append(Moment(state.revision, state.keys, set(state.leases), member.db.read_bytes(), 0))
+            member.stop()
+            segment = WalSegment(member.data_dir)
+            moments[-1].database, moments[-1].wal_end = member.db.read_bytes(), segment.end
+            return cls(moments, segment.path.name, segment.read(0, segment.end))
 
     def wal_at(self, moment: int) -> bytearray:
         """Returns the WAL after a request, with some unused space."""

@@ -281,7 +281,7 @@ def add_hash_flag(parser: argparse.ArgumentParser) -> None:
 def add_salvage_flags(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--salvage", action="store_true", help="save what is left of a damaged member, and say whether it is exact")
-    add("--salvage-base", metavar="BACKUP", help="like --salvage; also try this backup with the member's WAL")
+    add("--salvage-base", metavar="BACKUP", help="like --salvage; also check and complete the data with this backup")
 
 
 def read_salvage(flags: argparse.Namespace) -> bool | str:
