@@ -124,6 +124,16 @@ def check_peers(fleet: Fleet, surveys: Mapping[str, Survey], urls: Mapping[str, 
         )
 
 
+def _doubt_older_salvage(export: Export, host: str) -> Export:
+    """Version 0.2.0 calls a salvage exact without a proof, and never calls one complete."""
+    if export.salvage is None or export.salvage.is_complete or not export.salvage.is_exact:
+        return export
+    doubt = f"dcos-etcdctl on {host} is from an older release, which checks no values"
+    salvage = replace(export.salvage, is_exact=False, is_complete=True, doubts=(doubt,))
+    report = f"{export.path} was salvaged up to revision {salvage.revision}. It is NOT exact; {doubt}"
+    return replace(export, salvage=salvage, warnings=(*export.warnings[:-1], report))
+
+
 def make_draft(fleet: Fleet, request: Request) -> Draft:
     file = tempfile.TemporaryFile()  # noqa: SIM115 - the plan closes it
     try:
@@ -312,7 +322,6 @@ class _Planner:
         if request.salvage and survey.is_older:
             raise RecoveryError(f"{survivor} can't do {switch('salvage')}: {OTHER_RELEASE}")
         salvage = {"salvage": request.salvage} if request.salvage else {}
-
         lender = self._fetch_base(survivor) if request.salvage is True else None
 
         def fetch(host: Host) -> Export:
@@ -329,7 +338,7 @@ class _Planner:
                 self._warnings.append(f"the salvage had the data of {lender} as its base")
             return export
 
-        export = self._fleet.run([survivor], fetch)[survivor]
+        export = _doubt_older_salvage(self._fleet.run([survivor], fetch)[survivor], survivor)
         self._add_hosts(list(self._surveys))  # the logs must not be older than the copy
         others = [host for host, one in self._surveys.items() if host != survivor and one.has_keys]
         if export.revision <= 1 and others:
