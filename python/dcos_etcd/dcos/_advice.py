@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM, Command, quote
 from dcos_etcd._commands.judge.by_hand import BUMP_FLAGS, ByHand
+from dcos_etcd._commands.judge.copies import find_groups, is_majority
 from dcos_etcd._commands.judge.evidence import Ids
 from dcos_etcd._machine.dcos.local_master import UNIT
 
@@ -69,11 +70,11 @@ class OnMasters(ByHand):
             return ""
         if problem.id == "key-space-mismatch":
             return self.advise(problem.id, None)
+        if not is_majority(verdict.serving, verdict.members) and len(find_groups(verdict.members)) > 1:
+            return self.choose()
         if not verdict.serving:
-            answering = [it for it in verdict.members if it.answer in ("serves", "no-quorum")]
-            if sum(it.answer == "serves" for it in answering) > 1:
-                return self.choose()
-            return self.advise("quorum-lost" if answering else "cluster-unreachable", None)
+            is_heard = any(it.answer in ("serves", "no-quorum") for it in verdict.members)
+            return self.advise("quorum-lost" if is_heard else "cluster-unreachable", None)
         if problem.id == "data-dir-missing":
             return f"most masters run with their data, so DC/OS can add this one:\n  {self._join()}"
         if one is not None and problem.needs_data:

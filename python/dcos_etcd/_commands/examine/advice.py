@@ -101,7 +101,7 @@ class Adviser:
         return Advice("")  # the finding has the cure
 
     def wait(self, step: Step) -> Advice:
-        return Advice(f"etcd has just started on {_label([step.member])}. Wait half a minute. {AGAIN}")
+        return Advice(f"etcd on {_label([step.member])} is starting or joining. Wait half a minute. {AGAIN}")
 
     # Steps on one machine
 

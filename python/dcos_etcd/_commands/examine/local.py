@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from concurrent import futures
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -35,6 +36,9 @@ _FAULTS = ("certificate-expired", "disk-full", "force-new-cluster")
 
 _START_TIME, _START_RATE = 20.0, 30 << 20
 """The seconds that a start may take, and the bytes of the database that make it one second longer."""
+
+_JOIN_TIME = 10.0
+"""The seconds that a member may need to find its leader after a partition has ended."""
 
 _SMALL_SIZE = 64 << 20
 """Only for a smaller database, the log is searched for a start without data."""
@@ -124,6 +128,8 @@ class Examiner:
             own = self._add_data(self._find_own(answers))
         others = self._list_others(own, answers, expected)
         own = self._add_machine(own, others)
+        if self._is_joining(own, others):
+            own = replace(own, process="starting")
         faults = [one for one in self._findings if one.id in _FAULTS]
         if isinstance(own.settings, Settings):
             own = replace(own, settings=replace(own.settings, faults=(*own.settings.faults, *faults)))
@@ -240,6 +246,18 @@ class Examiner:
                 found = pool.map(lambda url: peers.ask(peer, [url], self._connection["dial_timeout"]), new)
                 self._probes.update(zip(new, found, strict=True))
         return {url: self._probes[url] for url in urls}
+
+    def _is_joining(self, own: Evidence, others: Sequence[Evidence]) -> bool:
+        """Return whether a member without a leader gets one soon, so that nothing needs a repair."""
+        is_apart = own.answer == "no-quorum" and own.process == "running" and not own.unreached
+        if not is_apart or not any(one.answer == "serves" and copies.are_together(own, one) for one in others):
+            return False
+        deadline = time.monotonic() + _JOIN_TIME
+        while self._find_own(self.ask()).answer == "no-quorum":
+            if time.monotonic() > deadline:
+                return False
+            time.sleep(0.5)
+        return True
 
     def _check_alone(self, own: Evidence, others: Sequence[Evidence]) -> Iterator[Finding]:
         if not others and own.answer == "serves" and len(missing := self._configured()) > 1:
