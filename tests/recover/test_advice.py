@@ -105,7 +105,7 @@ def test_advice_for_a_member_that_a_restore_has_skipped(own_site: Site) -> None:
     [replace] = Operator(site).repair(skipped)
 
     assert replace.startswith(f"dcos-etcdctl replace-member {skipped.name} --drop-writes ")
-    site.check_new(site.old.keys | SAVED | {b"after the restore": b""})
+    assert site.read().keys == site.old.keys | SAVED | {b"after the restore": b""}
 
 
 @on_sites("dcos", "systemd")

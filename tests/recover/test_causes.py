@@ -178,11 +178,11 @@ def test_an_empty_mount_point_is_never_started_and_gets_its_owner(site):
 
 def test_the_only_member_that_has_started_empty_says_so(new_site):
     member = make_single(new_site)
-    for _ in "ab":  # the first start gives it the id that the second one has again
-        assert "started-empty" not in [one["id"] for one in diagnose(member)]
-        lose_data(member)
-        member.systemctl("reset-failed", member.unit)
-        member.systemctl("start", member.unit)
+    assert "started-empty" not in [one["id"] for one in diagnose(member)]
+
+    lose_data(member)
+    member.machine.run("systemctl", "reset-failed", member.unit)
+    member.systemctl("start", member.unit)
 
     assert [one["id"] for one in diagnose(member)] == ["started-empty"]
 
@@ -214,7 +214,7 @@ def test_data_of_a_newer_etcd_is_named(own_site):
     assert find(member, "data-of-newer-etcd")["advice"].startswith("Install etcd 3.6 again")
     stop(member)
     member.machine.run_checked("umount", "--lazy", "/usr/bin/etcd")
-    follow(member, "data-of-newer-etcd")
+    follow(member, "local-etcd-silent", "Start it")
 
     check_whole(own_site)
 

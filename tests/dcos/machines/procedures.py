@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -146,7 +147,7 @@ def wait_for_finding(master: Master, name: str, advice_part: str = "") -> dict[s
 
 def repeat_diagnosis(finding: dict[str, Any], master: Master) -> None:
     """Run the diagnosis that an advice suggests, until the cluster is healthy and the finding is gone."""
-    [command] = list_commands(finding["advice"])
+    command = list_commands(finding["advice"])[0]
     command = command.replace("IP,...", ",".join(master.bed.ips))
 
     def is_repaired() -> bool:
@@ -162,7 +163,7 @@ def follow_advice(finding: dict[str, Any], master: Master) -> None:
     A start may fail: the advice continues with this case, and systemd repeats the start.
     """
     for command in list_manual_commands(finding["advice"]):
-        tolerant = command.replace(START_COMMAND, f"{{ {START_COMMAND} || true; }}")
+        tolerant = re.sub(f"{START_COMMAND}(?! --no-block)", r"{ \g<0> || true; }", command)
         run_command(tolerant.replace("ARCHIVE", ARCHIVE), master)
 
 

@@ -24,7 +24,7 @@ from dcos.machines.procedures import (
     wait_until_healthy,
 )
 from dcos_etcd.dcos import _diagnostic
-from support.etcd.diagnosing import Scenarios, list_commands, list_core_finding_ids, list_manual_commands
+from support.etcd.diagnosing import Scenarios, list_core_finding_ids, list_manual_commands
 from support.etcd.gateway import delete_op
 from support.etcd.wal_segment import WalSegment
 from support.machines.bed import BACKUPS, CLUSTER_STATE, DATA_DIR, NODES, DcosTestBed
@@ -52,7 +52,7 @@ THIRD_BACKUP = "-3.tar.gz"
 def restore_on_all_masters(bed: DcosTestBed, commands: list[str]) -> None:
     """Runs the backup commands of an advice, and restores the first backup on all masters."""
     *backups, stop, restore, start = commands
-    for command in backups:
+    for command in (one for one in backups if " diff " not in one):
         # Without a quorum, a backup waits for this timeout.
         run_command(f"ETCDCTL_COMMAND_TIMEOUT=2s {command}", bed.leader)
     archive = restore.split()[2].replace("/root/", f"{BACKUPS}/")
@@ -100,10 +100,10 @@ def replace_damaged_data(bed: DcosTestBed) -> None:
     broken = bed.masters[2]
     broken.kill()
     os.truncate(broken.path(f"{DATA_DIR}/member/snap/db"), 8192)
-    local = list_commands(wait_for_finding(broken, "data-dir-damaged", MOVE_DATA_DIR)["advice"])
+    local = list_manual_commands(wait_for_finding(broken, "data-dir-damaged", MOVE_DATA_DIR)["advice"])
     finding = wait_for_finding(bed.leader, "member-unreachable", MOVE_DATA_DIR)
 
-    _, *remote = list_commands(finding["advice"])
+    _, *remote = list_manual_commands(finding["advice"])
     assert [command.partition(".old-")[0] for command in remote] == [command.partition(".old-")[0] for command in local]
     follow_advice(finding, broken)
 
@@ -215,7 +215,8 @@ def unite_masters_of_different_clusters(bed: DcosTestBed) -> None:
     bed.run_on_each(lambda master: master.run_cli_checked("restore", archive, "--masters", master.ip))
     bed.start()
 
-    finding = wait_for_finding(bed.leader, "masters-split", THIRD_BACKUP)
+    wait_for_finding(bed.leader, "masters-split")
+    finding = wait_for_finding(bed.leader, "own-cluster", THIRD_BACKUP)
     restore_on_all_masters(bed, list_manual_commands(finding["advice"]))
 
 

@@ -77,7 +77,8 @@ def test_advice_works_with_certificates(bed: DcosTestBed) -> None:
         repeat_diagnosis(found[name], bed.leader)
 
     bed.leader.etcdctl("member", "add", "gone", "--peer-urls=https://172.16.0.99:2380")
-    follow_advice(wait_for_finding(bed.leader, "unexpected-member", "etcdctl member remove"), bed.leader)
+    wait_for_finding(bed.leader, "unexpected-member")
+    follow_advice(wait_for_finding(bed.leader, "member-unstarted", "etcdctl member remove"), bed.leader)
 
     check_members(bed.masters)
 

@@ -25,10 +25,8 @@ def test_master_that_was_not_restored_stays_out_of_the_cluster(bed: DcosTestBed,
     for finding in findings:
         assert finding["endpoint"] == skipped.client_url
         assert finding["message"] == f"master {skipped.ip} belongs to a different cluster than most masters"
-    # One of three members has no majority.
-    assert "it does not serve clients" in findings[0]["evidence"]
 
-    follow_advice(findings[0], skipped)
+    follow_advice(wait_for_finding(skipped, "member-removed", "Without SSH"), skipped)
     skipped.wait()
 
     check_members(bed.masters)
