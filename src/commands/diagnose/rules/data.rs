@@ -181,10 +181,16 @@ fn quota_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, database_by
         Some(_) => ("its quota", ""),
         None => ("the default quota", "; this server does not report its quota, another one may be set"),
     };
-    Some(Severity::Warning.for_endpoint(
+    // etcd raises its alarm only with the next write, which fails.
+    let (severity, state) = if reported_quota.is_some() && percent >= 100 {
+        (Severity::Critical, "at")
+    } else {
+        (Severity::Warning, "near")
+    };
+    Some(severity.for_endpoint(
         "database-near-quota",
         entry,
-        format!("the database of {} is near {quota_name}", entry.label()),
+        format!("the database of {} is {state} {quota_name}", entry.label()),
         format!(
             "{} of {}, {percent} %; limit {NEAR_QUOTA_PERCENT} %{note}",
             format_size(database_bytes),
@@ -201,6 +207,8 @@ fn quota_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, database_by
 /// are not deleted.
 fn shrink_steps(endpoints: &[EndpointFacts]) -> Steps {
     let revision = endpoints.iter().filter_map(|entry| entry.revision).max();
+    let compacted = endpoints.iter().filter_map(|entry| entry.hash_kv.as_ref()).map(|hash| hash.compact_revision).max();
+    let is_compacted = revision.is_some() && compacted >= revision;
     let revision = revision.map_or_else(|| "REVISION".to_owned(), |revision| revision.to_string());
     if known_members(endpoints).is_empty() && endpoints.iter().any(|entry| entry.is_proxy) {
         return format!(
@@ -209,13 +217,20 @@ fn shrink_steps(endpoints: &[EndpointFacts]) -> Steps {
         )
         .into();
     }
+    let defrag = Command::etcdctl(&["defrag", "--cluster", "--command-timeout=10m"]);
+    if is_compacted {
+        return steps![
+            "Free the space of old versions. Each member stops answering while it is defragmented:\n  ",
+            defrag
+        ];
+    }
     // With the default timeout, etcdctl gives up on a long compaction, and the defragmentation keeps the old versions.
     steps![
         "Delete old versions of the keys, and free their space. Each member stops answering while it is defragmented, \
          one after the other:\n  ",
         Command::etcdctl(&["compact", "--physical", &revision, "--command-timeout=10m"]),
         "\n  ",
-        Command::etcdctl(&["defrag", "--cluster", "--command-timeout=10m"])
+        defrag
     ]
 }
 

@@ -426,6 +426,15 @@ fn reports_each_alarm_once() {
 }
 
 #[test]
+fn a_database_at_its_quota_is_critical_without_an_alarm() {
+    let found = findings_after(1, |all| {
+        (all[0].db_size, all[0].db_size_in_use, all[0].db_size_quota) = (Some(100), Some(100), Some(100));
+    });
+
+    assert_eq!((ids(&found), found[0].severity), (vec!["database-near-quota"], Severity::Critical));
+}
+
+#[test]
 fn checks_the_size_of_the_database() {
     for (size, in_use, quota, expected) in [
         (79, 79, 100, None),
