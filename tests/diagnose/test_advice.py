@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from dcos_etcd._servers.processes import ReservedPort
 from dcos_etcd.testing import CommandFailedError
 from support.etcd.advice_tester import AdviceTester, put_keys
 from support.etcd.diagnosing import (
@@ -251,8 +252,10 @@ def restart_a_stopped_member_with_its_own_address(tester: AdviceTester) -> None:
 @follows_advice_of("peer-url-unused")
 def listen_at_the_listed_peer_url_again(tester: AdviceTester) -> None:
     moved = find_follower(tester.start_cluster())
-    moved.extra_args = [f"--listen-peer-urls={tester.cluster._make_member().peer_url}"]
+    port = ReservedPort()
+    moved.extra_args = [f"--listen-peer-urls=http://127.0.0.1:{port.number}"]
     moved.restart()
+    port.release_port()
 
     tester.wait_for_advice("peer-url-unused", "check its --listen-peer-urls")
     assert not tester.diagnose().healthy

@@ -7,8 +7,7 @@ from pathlib import Path
 import pytest
 
 from dcos.fake_master.master import FakeMaster
-from dcos_etcd._machine.dcos import local_master
-from dcos_etcd.dcos import _diagnostic
+from dcos_etcd.dcos import diagnostic
 from dcos_etcd.models import DataDirInspection, Finding
 from dcos_etcd.testing import Cluster, ClusterFactory, CommandFailedError, Member
 from support.etcd.diagnosing import inspect_data_dir
@@ -17,6 +16,9 @@ from support.etcd.gateway import connect
 from support.etcd.releases import each_line, oldest_and_newest
 from support.etcd.wal_segment import WalSegment
 from support.waiting import wait_until
+
+ADDRESS = "127.0.0.9"
+"""No etcd listens at this address of the master."""
 
 PUTS = 12
 PAGE = 4096
@@ -46,11 +48,9 @@ def put_keys(cluster: Cluster, number: int = PUTS) -> None:
 
 def diagnose_files(member: Member, tmp_path: Path) -> dict[str, Finding]:
     """Returns the findings of the DC/OS diagnosis for a data directory, by id."""
-    machine = FakeMaster(tmp_path / "root")
+    machine = FakeMaster(tmp_path / "root", ADDRESS)
     machine.data_dir.symlink_to(member.data_dir)
-    _, findings = _diagnostic._diagnose_local(
-        local_master.read_local_master(machine.root), (), other_masters_have_quorum=False, others_may_be_empty=False
-    )
+    findings = diagnostic(root=machine.root, masters=ADDRESS, dial_timeout=1).findings
     return {finding.id: finding for finding in findings if finding.id.startswith("data-dir")}
 
 
