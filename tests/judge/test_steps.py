@@ -141,3 +141,14 @@ def test_a_member_that_runs_without_an_answer_gets_time_and_is_then_replaced():
 
     assert list_steps([*others, replace(hanging, process="starting")]) == [("wait", "m3")]
     assert list_steps([*others, hanging]) == [("replace", "m3")]
+
+
+@pytest.mark.parametrize(("missed", "is_named"), [(0, False), (1, True)])
+def test_a_member_that_returns_after_a_recovery_names_what_the_survivor_lacked(missed, is_named):
+    *others, old = see("running", "running", "stopped")
+    origin = {"cluster": "new", "former": (old.ids.cluster,), "survivor_revision": old.revision - missed}
+    recovered = [replace(one, ids=replace(one.ids, **origin)) for one in others]
+
+    [step] = judge([*recovered, old]).steps
+
+    assert (step.action, step.loss is not None and step.loss.is_given_up) == ("replace", is_named)

@@ -112,7 +112,9 @@ def _missing_checks(diagnosis: Diagnosis) -> str | None:
         return "a member has started without its data"
     if not diagnosis.keys_compared and any(one.reachable for one in diagnosis.endpoints):
         return "the keys of the members were not compared"
-    if any(one.id in ("peers-would-fail", "members-missing") for one in diagnosis.findings):
+    if any(one.id == "members-missing" for one in diagnosis.findings):
+        return "this member is alone, and its settings list others"
+    if any(one.id == "peers-would-fail" for one in diagnosis.findings):
         return "this member may not rejoin the others after a restart"
     if any(one.id in ("facts-incomplete", "member-not-examined") for one in diagnosis.findings):
         return "some checks are missing"

@@ -23,6 +23,8 @@ AGAIN = "Then run this diagnosis again."
 
 _PLAN = "This needs SSH to all members, and only prints its plan until you add --yes"
 
+_KEPT = "They stay in the old data, and the report says how to put the missing keys back."
+
 _WARNINGS = {
     "data-dir-missing": "If its volume is not mounted, mount it, and run this diagnosis again. Do not start etcd "
     "there: members without data can form an empty cluster, which replaces the data of the others.",
@@ -166,7 +168,9 @@ class Adviser:
             "it can be replaced afterwards"
         )
         if step.problem.id == "member-unstarted":
-            reason = "It has no data, and its machine does not answer. Unless somebody is about to start it, remove it"
+            reason = (
+                "It has no data, and nothing answers at its peer URL. Unless somebody is about to start it, remove it"
+            )
         return Advice(f"{reason}:\n  {command}\n{AGAIN}", place)
 
     def replace(self, step: Step) -> Advice:
@@ -180,14 +184,12 @@ class Adviser:
         text = f"Give {'this member' if one is self.here else one.name} the data of the others."
         if not step.problem.needs_data:
             text = f"It runs, but does not join the others. {text}"
+        flags = []
         if isinstance(step.loss, Gap):
-            choice = self._recovery(one, "--salvage") if one.is_damaged else self._recovery(one)
-            text = (
-                f"The cluster lacks writes of {one.name}: {step.loss.evidence}. They stay in its old data, and the "
-                "report "
-                f'says how to put their keys back. To give its data to all members instead, see "{choice}". {text}'
-            )
-        flags = ["--drop-writes"] if isinstance(step.loss, Gap) else []
+            if not step.loss.is_given_up:
+                choice = self._recovery(one, "--salvage") if one.is_damaged else self._recovery(one)
+                text, flags = f'To give its data to all members instead, see "{choice}". {text}', ["--drop-writes"]
+            text = f"The cluster lacks writes of {one.name}: {step.loss.evidence}. {_KEPT} {text}"
         return Advice(f"{self._obstacles([one])}{text} {self._replacement(one, *flags)}")
 
     # Steps for the whole cluster
@@ -222,10 +224,7 @@ class Adviser:
                 "whether that is exact. A backup can help: add --salvage-base with its path."
             )
         if isinstance(step.loss, Gap):
-            text += (
-                f" It lacks writes of another history: {step.loss.evidence}. They stay in the old data, and the "
-                "report says how to put their keys back."
-            )
+            text += f" It lacks writes of another history: {step.loss.evidence}. {_KEPT}"
         elif step.loss is not None:
             text += f" It may lack the last writes: {step.loss.reason}."
         return Advice(f"{self._obstacles(self.controls)}{text} {self._plan()}:\n  {self._recovery(one, *flags)}")

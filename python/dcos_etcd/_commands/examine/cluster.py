@@ -167,7 +167,7 @@ class _Cluster:
                 for one in others
                 for host in ([one.host] if one.host not in self._asked else url_hosts([one.endpoint]))
             ]
-            if not found.others:  # it may have left the others
+            if not found.others or len(found.others) % 2:  # it has left the others, or a member is missing
                 hosts += found.configured
         return [host for host in dict.fromkeys(_remote(hosts)) if host not in (*self._asked, *self._request.without)]
 
@@ -212,7 +212,7 @@ class _Cluster:
                 owns[host] = replace(one, process="starting")
             elif one.answer in ("serves", "follows") and isinstance(now.log, Log):
                 ids = (
-                    replace(one.ids, former=now.ids.former)
+                    replace(one.ids, former=now.ids.former, survivor_revision=now.ids.survivor_revision)
                     if isinstance(one.ids, Ids) and isinstance(now.ids, Ids)
                     else one.ids
                 )
@@ -245,7 +245,10 @@ class _Cluster:
                     None,
                 )
                 reason = failure or f"it is not in {option('hosts')}"
-                yield replace(one, database=Unknown(reason), is_gone=self._is_gone(one) and not one.is_running)
+                # It has never started, and its machine is set up for another peer URL.
+                is_mistake = not one.name and one.host in self._found
+                is_gone = is_mistake or (self._is_gone(one) and not one.is_running)
+                yield replace(one, database=Unknown(reason), is_gone=is_gone)
 
 
 def _add_keys(own: Evidence, main: Examination) -> Evidence:

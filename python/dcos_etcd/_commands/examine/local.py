@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import USER_FLAGS, Command, using
+from dcos_etcd._base.output.commands import PROGRAM, USER_FLAGS, Command, Need, using
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._commands.diagnose import ask_cluster
 from dcos_etcd._commands.examine import causes, restart
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from dcos_etcd._commands.judge.evidence import Answer, Process
+    from dcos_etcd._machine.journal import Recovery
     from dcos_etcd.models import DataDirInspection, MemberSetup
 
 _FAULTS = ("certificate-expired", "disk-full", "force-new-cluster")
@@ -261,13 +262,14 @@ class Examiner:
 
     def _check_alone(self, own: Evidence, others: Sequence[Evidence]) -> Iterator[Finding]:
         if not others and own.answer == "serves" and len(missing := self._configured()) > 1:
+            compare = Command(PROGRAM, "diagnostic", "--all-members", Need.MEMBERS)
             yield Finding(
                 id="members-missing",
                 severity="warning",
                 message="this member is alone, but its settings list others",
                 evidence=f"{self._setup.source} also has {', '.join(missing)}",
                 advice="If the cluster was made smaller, correct initial-cluster. Otherwise this member has formed a "
-                "cluster of its own: run this diagnosis on the others.",
+                f"cluster of its own. Only in that case, compare it with the others:\n  {compare}",
             )
 
     # This machine
@@ -280,7 +282,7 @@ class Examiner:
                 self.data = data_dir.read_data(setup.data_dir, setup.wal_dir, check_pages=is_idle)
         except OSError as error:
             return sources.add_data(own, Unknown(f"{error.filename}: {error.strerror}"))
-        found = sources.add_data(own, self.data, _read_former(self.data) if self._is_here else ())
+        found = sources.add_data(own, self.data, _read_origin(self.data) if self._is_here else None)
         if found.database == "deleted" and not self.data.exists and data_dir.find_deleted_database() is None:
             return sources.add_data(own, Unknown(f"etcd answers, but does not use {setup.data_dir}"))
         return found
@@ -366,16 +368,12 @@ class Examiner:
         )
 
 
-def _read_former(data: DataDirInspection) -> tuple[str, ...]:
+def _read_origin(data: DataDirInspection) -> Recovery | None:
     try:
         journal = read_journal()
     except (EtcdError, OSError):
-        return ()
-    return (
-        journal.recovery.former_ids
-        if journal and journal.staged and journal.staged.cluster_id == data.cluster_id
-        else ()
-    )
+        return None
+    return journal.recovery if journal and journal.staged and journal.staged.cluster_id == data.cluster_id else None
 
 
 def _is_at(member: Member, one: Evidence) -> bool:

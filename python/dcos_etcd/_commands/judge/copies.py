@@ -25,12 +25,14 @@ class Gap:
         is_committed: False if a client may or may not have got an answer for them.
         is_overruled: True if a later leader has dropped them, which raft does only with writes that were not committed.
         is_fork: True if the other copy has other entries in their place.
+        is_given_up: True if a recovery has gone on without them.
     """
 
     evidence: str
     is_committed: bool = True
     is_overruled: bool = False
     is_fork: bool = False
+    is_given_up: bool = False
 
 
 def find_gap(one: Evidence, other: Evidence) -> Gap | Unknown | None:
@@ -115,6 +117,16 @@ def is_left_out(one: Evidence, other: Evidence) -> bool:
     if not (isinstance(one.ids, Ids) and isinstance(other.ids, Ids)):
         return False
     return one.ids.cluster != other.ids.cluster and one.ids.cluster in other.ids.former and not began_empty(one, other)
+
+
+def find_given_up(one: Evidence, group: Sequence[Evidence]) -> Gap | None:
+    """Return the writes of a member that was left out of a recovery from a survivor which lacked them."""
+    for other in group:
+        begin = other.ids.survivor_revision if isinstance(other.ids, Ids) and is_left_out(one, other) else None
+        if begin is not None and _revision(one) > begin:
+            reason = f"{one.name} has revision {one.revision}, and the recovery without it has begun from {begin}"
+            return Gap(reason, is_given_up=True)
+    return None
 
 
 def may_be_empty(one: Evidence) -> bool:

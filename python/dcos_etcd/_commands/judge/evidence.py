@@ -74,6 +74,7 @@ class Ids:
     Attributes:
         unstarted: The ids of the members that its cluster has never heard from. Only an etcd that runs shows them.
         former: The ids of the clusters that a recovery has replaced by this data.
+        survivor_revision: The revision of the survivor from which that recovery has begun.
     """
 
     cluster: str
@@ -81,6 +82,7 @@ class Ids:
     members: tuple[Member, ...]
     unstarted: tuple[str, ...] = ()
     former: tuple[str, ...] = ()
+    survivor_revision: int | None = None
 
     @property
     def voters(self) -> tuple[Member, ...]:

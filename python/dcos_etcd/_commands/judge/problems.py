@@ -91,7 +91,7 @@ def _check_process(one: Evidence, members: Sequence[Evidence], cluster: Ids | No
             "address-changed",
             f"the list has {', '.join(old.peer_urls if old else ())}, and its settings have {', '.join(one.peer_urls)}",
         )
-    if one.answer in ("serves", "stuck"):
+    if one.answer in ("serves", "stuck", "denies"):
         return None
     if one.answer == "follows":
         return "member-is-learner", "nothing promotes a learner by itself"

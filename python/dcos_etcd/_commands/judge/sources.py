@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from dcos_etcd._commands.judge.evidence import Answer, Database
+    from dcos_etcd._machine.journal import Recovery
     from dcos_etcd.models import DataDirInspection, EndpointFacts, MemberSetup
 
 _MAX_RUNS = 10_000
@@ -110,8 +111,14 @@ def from_setup(setup: MemberSetup) -> Evidence:
     )
 
 
-def add_data(one: Evidence, data: DataDirInspection | Unknown, former: tuple[str, ...] = ()) -> Evidence:
-    """Add the files of a member to the evidence. What its etcd has answered comes first."""
+def add_origin(ids: Ids, origin: Recovery | None) -> Ids:
+    if origin is None:
+        return ids
+    return replace(ids, former=origin.former_ids, survivor_revision=origin.revision if origin.survivor else None)
+
+
+def add_data(one: Evidence, data: DataDirInspection | Unknown, origin: Recovery | None = None) -> Evidence:
+    """Add the files of a member, and the recovery that has made them. What its etcd has answered comes first."""
     if isinstance(data, Unknown):
         return replace(one, database=data, log=data)
     is_answering = one.answer in ("serves", "stuck", "no-quorum")
@@ -133,7 +140,7 @@ def add_data(one: Evidence, data: DataDirInspection | Unknown, former: tuple[str
     stored = Unknown("its database can't be read") if data.highest_revision is None else data.highest_revision
     return replace(
         one,
-        ids=replace(ids, former=former) if isinstance(ids, Ids) else ids,
+        ids=add_origin(ids, origin) if isinstance(ids, Ids) else ids,
         database=database,
         log=Unknown("its WAL was deleted") if database == "deleted" else _to_log(data, codes, database),
         revision=one.revision if is_current else stored,

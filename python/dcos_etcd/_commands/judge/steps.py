@@ -175,7 +175,8 @@ def _choose(verdict: Verdict, problem: Problem) -> Step | None:  # noqa: PLR0911
 
 def _replace(problem: Problem, one: Evidence, serving: Sequence[Evidence]) -> Step:
     is_following = one.answer in ("serves", "follows") and any(copies.are_together(one, other) for other in serving)
-    return Step("replace", problem, one, loss=None if is_following else copies.find_gap_in(one, serving))
+    loss = None if is_following else copies.find_given_up(one, serving) or copies.find_gap_in(one, serving)
+    return Step("replace", problem, one, loss=loss)
 
 
 def _prepare(verdict: Verdict, step: Step) -> list[Step]:

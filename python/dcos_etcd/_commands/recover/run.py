@@ -159,7 +159,10 @@ def advise_put_back(host: str, kept: Path, access: Access, *, is_damaged: bool) 
     return (
         f"to list the keys that only the old data of {host} has, run there: "
         f'"{" && ".join(map(str, [*save, put_back]))}". '
-        "They include those that the cluster has deleted since. Without --dry-run, put-back creates them"
+        "They include those that the cluster has deleted since. With --yes instead of --dry-run, put-back creates "
+        "them. "
+        "It brings back no changed value and no deletion: without --missing, and with --delete-extra, it lists these "
+        "too"
     )
 
 

@@ -204,7 +204,7 @@ class Survey:
             status.cluster_id or self.cluster_id, status.member_id or self.member_id, self.members, is_live=False
         )
         if isinstance(ids, evidence.Ids):
-            ids = replace(ids, unstarted=self.unstarted, former=self.origin.former_ids if self.origin else ())
+            ids = sources.add_origin(replace(ids, unstarted=self.unstarted), self.origin)
         found: evidence.Log | Unknown = Unknown("its agent is too old to read the log")
         if log is not None and log.has_positions:
             ends = [*(first - 1 for first, _ in self.terms[1:]), log.end[1]]
@@ -279,7 +279,7 @@ def take_survey(setup: MemberSetup, journal: Journal | None, user: tuple[str, st
     own = sources.add_data(
         own,
         data or Unknown(f"{setup.data_dir} can't be read"),
-        journal.recovery.former_ids if journal and is_new else (),
+        journal.recovery if journal and is_new else None,
     )
     return Survey(
         setup=setup,

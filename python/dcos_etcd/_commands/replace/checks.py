@@ -68,7 +68,7 @@ def check_writes(request: Request, scene: Scene) -> list[str]:
         return []
     if isinstance(gap, Unknown):
         return [f"it is unknown whether {name} has writes that the others lack, because {gap.reason}. Its data is kept"]
-    if request.drop_writes:
+    if request.drop_writes or gap.is_given_up:
         return [f"writes that only {name} has stay in its old data, and are not in the cluster: {gap.evidence}"]
     recover = Command(PROGRAM, "recover", "--from-member", scene.host, "--hosts", ",".join(scene.surveys), Need.MEMBERS)
     raise RecoveryError(
