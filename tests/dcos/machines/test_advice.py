@@ -229,7 +229,7 @@ def restore_after_most_masters_lost_their_data(bed: DcosTestBed) -> None:
 
     assert "etcdctl member" not in finding["advice"]
     _, *restore = list_manual_commands(finding["advice"])
-    assert "Start a master without data only while most masters run" in finding["advice"]
+    assert "Never start a member whose data directory is empty" in finding["advice"]
     restore_on_all_masters(bed, restore)
 
 

@@ -250,7 +250,7 @@ def find_uncompared(survivor: Evidence, members: Sequence[Evidence]) -> list[str
     """
     if survivor.answer == "serves" and not may_be_empty(survivor):
         return []
-    if not isinstance(survivor.ids, Ids):
+    if not (isinstance(survivor.ids, Ids) and isinstance(survivor.log, Log)):
         return [one.name for one in members]
 
     def is_compared(one: Evidence) -> bool:
