@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import time
-from concurrent import futures
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -14,10 +13,10 @@ from dcos_etcd._base.output.commands import PROGRAM, USER_FLAGS, Command, Need, 
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._commands.diagnose import ask_cluster
 from dcos_etcd._commands.examine import causes, restart
+from dcos_etcd._commands.examine.neighbours import Neighbours, is_remote
 from dcos_etcd._commands.judge import copies, sources
 from dcos_etcd._commands.judge.evidence import Evidence, Ids, Settings, Unknown
 from dcos_etcd._commands.judge.sources import Answers
-from dcos_etcd._commands.recover import peers
 from dcos_etcd._machine import data_dir, server_log, system
 from dcos_etcd._machine.discovery.process import find_holder
 from dcos_etcd._machine.journal import read_journal
@@ -28,7 +27,7 @@ from dcos_etcd.models import Finding, Member
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-    from dcos_etcd._commands.judge.evidence import Answer, Process
+    from dcos_etcd._commands.judge.evidence import Process
     from dcos_etcd._machine.journal import Recovery
     from dcos_etcd.models import DataDirInspection, MemberSetup
 
@@ -43,8 +42,6 @@ _JOIN_TIME = 10.0
 
 _SMALL_SIZE = 64 << 20
 """Only for a smaller database, the log is searched for a start without data."""
-
-_ANSWERS: dict[str, Answer] = {"closed": "refuses", "unreachable": "times-out", "silent": "hangs"}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -102,7 +99,7 @@ class Examiner:
     def __init__(self, setup: MemberSetup, connection: Mapping[str, Any], root: Path = Path("/")) -> None:
         self._setup, self._connection, self._root = setup, connection, root
         self._is_here = root == Path("/")  # users, disks and ports say nothing about a mounted file system
-        self._probes: dict[str, peers.Probe] = {}
+        self._neighbours = Neighbours(setup, connection["dial_timeout"])
         self._findings: list[Finding] = []
         self.data: DataDirInspection | None = None
 
@@ -123,11 +120,11 @@ class Examiner:
             if isinstance(own.ids, Ids) and size is not None and size < _SMALL_SIZE:
                 self._findings += filter(None, [causes.check_new_start(setup, own.ids.member)])
         is_gone = own.is_running and self._is_here and data_dir.is_missing(setup.data_dir / "member/snap/db")
-        if own.answer != "serves" or not answers.diagnosis.healthy or is_gone or self._find_split(own):
+        if own.answer != "serves" or not answers.diagnosis.healthy or is_gone or self._neighbours.find_split(own):
             own = self._add_data(own)
             answers = self._ask_others(own, answers, expected)
             own = self._add_data(self._find_own(answers))
-        others = self._list_others(own, answers, expected)
+        others = self._neighbours.list_others(own, answers, expected)
         own = self._add_machine(own, others)
         if self._is_joining(own, others):
             own = replace(own, process="starting")
@@ -140,113 +137,25 @@ class Examiner:
             answers=answers,
             findings=(*(one for one in self._findings if one not in faults), *self._check_alone(own, others)),
             controls=self._read_controls(own),
-            configured=tuple(system.url_hosts(self._configured())),
+            configured=tuple(system.url_hosts(self._neighbours.configured())),
         )
 
-    # The other members
+    # The cluster
 
     def _find_own(self, answers: Answers) -> Evidence:
         own = sources.from_setup(self._setup)
         live = next((one for one in sources.from_answers(answers) if one.endpoint == own.endpoint), None)
         if live is None:
             return replace(own, process="stopped")
-        urls = own.peer_urls if any(map(_is_remote, own.peer_urls)) else live.peer_urls or own.peer_urls
+        urls = own.peer_urls if any(map(is_remote, own.peer_urls)) else live.peer_urls or own.peer_urls
         host = next(iter(system.url_hosts(urls)), own.host)
         return replace(live, host=host, name=own.name, peer_urls=urls, settings=own.settings, database="unchecked")
 
-    def _configured(self) -> list[str]:
-        urls = self._setup.peer.initial_urls if self._setup.peer else ()
-        return [url for url in urls if url not in self._setup.peer_urls and _is_remote(url)]
-
-    def _find_split(self, own: Evidence) -> list[str]:
-        """Return the configured peer URLs that this member does not list, and at which a relative of it answers."""
-        if not (isinstance(own.ids, Ids) and own.ids.members):
-            return []
-        listed = {url for member in own.ids.members for url in member.peer_urls}
-        return [
-            url
-            for url, probe in self._probe(url for url in self._configured() if url not in listed).items()
-            if probe.cluster_id == own.ids.cluster or any(_is_at(one, own) for one in probe.members)
-            if not any(set(one.peer_urls) & listed and url in one.peer_urls for one in probe.members)
-        ]
-
     def _ask_others(self, own: Evidence, answers: Answers, expected: Sequence[Member]) -> Answers:
-        """Ask at the peer URLs, and then at the client URLs that are in the answers."""
-        members = self._list_members(own, answers, expected)
-        listed = [
-            one
-            for probe in self._probe(url for one in members for url in one.peer_urls[:1]).values()
-            for one in probe.members
-        ]
-        asked = {one.endpoint for one in answers.diagnosis.endpoints}
-        urls = [
-            url for one in listed if not self._is_own(one, own) for url in list(filter(_is_remote, one.client_urls))[:1]
-        ]
-        return (
-            self.ask([*(one.endpoint for one in answers.diagnosis.endpoints if one.given), *urls])
-            if set(urls) - asked and not expected
-            else answers
-        )
-
-    def _list_members(self, own: Evidence, answers: Answers, expected: Sequence[Member]) -> list[Member]:
-        """Return the other members that any list has. The settings count only if the data says little."""
-        stored = own.ids.members if isinstance(own.ids, Ids) else ()
-        members = [*(one for details in answers.details for one in details.members), *stored]
-        hosts = {own.host, *(host for one in members for host in system.url_hosts(one.peer_urls))}
-        members += [one for one in expected if hosts.isdisjoint(system.url_hosts(one.peer_urls))]
-        members += [one for probe in self._probes.values() if self._is_relative(probe, own) for one in probe.members]
-        urls = self._find_split(own) if stored else self._configured()
-        if len(stored) == 1 and own.answer != "serves":
-            urls += [url for url, probe in self._probe(self._configured()).items() if probe.reach != "unreachable"]
-        members += [Member(id="", name=system.url_hosts([url])[0], peer_urls=(url,)) for url in urls]
-        found: list[Member] = []
-        for member in members:
-            is_known = any(
-                (one.id and one.id == member.id) or set(one.peer_urls) & set(member.peer_urls) for one in found
-            )
-            if not is_known and not self._is_own(member, own):
-                found.append(member)
-        return found
-
-    def _is_relative(self, probe: peers.Probe, own: Evidence) -> bool:
-        is_ours = not isinstance(own.ids, Ids) or probe.cluster_id == own.ids.cluster
-        return is_ours or any(_is_at(one, own) for one in probe.members)
-
-    def _is_own(self, member: Member, own: Evidence) -> bool:
-        is_same = isinstance(own.ids, Ids) and member.id == own.ids.member
-        return is_same or _is_at(member, own) or (member.name == own.name and not own.is_running)
-
-    def _list_others(self, own: Evidence, answers: Answers, expected: Sequence[Member]) -> tuple[Evidence, ...]:
-        live = [one for one in sources.from_answers(answers) if one.is_running and one.endpoint != own.endpoint]
-        rest = [
-            self._add_probe(sources.from_list(member), member)
-            for member in self._list_members(own, answers, expected)
-            if not any(
-                _is_at(member, one) or (isinstance(one.ids, Ids) and one.ids.member == member.id) for one in live
-            )
-        ]
-        return (*live, *rest)
-
-    def _add_probe(self, one: Evidence, member: Member) -> Evidence:
-        probe = next(iter(self._probe(one.peer_urls[:1]).values()), None)
-        if probe is None:
-            return one
-        if probe.reach in _ANSWERS:
-            return replace(one, answer=_ANSWERS[probe.reach], database=Unknown(f"{one.peer_urls[0]}: {probe.error}"))
-        listed = next((it for it in probe.members if _is_at(it, one)), member)
-        ids = sources.to_ids(probe.cluster_id, listed.id or None, probe.members, is_live=True)
-        reason = Unknown(probe.error or "it answers only at its peer URL")
-        return replace(one, answer=reason, process="running", ids=ids, database=reason)
-
-    def _probe(self, urls: Iterable[str]) -> dict[str, peers.Probe]:
-        setup, urls = self._setup, list(dict.fromkeys(urls))
-        # DC/OS has one certificate for clients and members.
-        peer = setup.peer and (replace(setup.peer, tls=setup.tls) if setup.kind == "dcos" else setup.peer)
-        if new := [url for url in urls if url not in self._probes]:
-            with futures.ThreadPoolExecutor(len(new)) as pool:
-                found = pool.map(lambda url: peers.ask(peer, [url], self._connection["dial_timeout"]), new)
-                self._probes.update(zip(new, found, strict=True))
-        return {url: self._probes[url] for url in urls}
+        urls, asked = self._neighbours.find_endpoints(own, answers, expected), answers.diagnosis.endpoints
+        if expected or set(urls) <= {one.endpoint for one in asked}:
+            return answers
+        return self.ask([*(one.endpoint for one in asked if one.given), *urls])
 
     def _is_joining(self, own: Evidence, others: Sequence[Evidence]) -> bool:
         """Return whether a member without a leader gets one soon, so that nothing needs a repair."""
@@ -261,7 +170,7 @@ class Examiner:
         return True
 
     def _check_alone(self, own: Evidence, others: Sequence[Evidence]) -> Iterator[Finding]:
-        if not others and own.answer == "serves" and len(missing := self._configured()) > 1:
+        if not others and own.answer == "serves" and len(missing := self._neighbours.configured()) > 1:
             compare = Command(PROGRAM, "diagnostic", "--all-members", Need.MEMBERS)
             yield Finding(
                 id="members-missing",
@@ -297,8 +206,7 @@ class Examiner:
             is_moved=self._is_here and listed is not None and restart.is_moved(setup, listed),
             is_strict=setup.peer is None or setup.peer.is_strict,
         )
-        unreached = tuple(url for url, probe in self._probes.items() if probe.reach in ("unreachable", "rejected"))
-        own = replace(own, settings=settings, unreached=unreached)
+        own = replace(own, settings=settings, unreached=self._neighbours.unreached())
         if own.answer not in ("serves", "follows"):
             own = self._add_process(own, settings, is_alone=not others)
         if data is None:
@@ -374,11 +282,3 @@ def _read_origin(data: DataDirInspection) -> Recovery | None:
     except (EtcdError, OSError):
         return None
     return journal.recovery if journal and journal.staged and journal.staged.cluster_id == data.cluster_id else None
-
-
-def _is_at(member: Member, one: Evidence) -> bool:
-    return not set(member.peer_urls).isdisjoint(one.peer_urls)
-
-
-def _is_remote(url: str) -> bool:
-    return any(not system.is_loopback(host) for host in system.url_hosts([url]))
