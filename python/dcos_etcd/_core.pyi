@@ -237,7 +237,12 @@ def plan_put_back(
     apply_plan: bool,
 ) -> StartableTask: ...
 def diagnose_cluster(
-    *, access: ClusterAccess, expected_members: list[str], expect_flag: str, refuse_unknown_members: bool
+    *,
+    access: ClusterAccess,
+    expected_members: list[str],
+    expect_flag: str,
+    refuse_unknown_members: bool,
+    quota: int | None = None,
 ) -> StartableTask: ...
 def shell_word(word: str) -> str: ...
 def name_arguments(*, is_on: bool) -> None: ...

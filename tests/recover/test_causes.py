@@ -187,6 +187,15 @@ def test_the_only_member_that_has_started_empty_says_so(new_site):
     assert [one["id"] for one in diagnose(member)] == ["started-empty"]
 
 
+@on_sites("systemd-3.5")
+def test_a_database_at_the_quota_in_the_settings_is_not_healthy(own_site):
+    member = own_site.members[2]
+    member.configure({"quota-backend-bytes": "8192"})
+    member.systemctl("restart", member.unit)
+
+    assert find(member, "database-near-quota")["severity"] == "critical"
+
+
 def test_a_full_disk_is_named_before_and_after_the_stop(own_site):
     member = own_site.members[2]
     stop(member)

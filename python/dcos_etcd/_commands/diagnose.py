@@ -68,10 +68,16 @@ def build_diagnosis(result: dict[str, Any]) -> Diagnosis:
     return replace(answers.diagnosis, findings=tuple(repairs.complete()))
 
 
-def ask_cluster(access: ClusterAccess, expected: Iterable[str] = (), expect_flag: str = "") -> Answers:
-    """Diagnose a cluster without a look at this machine. The findings have no repairs."""
+def ask_cluster(
+    access: ClusterAccess, expected: Iterable[str] = (), expect_flag: str = "", quota: int | None = None
+) -> Answers:
+    """Diagnose a cluster. The findings have no repairs. `quota` is from the settings of the first endpoint."""
     core_task = _core.diagnose_cluster(
-        access=access, expected_members=list(expected), expect_flag=expect_flag, refuse_unknown_members=True
+        access=access,
+        expected_members=list(expected),
+        expect_flag=expect_flag,
+        refuse_unknown_members=True,
+        quota=quota,
     )
     return StartableTask(core_task, _to_answers).run()
 

@@ -137,7 +137,8 @@ class EndpointFacts:
         storage_version: The member's storage version. Only etcd 3.6 and later report it.
         db_size: The size of the database file in bytes.
         db_size_in_use: The size of the database without free pages, in bytes.
-        db_size_quota: The maximum size of the database in bytes. Only etcd 3.6 and later report it.
+        db_size_quota: The maximum size of the database in bytes. Only etcd 3.6 and later report it. For an older one on
+            this machine, it is from the settings.
         leader: The id of the member's leader in hexadecimal, or `0` if it has no leader.
         is_learner: True if the member is a learner.
         raft_term: The member's raft term.

@@ -59,6 +59,7 @@ class MemberSetup:
         peer: The settings for the connections between the members, or `None` if they are unknown.
         wal_dir: The directory of the WAL, or `None` if it is in the data directory.
         program: The path of etcd, or the image of its container. `None` if it is unknown.
+        quota: Its `quota-backend-bytes`, or `None` if that is not set.
     """
 
     kind: Kind
@@ -77,3 +78,4 @@ class MemberSetup:
     peer: PeerSetup | None = field(default=None, compare=False, repr=False)
     wal_dir: Path | None = field(default=None, compare=False, repr=False)
     program: str | None = field(default=None, compare=False, repr=False)
+    quota: int | None = field(default=None, compare=False, repr=False)

@@ -31,6 +31,8 @@ pub struct DiagnoseOptions {
     pub expect_flag: String,
     /// True if it is an error, and not a finding, that no member matches `expect`.
     pub refuse_unknown_members: bool,
+    /// The quota in the settings of the first endpoint. It counts if the server reports none.
+    pub quota: Option<i64>,
 }
 
 /// Result of reading one key to test if a member answers.
@@ -321,7 +323,10 @@ pub struct Diagnosis {
 pub async fn diagnose(options: &DiagnoseOptions) -> Result<Diagnosis> {
     let connector = EndpointConnector::new(&options.access)?;
     let started = std::time::Instant::now();
-    let endpoints = gather::gather_facts(&connector, options.access.command_timeout).await;
+    let mut endpoints = gather::gather_facts(&connector, options.access.command_timeout).await;
+    if let Some(first) = endpoints.first_mut().filter(|first| first.db_size_quota == Some(0)) {
+        first.db_size_quota = options.quota.or(first.db_size_quota);
+    }
     log::info!("asking {} endpoints took {:.3} s", endpoints.len(), started.elapsed().as_secs_f64());
     let expected = rules::Expected { members: &options.expect, flag: &options.expect_flag };
     if options.refuse_unknown_members {

@@ -316,6 +316,7 @@ fn sends_the_first_requests_at_the_same_time() {
             expect: Vec::new(),
             expect_flag: String::new(),
             refuse_unknown_members: true,
+            quota: None,
         })
         .await
         .unwrap();
@@ -340,6 +341,7 @@ fn sends_no_more_requests_to_an_endpoint_after_a_timeout() {
             expect: Vec::new(),
             expect_flag: String::new(),
             refuse_unknown_members: true,
+            quota: None,
         })
         .await
         .unwrap();

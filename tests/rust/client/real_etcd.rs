@@ -92,8 +92,13 @@ impl Cluster {
         let mut access = self.backup_options().access;
         access.endpoints = endpoints.to_vec();
         access.command_timeout = Duration::from_secs(2);
-        let options =
-            DiagnoseOptions { access, expect: Vec::new(), expect_flag: String::new(), refuse_unknown_members: true };
+        let options = DiagnoseOptions {
+            access,
+            expect: Vec::new(),
+            expect_flag: String::new(),
+            refuse_unknown_members: true,
+            quota: None,
+        };
         let started = Instant::now();
         loop {
             let diagnosis = diagnose(&options).await.unwrap();

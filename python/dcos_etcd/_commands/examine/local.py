@@ -109,7 +109,7 @@ class Examiner:
         arguments = (self._connection[name] for name in ("user", "dial_timeout", "command_timeout"))
         user = USER_FLAGS.get()
         with using(user._replace(endpoints=",".join(urls[1:]) or user.endpoints)):
-            return ask_cluster(ClusterAccess(urls, self._setup.tls, *arguments))
+            return ask_cluster(ClusterAccess(urls, self._setup.tls, *arguments), quota=self._setup.quota)
 
     def run(self, answers: Answers, expected: Sequence[Member] = ()) -> Examination:
         """`expected` are the members that the platform wants, whatever the lists say."""

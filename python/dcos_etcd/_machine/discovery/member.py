@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 
 from dcos_etcd._machine import system
@@ -51,6 +52,7 @@ def describe(machine: Machine, settings: Settings, kind: Kind, starter: str) -> 
         peer=describe_peer(machine, settings),
         wal_dir=machine.path(_printable(wal_dir)) if wal_dir else None,
         program=_printable(launch.image if launch.in_container else launch.words[0]) or None,
+        quota=int(quota) if re.fullmatch(r"-?[0-9]{1,18}", quota := settings["quota-backend-bytes"]) else None,
     )
 
 
