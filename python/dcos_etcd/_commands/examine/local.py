@@ -9,12 +9,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import PROGRAM, USER_FLAGS, Command, Need, using
+from dcos_etcd._base.output.commands import USER_FLAGS, Command, using
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._commands.diagnose import ask_cluster
 from dcos_etcd._commands.examine import causes, restart
 from dcos_etcd._commands.examine.neighbours import Neighbours, is_remote
 from dcos_etcd._commands.judge import copies, sources
+from dcos_etcd._commands.judge.by_hand import DIAGNOSE
 from dcos_etcd._commands.judge.evidence import Evidence, Ids, Settings, Unknown
 from dcos_etcd._commands.judge.sources import Answers
 from dcos_etcd._machine import data_dir, server_log, system
@@ -171,14 +172,13 @@ class Examiner:
 
     def _check_alone(self, own: Evidence, others: Sequence[Evidence]) -> Iterator[Finding]:
         if not others and own.answer == "serves" and len(missing := self._neighbours.configured()) > 1:
-            compare = Command(PROGRAM, "diagnostic", "--all-members", Need.MEMBERS)
             yield Finding(
                 id="members-missing",
                 severity="warning",
                 message="this member is alone, but its settings list others",
                 evidence=f"{self._setup.source} also has {', '.join(missing)}",
                 advice="If the cluster was made smaller, correct initial-cluster. Otherwise this member has formed a "
-                f"cluster of its own. Only in that case, compare it with the others:\n  {compare}",
+                f"cluster of its own. Only in that case, compare it with the others:\n  {DIAGNOSE}",
             )
 
     # This machine

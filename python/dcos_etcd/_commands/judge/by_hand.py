@@ -28,6 +28,8 @@ NEVER_START = (
     "the old id, which then replaces the remaining data. If such members run, stop them first."
 )
 
+DIAGNOSE = Command(PROGRAM, "diagnostic", "--all-members", Need.MEMBERS)
+
 BUMP_FLAGS = ("--bump-revision", str(_core.USUAL_BUMP), "--mark-compacted")
 
 _NEED_DATA = (
@@ -110,7 +112,7 @@ class ByHand:
             return (
                 f"If they are right, {start[0].lower()}{start[1:]}\nAfter a start, etcd answers only when a majority "
                 f"of the members runs. {NEVER_START}\nOnly if most members have lost their data, run this on one of "
-                f"them:\n  {Command(PROGRAM, 'diagnostic', '--all-members', Need.MEMBERS)}\nWithout SSH, stop etcd, "
+                f"them:\n  {DIAGNOSE}\nWithout SSH, stop etcd, "
                 "and run 'dcos-etcdctl restore' with the same data on every member."
             )
         if finding_id in ("expected-member-missing", "even-voter-count"):

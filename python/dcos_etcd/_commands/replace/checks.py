@@ -9,14 +9,13 @@ from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import switch
 from dcos_etcd._commands.examine.api import to_flags
 from dcos_etcd._commands.judge import copies
-from dcos_etcd._commands.judge.by_hand import etcdctl
+from dcos_etcd._commands.judge.by_hand import DIAGNOSE, etcdctl
 from dcos_etcd._commands.judge.evidence import Unknown
 from dcos_etcd._commands.recover import membership, risks
 from dcos_etcd._commands.recover.forward import advise_leaving
 from dcos_etcd._commands.recover.hosts import describe_failures
 from dcos_etcd._commands.recover.planning import check_peers
 from dcos_etcd._commands.recover.proof import compare_members
-from dcos_etcd._commands.replace.finding import DIAGNOSE
 from dcos_etcd._machine.data_dir import WAL_SPACE
 from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.exceptions import RecoveryError

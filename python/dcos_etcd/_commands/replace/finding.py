@@ -6,9 +6,9 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.judge import copies, sources
+from dcos_etcd._commands.judge.by_hand import DIAGNOSE
 from dcos_etcd._commands.judge.evidence import Ids
 from dcos_etcd._commands.judge.steps import Verdict, judge
 from dcos_etcd._commands.recover import membership
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
 
     from dcos_etcd._commands.recover.hosts import Fleet
     from dcos_etcd._commands.recover.survey import Survey
-
-DIAGNOSE = Command(PROGRAM, "diagnostic", "--all-members", Need.MEMBERS)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
