@@ -7,6 +7,7 @@ import json
 import pytest
 
 from dcos_etcd import DiscoveryError, InvalidArgumentError, MemberSetup, Tls, _core
+from dcos_etcd._machine.discovery import pods
 from discovery.trees import DEBIAN_UNIT, MANIFEST, POD, UNIT
 
 
@@ -73,6 +74,19 @@ def test_obstacles_of_pods(tree, path, text, expected):
 
     assert expected in tree.obstacle()
     assert tree.discover().manifest == tree / MANIFEST
+
+
+def test_manifests_that_became_unreadable_are_no_copies(tree):
+    paths = (MANIFEST, f"{MANIFEST}.bak")
+    for path in paths:
+        tree.write(path, POD)
+    setup = tree.discover()
+    assert pods.find_copies(setup) == [str(tree / paths[1])]
+
+    for path in paths:
+        tree.write(path, "{")
+
+    assert pods.find_copies(setup) == []
 
 
 def test_the_kubelet_watches_another_directory(tree):

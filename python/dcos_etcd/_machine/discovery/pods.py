@@ -59,14 +59,15 @@ def find_misplaced(machine: Machine) -> MemberSetup | None:
 
 def find_copies(setup: MemberSetup) -> list[str]:
     """Return the other manifests of the member's pod. A second etcd, such as one for events, has another name."""
-
-    def read_name(path: str) -> object:
-        with suppress(DiscoveryError):
-            return dig(Machine(Path("/")).read_yaml(path), "metadata", "name")  # a source has the root already
-        return None
-
-    beside = [one for one in setup.others if posixpath.dirname(one) == posixpath.dirname(setup.source)]
-    return [one for one in beside if setup.manifest and read_name(one) == read_name(setup.source)]
+    names = {}
+    for path in (setup.source, *setup.others):
+        if setup.manifest and posixpath.dirname(path) == posixpath.dirname(setup.source):
+            with suppress(DiscoveryError):
+                names[path] = dig(Machine(Path("/")).read_yaml(path), "metadata", "name")  # a source has the root
+    if setup.source not in names:
+        return []
+    own = names.pop(setup.source)
+    return [path for path, name in names.items() if name == own]
 
 
 def is_reset(machine: Machine) -> bool:
