@@ -68,6 +68,9 @@ NUMBERS = itertools.count(MAIN + 1)
 THREAD = threading.local()
 
 
+# Requests and answers between the two ends
+
+
 class Queue:
     """A queue for one reader. Unlike that of the library, it is safe in `__del__` and after a `KeyboardInterrupt`."""
 
@@ -226,6 +229,9 @@ class Channel:
         return None
 
 
+# Objects that stay at the other end
+
+
 class Handle:
     """The number of an object at the other end, with what an iterator has read ahead, or the call that made it."""
 
@@ -296,6 +302,9 @@ def read_next(proxy: Proxy) -> Any:
         return handle.items.pop()
     end, handle.end = handle.end, None
     raise end
+
+
+# Classes, errors and values that are sent
 
 
 def describe(cls: type) -> Any:
