@@ -17,7 +17,7 @@ MARKS = {
 
 MACHINES = ("dcos/machines", "discovery/test_machines.py", "docs/test_procedures.py", "recover")
 
-WITHOUT_MACHINES = ("recover/test_arguments.py",)
+WITHOUT_MACHINES = ("dcos/machines/test_advice.py::test_each_finding_has_a_scenario", "recover/test_arguments.py")
 
 COVERING = (
     # Each set-up, each release of etcd, and both releases of Debian.

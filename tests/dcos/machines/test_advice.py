@@ -277,6 +277,7 @@ SAME_AS_ON_OTHER_CLUSTERS = {
     "member-list-mismatch",
     "members-unknown",
     "mixed-versions",
+    "name-unresolved",
     "no-leader",
     "peer-url-unused",
     "quorum-unknown",
