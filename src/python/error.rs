@@ -150,9 +150,7 @@ fn os_error(py: Python<'_>, failed_action: &str, path: &Path, io_error: &io::Err
         return Ok(PyOSError::new_err((errno, strerror)));
     }
     let exception = py.get_type::<PyOSError>().call1((errno, strerror, path.as_os_str()))?;
-    // Python 3.10 has no `add_note`, so there the exception does not say which action failed.
-    if exception.hasattr("add_note")? {
-        exception.call_method1("add_note", (format!("while {failed_action}"),))?;
-    }
+    // Python 3.10 has no `add_note`.
+    exception.setattr("__notes__", vec![format!("while {failed_action}")])?;
     Ok(PyErr::from_value(exception))
 }
