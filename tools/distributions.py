@@ -3,8 +3,8 @@
     python tools/distributions.py check   # checks names, contents and metadata
     python tools/distributions.py test    # installs the wheel, builds and installs the sdist, and runs tests
 
-Each test run has its own virtual environment with the distribution, its extras `completion` and `testing`, and pytest.
-The sdist is built in a virtual environment that has only pip.
+Each test run has its own virtual environment with the distribution, its extras `completion` and `testing`, pytest,
+and moto as an S3 server. The sdist is built in a virtual environment that has only pip.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ PRINT_VERSION = "import sys, sysconfig; print(*sys.version_info[:2], bool(syscon
 STABLE_WHEEL = f"*-abi3-manylinux*_{platform.machine()}.whl"
 """The wheel for every CPython with a GIL on this machine."""
 
-REQUIREMENTS = ["pytest>=9.0,<10", "pytest-timeout>=2.4,<3"]
+REQUIREMENTS = ["pytest>=9.0,<10", "pytest-timeout>=2.4,<3", "moto[s3]>=5.2,<6", "flask>=3", "flask-cors>=6"]
 
 TESTS = [
     "project/test_public_api.py",
@@ -222,7 +222,7 @@ def install_and_test(python: PythonInterpreter, environment: Path, wheel: Path) 
     run(environment, "-m", "pip", "install", "--quiet", "--no-deps", "--force-reinstall", str(wheel))
     copy = environment.parent.parent / "source"
     shutil.rmtree(copy, ignore_errors=True)
-    for name in ("tests", "docs"):
+    for name in ("tests", "docs", "deploy"):
         shutil.copytree(ROOT / name, copy / name, ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copy(ROOT / "pyproject.toml", copy)
     tests = [str(copy / "tests" / name) for name in TESTS]
