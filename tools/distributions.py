@@ -200,8 +200,12 @@ def build_sdist(python: PythonInterpreter, directory: Path) -> Path:
     """Builds a wheel from the sdist in a new virtual environment. Returns its path."""
     environment = make_environment(python, directory / "build")
     started = time.monotonic()
+    # The files in the sdist have an old time, so Cargo would reuse the project's code from the last build.
+    target = ROOT / "target" / "sdist"
+    clean = ["cargo", "clean", "--quiet", "--release", "--package=dcos-etcd", "--package=bbolt"]
+    subprocess.run([*clean, f"--target-dir={target}"], cwd=ROOT, check=True)
     command = ["-m", "pip", "wheel", "--no-deps", "--wheel-dir", str(directory / "made"), str(dist_file("*.tar.gz"))]
-    run(environment, *command, CARGO_TARGET_DIR=str(ROOT / "target" / "sdist"))
+    run(environment, *command, CARGO_TARGET_DIR=str(target))
     [wheel] = (directory / "made").glob("*.whl")
     print(f"{python}: {dist_file('*.tar.gz').name} -> {wheel.name} in {time.monotonic() - started:.0f} s", flush=True)
     return wheel
