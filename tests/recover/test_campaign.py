@@ -20,7 +20,11 @@ each_seed = pytest.mark.parametrize(
 
 @each_seed
 def test_the_advice_repairs_up_to_three_faults_and_keeps_each_stored_write(new_site: Site, seed: int) -> None:
-    breaking.Round(new_site, seed).run()
+    played = breaking.Round(new_site, seed)
+    try:
+        played.run()
+    finally:
+        print(*played.operator.log, sep="\n")  # noqa: T201
 
 
 @each_seed
