@@ -138,6 +138,13 @@ def test_of_different_keys_those_of_an_intact_majority_are_right(keys, damaged, 
     assert list_steps(members) == steps
 
 
+def test_a_member_that_has_never_stored_a_key_is_no_choice():
+    first, second, third = see("running", "running", "no data")
+    blank = replace(first, keys=Keys(0), revision=1, log=replace(first.log, write=0, committed_write=0))
+
+    assert list_steps([blank, replace(second, keys=Keys(1)), third]) == [("stop", "m1")]
+
+
 def test_a_member_that_runs_without_an_answer_gets_time_and_is_then_replaced():
     *others, stopped = see("running", "running", "stopped")
     hanging = replace(stopped, answer="hangs", process="running")

@@ -237,7 +237,8 @@ def _without_quorum(verdict: Verdict) -> list[Step]:  # noqa: PLR0911 - a table
         return steps
     if survivor is None or survivor.is_blank:
         return [Step("restore", problem)]
-    if problem.id == "key-space-mismatch" and len(_key_groups([one for one in writing if not one.is_damaged])) > 1:
+    rivals = [one for one in writing if not (one.is_damaged or one.is_blank)]
+    if problem.id == "key-space-mismatch" and len(_key_groups(rivals)) > 1:
         return [Step("choose", problem)]
     if survivor.database == "deleted":
         return [Step("back-up", problem, survivor)]
