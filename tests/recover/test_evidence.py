@@ -191,6 +191,20 @@ def test_terminal_asks_about_the_backup_of_an_emptied_cluster(new_site: Site) ->
     assert site.read().cluster_id != site.old.cluster_id
 
 
+@pytest.mark.parametrize("started", [0, 1, 3])
+def test_loss_is_unknown_if_all_members_were_wiped(new_site: Site, started: int) -> None:
+    site = new_site
+    site.members[0].connect().put(b"after the backup", b"value")
+    site.group.run_on_each(lose_data, site.members)
+    for member in site.members[:started]:
+        member.systemctl("start", "--no-block", "etcd")
+        wait_until(member.host_path(f"{member.data_dir}/member/wal").exists)
+
+    done = site.succeed(BACKUP, site.hosts, "--yes")
+
+    assert (done["plan"]["lost_revisions"], done["report"]["lost_revisions"]) == (None, None)
+
+
 def test_cluster_that_starts_empty_after_a_recovery_is_no_survivor(new_site: Site) -> None:
     site = new_site
     site.succeed(BACKUP, "--yes")

@@ -42,6 +42,14 @@ def find_uncompared(verdict: Verdict, source: Evidence | None) -> tuple[str, ...
     return tuple(dict.fromkeys((*unread, *copies.find_uncompared(best, members))))
 
 
+def find_wiped(verdict: Verdict, surveys: Mapping[str, Survey], export: Export) -> tuple[str, ...]:
+    """Return the members that have lost their data, if none has keys. An empty log does not show what they had."""
+    if any(one.has_keys for one in verdict.members):
+        return ()
+    begun_anew = {host for host, one in surveys.items() if identity.is_from(export, one.cluster_id, one.member_ids)}
+    return tuple(one.name for one in verdict.members if one.database == "none" or one.host in begun_anew)
+
+
 def compare_target(
     target: Target, surveys: Mapping[str, Survey], export: Export, verdict: Verdict, source: Evidence | None
 ) -> Target:

@@ -200,7 +200,7 @@ class _Planner:
             last_write_index=export.last_write_index,
             survivor_log=None if survivor is None else self._surveys[survivor].log,
             source_ids=export.ids,
-            uncompared=uncompared,
+            uncompared=uncompared or loss.find_wiped(verdict, self._surveys, export),
             former_ids=identity.list_former_ids(export, self._surveys),
         )
         warnings = [
