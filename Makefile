@@ -235,7 +235,7 @@ target/cpython:
 test-wheels: dist etcd-binaries ## Install the wheels and the sdist in clean environments, and test them
 	$(BIN)/python tools/distributions.py test
 
-test-bundle: bundle machines target/centos7 target/python36 ## Build the bundle, and run it as on CentOS 7 and on DC/OS
+test-bundle: $(MODULE) bundle etcd-binaries machines target/centos7 target/python36 ## Build the bundle, and run it as on CentOS 7 and on DC/OS
 	$(PYTEST) $(ARGS) tests/project/check_portable.py -k 'not image'
 	rm -rf target/bundle && mkdir target/bundle && tar -xf dist/*-linux-*.tar.xz -C target/bundle --strip-components=1
 	$(PYTEST) $(ARGS) tests/client/check_*.py
