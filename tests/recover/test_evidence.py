@@ -191,12 +191,14 @@ def test_terminal_asks_about_the_backup_of_an_emptied_cluster(new_site: Site) ->
     assert site.read().cluster_id != site.old.cluster_id
 
 
-@pytest.mark.parametrize("started", [0, 1, 3])
-def test_loss_is_unknown_if_all_members_were_wiped(new_site: Site, started: int) -> None:
+@pytest.mark.parametrize(("started", "token"), [(0, None), (1, None), (3, None), (3, "another")])
+def test_loss_is_unknown_if_all_members_were_wiped(new_site: Site, started: int, token: str | None) -> None:
     site = new_site
     site.members[0].connect().put(b"after the backup", b"value")
     site.group.run_on_each(lose_data, site.members)
     for member in site.members[:started]:
+        if token:
+            member.configure({"initial-cluster-token": token})
         member.systemctl("start", "--no-block", "etcd")
         wait_until(member.host_path(f"{member.data_dir}/member/wal").exists)
 

@@ -46,8 +46,8 @@ def find_wiped(verdict: Verdict, surveys: Mapping[str, Survey], export: Export) 
     """Return the members that have lost their data, if none has keys. An empty log does not show what they had."""
     if any(one.has_keys for one in verdict.members):
         return ()
-    begun_anew = {host for host, one in surveys.items() if identity.is_from(export, one.cluster_id, one.member_ids)}
-    return tuple(one.name for one in verdict.members if one.database == "none" or one.host in begun_anew)
+    is_own = not identity.is_foreign(export, surveys)
+    return tuple(one.name for one in verdict.members if is_own or one.database == "none")
 
 
 def compare_target(
