@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from recover.coordinators import Coordinator, Point
+from recover.following import Operator
 from recover.replacing import break_database, check_whole, list_members, replace, serving, succeed
 from recover.sites import BACKUP, SAVED, check_error, each_release, list_sides, lose_data, on_sites
 from support.etcd.releases import find_etcd
@@ -85,6 +86,20 @@ def test_can_be_repeated_after_a_kill_at_each_step(site, step):
 
     assert json.loads(done.stdout)["findings"][0]["id"] == "replacement-unfinished"
     assert broken.machine.path(f"{report['kept']}/member/snap/db").stat().st_size == 1000
+
+
+def test_names_the_way_on_if_the_others_lose_their_quorum_meanwhile(own_site):
+    site = own_site
+    first, second, broken = site.members
+    break_database(site, broken)
+
+    with Coordinator(site, Point("start"), broken.name, site.hosts, command="replace-member") as coordinator:
+        second.crash(second.unit)
+        done = coordinator.finish()
+
+    check_error(done, "the other members no longer show a quorum", "diagnostic --all-members")
+    Operator(site).repair(first)
+    check_whole(site)
 
 
 def test_refuses_a_member_that_has_the_only_new_writes(new_site):

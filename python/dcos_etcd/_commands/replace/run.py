@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import IO, TYPE_CHECKING, Any, Literal, TypeVar
 
 from dcos_etcd._base.output.commands import UserFlags, using
+from dcos_etcd._commands.judge.by_hand import DIAGNOSE
 from dcos_etcd._commands.judge.copies import Gap
 from dcos_etcd._commands.recover.hosts import Fleet, TakenOverError, describe_failures
 from dcos_etcd._commands.recover.planning import survey_hosts
@@ -32,6 +33,9 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 _PAUSE = 0.3
+
+_OUTAGE = 15.0
+"""Seconds for which the other members may lack a quorum. An election takes less."""
 
 
 class _NotYetError(Exception):
@@ -60,7 +64,7 @@ class _Run:
         warnings = self._take_over()
         scene, name = self._scene, self._scene.target.setup.name
         self.outcome = "unfinished"
-        self._fleet.caller.note = f"the others still serve, and {name} may be stopped. To go on, repeat this command"
+        self._fleet.caller.note = f"{name} may be stopped. To go on, repeat this command"
         self._call(scene.host, "begin", host=scene.host, cluster_id=scene.cluster_id)
         for host in scene.helpers:
             self._call(host, "note", name=name, host=scene.host, cluster_id=scene.cluster_id)
@@ -128,8 +132,9 @@ class _Run:
         return warnings
 
     def _repeat(self, step: Callable[[str], R]) -> R:
-        """Try a step on one serving member after the other, until it succeeds or the time is up."""
+        """Try a step on one member after the other, until it succeeds, the time is up, or they no longer serve."""
         deadline = time.monotonic() + self._fleet.access.timeout
+        down_since = None
         while True:
             for host in self._scene.helpers:
                 try:
@@ -139,6 +144,24 @@ class _Run:
                         raise RecoveryError(str(error)) from None
                 self._fleet.caller.check()
                 time.sleep(_PAUSE)
+            outage = self._find_outage()
+            down_since = (down_since or time.monotonic()) if outage else None
+            if down_since and time.monotonic() - down_since > _OUTAGE:
+                name = self._scene.target.setup.name
+                self._fleet.caller.note = f'{name} may be stopped. Run "{DIAGNOSE}", which names the repair'
+                raise RecoveryError(f"the other members no longer show a quorum ({outage})")
+
+    def _find_outage(self) -> str | None:
+        """Describe the other members, unless one of them has a quorum."""
+        helpers = self._scene.helpers
+
+        def probe(host: Host) -> Status:
+            return build_model(Status, host.call("replace", step="probe", setup=helpers[host.name].setup)["status"])
+
+        statuses, failures = self._fleet.attempt(helpers, probe)
+        if any(one.has_quorum for one in statuses.values()):
+            return None
+        return describe_failures({host: one.error or "no quorum" for host, one in statuses.items()} | failures)
 
     def _list(self, host: str) -> tuple[Member, ...]:
         try:
