@@ -3,8 +3,8 @@
     python tools/distributions.py check   # checks names, contents and metadata
     python tools/distributions.py test    # installs the wheel, builds and installs the sdist, and runs tests
 
-Each test run has its own virtual environment with the distribution, its extras `completion` and `testing`, pytest,
-and moto as an S3 server. The sdist is built in a virtual environment that has only pip.
+Each test run has its own virtual environment with the distribution, its extras `completion` and `testing`, and the
+dependency group `test`. The sdist is built in a virtual environment that has only pip.
 """
 
 from __future__ import annotations
@@ -36,8 +36,6 @@ PRINT_VERSION = "import sys, sysconfig; print(*sys.version_info[:2], bool(syscon
 
 STABLE_WHEEL = f"*-abi3-manylinux*_{platform.machine()}.whl"
 """The wheel for every CPython with a GIL on this machine."""
-
-REQUIREMENTS = ["pytest>=9.0,<10", "pytest-timeout>=2.4,<3", "moto[s3]>=5.2,<6", "flask>=3", "flask-cors>=6"]
 
 TESTS = [
     "project/test_public_api.py",
@@ -222,7 +220,8 @@ def make_environment(python: PythonInterpreter, directory: Path) -> Path:
 def install_and_test(python: PythonInterpreter, environment: Path, wheel: Path) -> None:
     """Installs a wheel and runs the tests in a copy, so that they can't import the source tree."""
     started = time.monotonic()
-    run(environment, "-m", "pip", "install", "--quiet", f"{wheel}[completion,testing]", *REQUIREMENTS)
+    group = f"--group={ROOT / 'pyproject.toml'}:test"
+    run(environment, "-m", "pip", "install", "--quiet", f"{wheel}[completion,testing]", group)
     run(environment, "-m", "pip", "install", "--quiet", "--no-deps", "--force-reinstall", str(wheel))
     copy = environment.parent.parent / "source"
     shutil.rmtree(copy, ignore_errors=True)
