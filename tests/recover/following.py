@@ -105,6 +105,10 @@ class Operator:
         self.has_named_loss |= bool(re.search(r"lost revisions: +(?!0\b)|stay in its old data", self.log[-1]))
         for host, put_back in dict.fromkeys(re.findall(r'old data of (\S+) has, run there: "([^"]+)"', done.stderr)):
             self._paste(self._find(host, member), put_back.replace("--dry-run", "--yes"))
+        # One machine can't see that it has writes which the others lack. `replace-member` does, and refuses.
+        refusal = re.search(r'"([^"]+)" says which history to keep', done.stderr)
+        if refusal and "--hosts" not in command and (finding := self.diagnose(member, refusal[1])):
+            self.follow(member, finding)
 
     def _find(self, host, default):
         return next(one for one in self.site.members if host in (one.name, one.ip)) if host else default
