@@ -145,6 +145,19 @@ def test_a_member_that_has_never_stored_a_key_is_no_choice():
     assert list_steps([blank, replace(second, keys=Keys(1)), third]) == [("stop", "m1")]
 
 
+@pytest.mark.parametrize(("group", "steps"), [(0, []), (1, [("replace", "m3")])])
+def test_a_member_that_applies_no_write_may_be_slow_unless_its_keys_differ(group, steps):
+    *others, third = (replace(one, keys=Keys(0)) for one in see("running", "running", "running"))
+
+    assert list_steps([*others, replace(third, answer="stuck", keys=Keys(group))]) == steps
+
+
+def test_a_member_that_applies_no_write_of_an_empty_cluster_is_not_slow():
+    *empty, real = see("began anew", "began anew", "cut off")
+
+    assert list_steps([*empty, replace(real, answer="stuck", unreached=())]) == [("stop", "m1"), ("stop", "m2")]
+
+
 def test_a_member_that_runs_without_an_answer_gets_time_and_is_then_replaced():
     *others, stopped = see("running", "running", "stopped")
     hanging = replace(stopped, answer="hangs", process="running")

@@ -7,6 +7,8 @@ import shutil
 import sys
 from typing import TYPE_CHECKING, Any
 
+import pytest
+
 from recover.breaking import Round
 from recover.coordinators import Point, kill_at
 from recover.following import Operator
@@ -88,6 +90,32 @@ def test_advice_for_an_empty_cluster_uses_the_member_that_is_off(new_site: Site)
 
     assert recover.startswith(f"dcos-etcdctl recover --from-member {survivor.ip} ")
     site.check_new(site.old.keys | {b"in the empty cluster": b""})
+
+
+@on_sites("systemd-3.4")
+@pytest.mark.parametrize("loss", ["rm -r member", "rm -r member; cp -a /var/old member"], ids=["wiped", "old copy"])
+def test_advice_keeps_the_writes_of_a_member_that_follows_a_shorter_log(new_site: Site, loss: str) -> None:
+    """Such a member still reads its keys, but applies no write."""
+    site, played = new_site, Round(new_site, 0)
+    real, *others = site.members
+    for member in others:
+        member.run(f"cp -a --sparse=always {member.data_dir}/member /var/old")
+    for _ in range(10):
+        played.write()
+    played.cause("partition", [real])
+    for member in others:
+        member.crash(member.unit)
+        member.run(f"cd {member.data_dir} && {loss}")
+    for member in others:
+        member.systemctl("start", "--no-block", member.unit)
+    site.wait(others)
+    others[0].connect().put(b"without the real data", b"")
+    real.machine.run_checked("ip", "route", "flush", "type", "blackhole")
+    wait_until(lambda: played.operator.diagnose(real)["id"] not in ("quorum-lost", "partition", "no-leader"))
+
+    played.operator.repair(real)
+
+    assert {*played.acknowledged, b"without the real data"} <= site.read().keys.keys()
 
 
 @on_sites("dcos", "systemd")

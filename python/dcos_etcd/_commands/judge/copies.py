@@ -171,6 +171,10 @@ def are_together(one: Evidence, other: Evidence) -> bool:
     return one.ids.lists(other.ids) and other.ids.lists(one.ids) and not is_forked
 
 
+def have_different_keys(members: Sequence[Evidence]) -> bool:
+    return len({one.keys.group for one in members if isinstance(one.keys, Keys)}) > 1
+
+
 def is_majority(group: Sequence[Evidence], members: Sequence[Evidence]) -> bool:
     """Return whether a group has most of the machines that have data, or may have."""
     holders = [one for one in members if one in group or not (one.is_blank or one.is_gone or not one.name)]
@@ -203,10 +207,9 @@ def choose_serving(members: Sequence[Evidence]) -> list[Evidence]:
 
 def _agreeing(group: list[Evidence]) -> list[Evidence]:
     """Return the majority that has the same keys, unless an intact member with other keys has more revisions."""
-    keys = {one: one.keys for one in group if isinstance(one.keys, Keys)}
-    if len({found.group for found in keys.values()}) <= 1:
+    if not have_different_keys(group):
         return group
-    intact = {one: found for one, found in keys.items() if not one.is_damaged}
+    intact = {one: one.keys for one in group if isinstance(one.keys, Keys) and not one.is_damaged}
     most = Counter(found.group for found in intact.values()).most_common(1)
     right = [one for one, found in intact.items() if found.group == most[0][0]]
     listed = max(len(one.ids.voters) for one in group if isinstance(one.ids, Ids))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from dcos_etcd._commands.judge.copies import Gap, are_together, find_gap_in, is_majority
+from dcos_etcd._commands.judge.copies import Gap, are_together, find_gap_in, have_different_keys, is_majority
 from dcos_etcd._commands.judge.evidence import Ids, Unknown
 
 if TYPE_CHECKING:
@@ -76,7 +76,8 @@ def _check_membership(one: Evidence, serving: Sequence[Evidence], cluster: Ids) 
     if apart:
         return "own-cluster" if one.answer == "serves" else "member-removed", apart
     if one.answer in ("serves", "follows", "stuck") and are_together(one, serving[0]):
-        return ("key-space-mismatch", f"{others} agree, and {one.name} differs") if one.answer == "serves" else None
+        differs = one.answer == "serves" or have_different_keys([one, *serving])
+        return ("key-space-mismatch", f"{others} agree, and {one.name} differs") if differs else None
     gap = find_gap_in(one, serving)
     if isinstance(gap, Gap) and gap.is_committed:
         return "own-writes", gap.evidence

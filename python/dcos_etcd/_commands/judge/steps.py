@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Literal
 
 from dcos_etcd._commands.judge import copies
 from dcos_etcd._commands.judge.copies import Gap
-from dcos_etcd._commands.judge.evidence import Ids, Keys, Log, Settings, Unknown
+from dcos_etcd._commands.judge.evidence import Ids, Log, Settings, Unknown
 from dcos_etcd._commands.judge.problems import Problem, find_problem
 
 if TYPE_CHECKING:
@@ -228,7 +228,7 @@ def _join(version: Sequence[int]) -> str:
 def _without_quorum(verdict: Verdict) -> list[Step]:  # noqa: PLR0911 - a table
     members, survivor = verdict.members, verdict.survivor
     writing = [one for one in members if one.answer in ("serves", "stuck")]
-    if any(one.answer == "stuck" for one in writing) and not any(one.needs_data for one in verdict.problems):
+    if {one.answer for one in writing} == {"stuck"} and not any(one.needs_data for one in verdict.problems):
         return []  # it may only be slow
     problem = _describe_cluster(verdict)
     if unknown := _find_unknown(members):
@@ -238,7 +238,7 @@ def _without_quorum(verdict: Verdict) -> list[Step]:  # noqa: PLR0911 - a table
     if survivor is None or survivor.is_blank:
         return [Step("restore", problem)]
     rivals = [one for one in writing if not (one.is_damaged or one.is_blank)]
-    if problem.id == "key-space-mismatch" and len(_key_groups(rivals)) > 1:
+    if problem.id == "key-space-mismatch" and copies.have_different_keys(rivals):
         return [Step("choose", problem)]
     if survivor.database == "deleted":
         return [Step("back-up", problem, survivor)]
@@ -296,15 +296,11 @@ def _describe_cluster(verdict: Verdict) -> Problem:
     states = {found.member: found.id for found in verdict.problems}
     evidence = "; ".join(f"{one.name or one.host}: {states.get(one, one.answer)}" for one in verdict.members)
     groups = copies.find_groups(verdict.members)
-    if any(len(_key_groups(group)) > 1 for group in groups):
+    if any(map(copies.have_different_keys, groups)):
         return Problem("key-space-mismatch", None, evidence)
     if groups and verdict.survivor and isinstance(gap := copies.find_gap_in(verdict.survivor, groups[0]), Gap):
         evidence = gap.evidence
     return Problem("cluster-split" if groups else "quorum-lost", None, evidence)
-
-
-def _key_groups(members: Sequence[Evidence]) -> set[int]:
-    return {one.keys.group for one in members if isinstance(one.keys, Keys)}
 
 
 def _find_unknown(members: Sequence[Evidence]) -> tuple[Evidence, ...]:
