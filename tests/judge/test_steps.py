@@ -158,6 +158,14 @@ def test_a_member_that_applies_no_write_of_an_empty_cluster_is_not_slow():
     assert list_steps([*empty, replace(real, answer="stuck", unreached=())]) == [("stop", "m1"), ("stop", "m2")]
 
 
+def test_two_histories_that_share_one_quorum_do_not_go_on():
+    first, stopped, third = see("running", "stopped", "running")
+    forked = Log(runs=(Run(1, 1, 1, 0), Run(2, 6, 2, 7)), write=6, committed_write=6)
+    others = [replace(one, log=forked, revision=2) for one in (stopped, third)]
+
+    assert list_steps([first, *others]) == [("stop", "m3")]
+
+
 def test_a_member_that_runs_without_an_answer_gets_time_and_is_then_replaced():
     *others, stopped = see("running", "running", "stopped")
     hanging = replace(stopped, answer="hangs", process="running")
