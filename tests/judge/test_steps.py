@@ -166,6 +166,13 @@ def test_two_histories_that_share_one_quorum_do_not_go_on():
     assert list_steps([first, *others]) == [("stop", "m3")]
 
 
+def test_a_quorum_that_needs_a_damaged_member_does_not_go_on():
+    first, second, wiped = see("running", "running", "no data")
+
+    assert list_steps([first, replace(second, answer="hangs", database="damaged"), wiped]) == [("stop", "m1")]
+    assert list_steps([first, replace(second, answer="stuck"), wiped]) == []  # it may only be slow
+
+
 def test_a_member_that_runs_without_an_answer_gets_time_and_is_then_replaced():
     *others, stopped = see("running", "running", "stopped")
     hanging = replace(stopped, answer="hangs", process="running")

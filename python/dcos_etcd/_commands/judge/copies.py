@@ -162,18 +162,13 @@ def find_groups(members: Sequence[Evidence]) -> list[list[Evidence]]:
     return groups
 
 
-def _are_peers(one: Evidence, other: Evidence) -> bool:
-    if not (isinstance(one.ids, Ids) and isinstance(other.ids, Ids)) or one.ids.member == other.ids.member:
-        return False
-    return one.ids.lists(other.ids) and other.ids.lists(one.ids)
-
-
 def are_together(one: Evidence, other: Evidence) -> bool:
-    if not _are_peers(one, other):
+    if not (isinstance(one.ids, Ids) and isinstance(other.ids, Ids)) or one.ids.member == other.ids.member:
         return False
     # Their logs were read at different moments, so only a fork counts.
     gaps = (find_gap(one, other), find_gap(other, one))
-    return not any(isinstance(gap, Gap) and gap.is_fork and gap.is_committed for gap in gaps)
+    is_forked = any(isinstance(gap, Gap) and gap.is_fork and gap.is_committed for gap in gaps)
+    return one.ids.lists(other.ids) and other.ids.lists(one.ids) and not is_forked
 
 
 def have_different_keys(members: Sequence[Evidence]) -> bool:
@@ -205,17 +200,9 @@ def choose_serving(members: Sequence[Evidence]) -> list[Evidence]:
     groups = find_groups(members)
     groups.sort(key=lambda group: (is_majority(group, members), max(map(_revision, group))), reverse=True)
     for group in groups:
-        rivals = [one for one in members if one not in group]
-        if not _needs_vote_of(group, rivals) and not any(is_outranked(group, one) for one in rivals):
+        if not any(is_outranked(group, one) for one in members if one not in group):
             return _agreeing(group)
     return []
-
-
-def _needs_vote_of(group: Sequence[Evidence], rivals: Sequence[Evidence]) -> bool:
-    """Return whether a group has its quorum only with a member of another history. Raft misses a fork within a term."""
-    first = group[0]
-    is_short = isinstance(first.ids, Ids) and 2 * len(group) <= len(first.ids.voters)
-    return is_short and any(one.answer == "serves" and _are_peers(first, one) for one in rivals)
 
 
 def _agreeing(group: list[Evidence]) -> list[Evidence]:

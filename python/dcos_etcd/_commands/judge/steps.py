@@ -87,19 +87,32 @@ def judge(members: Sequence[Evidence], *, replacing: Evidence | None = None) -> 
     With `replacing`, the operator has chosen to replace this member. The steps then end with that, if it is possible.
     """
     serving = copies.choose_serving([one for one in members if one is not replacing])
-    problems = [found for one in members if (found := find_problem(one, members, serving))]
-    problems.sort(key=lambda found: found.member is not None and found.member.is_gone)
-    survivor = copies.choose_survivor(serving or members)
-    verdict = Verdict(members=members, serving=serving, survivor=survivor, problems=problems)
+    verdict = _assess(members, serving)
     if replacing is not None:
         step = _replace(Problem("replacement", replacing, ""), replacing, serving)
         steps = _prepare(verdict, step) if serving else []
         return replace(verdict, steps=[*_repair(verdict, steps), *steps])
     if denying := next((one for one in members if one.answer == "denies"), None):
         steps = [Step("log-in", Problem("access-denied", denying, ""), denying)]
-    else:
-        steps = _with_quorum(verdict) if serving else _without_quorum(verdict)
+    elif not serving:
+        steps = _without_quorum(verdict)
+    elif not (steps := _with_quorum(verdict)) and _has_false_quorum(verdict):
+        verdict = _assess(members, [])
+        steps = _without_quorum(verdict)
     return replace(verdict, steps=list(_repair(verdict, steps)) or steps)
+
+
+def _assess(members: Sequence[Evidence], serving: Sequence[Evidence]) -> Verdict:
+    problems = [found for one in members if (found := find_problem(one, members, serving))]
+    problems.sort(key=lambda found: found.member is not None and found.member.is_gone)
+    survivor = copies.choose_survivor(serving or members)
+    return Verdict(members=members, serving=serving, survivor=survivor, problems=problems)
+
+
+def _has_false_quorum(verdict: Verdict) -> bool:
+    """Return whether the members that serve need the vote of one that can't go on with its data."""
+    unfit = (found.member for found in verdict.problems if found.needs_data and found.member not in verdict.serving)
+    return not verdict.keeps_quorum() and any(one is not None and _may_vote(one) for one in unfit)
 
 
 def _repair(verdict: Verdict, later: Sequence[Step]) -> Iterator[Step]:
