@@ -125,6 +125,18 @@ def test_refuses_a_member_that_has_the_only_new_writes(new_site):
     assert b"only here" not in check_whole(site).keys
 
 
+def test_says_how_to_find_writes_that_could_not_be_compared(site):
+    first, _, broken = site.members
+    break_database(site, broken)
+    broken.run(f"rm -r {broken.data_dir}/member/wal")
+
+    report = succeed(site, broken.name, on=first)["report"]
+
+    warnings = "\n".join(report["warnings"])
+    assert "it is unknown whether m3 has writes" in warnings
+    assert f"restore {report['kept']} --salvage" in warnings
+
+
 def test_bad_input_gets_one_answer_and_changes_nothing(own_site):
     site = own_site
     first, second, third = site.members

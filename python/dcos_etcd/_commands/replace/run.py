@@ -9,7 +9,6 @@ from typing import IO, TYPE_CHECKING, Any, Literal, TypeVar
 
 from dcos_etcd._base.output.commands import UserFlags, using
 from dcos_etcd._commands.judge.by_hand import DIAGNOSE
-from dcos_etcd._commands.judge.copies import Gap
 from dcos_etcd._commands.recover.hosts import Fleet, TakenOverError, describe_failures
 from dcos_etcd._commands.recover.planning import survey_hosts
 from dcos_etcd._commands.recover.proof import compare_members
@@ -57,7 +56,7 @@ class _Run:
     def __init__(self, fleet: Fleet, request: Request, planned: Scene) -> None:
         self._fleet, self._scene = fleet, planned
         self._request = replace(request, host=planned.host, hosts=list(planned.others))
-        self._has_own_writes = False
+        self._may_have_writes = False
         self.outcome: Literal["unchanged", "unfinished"] = "unchanged"
 
     def replace(self) -> ReplacementReport:
@@ -75,7 +74,7 @@ class _Run:
             self._call(scene.host, "halt")
             stopped = checks.survey_again(self._fleet, self._request, scene)
             warnings += checks.check_writes(self._request, stopped)
-            self._has_own_writes = isinstance(checks.find_loss(stopped), Gap)
+            self._may_have_writes = checks.find_loss(stopped) is not None
             self._report("exchanging")
             self._repeat(self._remove_old)
             new = self._repeat(self._add_learner)
@@ -238,7 +237,7 @@ class _Run:
         if target and (stopped := target.stopped_dependents):
             warnings.append(f"these services are stopped on {scene.host}: {', '.join(stopped)}")
         kept = target.replacement.kept if target and target.replacement else None
-        if self._has_own_writes and kept:
+        if self._may_have_writes and kept:
             is_damaged = scene.target.to_evidence(scene.host).is_damaged
             warnings.append(advise_put_back(scene.host, kept, self._fleet.access, is_damaged=is_damaged))
         return ReplacementReport(
