@@ -202,7 +202,8 @@ class Adviser:
             )
         text = f"Give {'this member' if one is self.here else one.name} the data of the others."
         if not step.problem.needs_data:
-            text = f"It runs, but does not join the others. {text}"
+            wait = "If a partition has just ended, first wait a minute, and run this diagnosis again."
+            text = f"It runs, but does not join the others. {wait} {text}"
         flags = []
         if isinstance(step.loss, Gap):
             if not step.loss.is_given_up:
