@@ -92,8 +92,9 @@ def test_names_the_way_on_if_the_others_lose_their_quorum_meanwhile(own_site):
     site = own_site
     first, second, broken = site.members
     break_database(site, broken)
+    words = (broken.name, site.hosts, "--timeout=30s")
 
-    with Coordinator(site, Point("start"), broken.name, site.hosts, command="replace-member") as coordinator:
+    with Coordinator(site, Point("start"), *words, command="replace-member") as coordinator:
         second.crash(second.unit)
         done = coordinator.finish()
 

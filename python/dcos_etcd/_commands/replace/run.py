@@ -33,9 +33,6 @@ R = TypeVar("R")
 
 _PAUSE = 0.3
 
-_OUTAGE = 15.0
-"""Seconds for which the other members may lack a quorum. An election takes less."""
-
 
 class _NotYetError(Exception):
     """A step has not succeeded, but may do so later."""
@@ -131,27 +128,21 @@ class _Run:
         return warnings
 
     def _repeat(self, step: Callable[[str], R]) -> R:
-        """Try a step on one member after the other, until it succeeds, the time is up, or they no longer serve."""
+        """Try a step on one serving member after the other, until it succeeds or the time is up."""
         deadline = time.monotonic() + self._fleet.access.timeout
-        down_since = None
         while True:
             for host in self._scene.helpers:
                 try:
                     return step(host)
                 except _NotYetError as error:
                     if time.monotonic() > deadline:
+                        self._check_quorum()
                         raise RecoveryError(str(error)) from None
                 self._fleet.caller.check()
                 time.sleep(_PAUSE)
-            outage = self._find_outage()
-            down_since = (down_since or time.monotonic()) if outage else None
-            if down_since and time.monotonic() - down_since > _OUTAGE:
-                name = self._scene.target.setup.name
-                self._fleet.caller.note = f'{name} may be stopped. Run "{DIAGNOSE}", which names the repair'
-                raise RecoveryError(f"the other members no longer show a quorum ({outage})")
 
-    def _find_outage(self) -> str | None:
-        """Describe the other members, unless one of them has a quorum."""
+    def _check_quorum(self) -> None:
+        """Raise the error for other members of which none shows a quorum. To repeat the command would not help."""
         helpers = self._scene.helpers
 
         def probe(host: Host) -> Status:
@@ -159,8 +150,11 @@ class _Run:
 
         statuses, failures = self._fleet.attempt(helpers, probe)
         if any(one.has_quorum for one in statuses.values()):
-            return None
-        return describe_failures({host: one.error or "no quorum" for host, one in statuses.items()} | failures)
+            return
+        states = describe_failures({host: one.error or "no quorum" for host, one in statuses.items()} | failures)
+        name = self._scene.target.setup.name
+        self._fleet.caller.note = f'{name} may be stopped. Run "{DIAGNOSE}", which names the repair'
+        raise RecoveryError(f"the other members no longer show a quorum ({states})")
 
     def _list(self, host: str) -> tuple[Member, ...]:
         try:
