@@ -76,6 +76,7 @@ impl<'p> RestorePlan<'p> {
     }
 
     /// Leaves the members to the program that restores the database. `etcdctl` 3.4 would keep them next to its own.
+    #[cfg_attr(not(feature = "client"), expect(dead_code))]
     pub(super) fn drop_members(&mut self) {
         self.changes.replace.insert(buckets::MEMBERS.to_vec(), EntryMap::new());
     }
