@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -18,6 +19,9 @@ DIAGNOSTIC = "dcos-etcdctl diagnostic"
 
 MAX_STEPS = 10
 
+TIME_LIMIT = 360
+"""The default of `--timeout`. So long, a command waits for members that have failed after its plan."""
+
 
 @dataclass
 class Operator:
@@ -27,6 +31,7 @@ class Operator:
     steps: list[tuple[str, str]] = field(default_factory=list)
     log: list[str] = field(default_factory=list)
     has_named_loss: bool = False
+    has_ended_partition: bool = False
     patience: float = TIMEOUT
     """Seconds for a step."""
 
@@ -44,6 +49,11 @@ class Operator:
     def diagnose_all(self, member):
         """Return the first finding on a member, or that of the command which it advises."""
         finding = self.diagnose(member)
+        if _asks_to_wait(finding) and self.has_ended_partition:
+            self.has_ended_partition = False
+            end = time.monotonic() + 60
+            while _asks_to_wait(finding) and time.monotonic() < end:
+                finding = self.diagnose(member)
         commands = list_unconditional(finding["advice"]) if finding else []
         is_open = commands and "--all-members" in commands[0]
         return self.diagnose(member, commands[0]) if is_open and not self._use_hands(finding) else finding
@@ -91,6 +101,7 @@ class Operator:
         cut = [one for one in self.site.members if one.machine.run_checked("ip", "route", "show", "type", "blackhole")]
         for member in cut:
             member.machine.run_checked("ip", "route", "flush", "type", "blackhole")
+        self.has_ended_partition |= bool(cut)
         self.steps += [(finding["id"], "by hand")] if off or cut else []
         return bool(off or cut)
 
@@ -100,7 +111,10 @@ class Operator:
             done = self.site.workstation.machine.run(*as_operator(*words, "--yes"), timeout=self.patience)
         else:
             is_planned = re.match("dcos-etcdctl (recover|replace-member)", command)
-            done = member.machine.run("sh", "-c", f"{command} --yes" if is_planned else command, timeout=self.patience)
+            line, patience = (
+                (f"{command} --yes", self.patience + TIME_LIMIT) if is_planned else (command, self.patience)
+            )
+            done = member.machine.run("sh", "-c", line, timeout=patience)
         self.log.append(f"{member.name}$ {command}\n{done.stdout}{done.stderr}")
         self.has_named_loss |= bool(re.search(r"lost revisions: +(?!0\b)|stay in its old data", self.log[-1]))
         for host, put_back in dict.fromkeys(re.findall(r'old data of (\S+) has, run there: "([^"]+)"', done.stderr)):
@@ -112,6 +126,10 @@ class Operator:
 
     def _find(self, host, default):
         return next(one for one in self.site.members if host in (one.name, one.ip)) if host else default
+
+
+def _asks_to_wait(finding):
+    return bool(finding) and "If a partition has just ended, first wait a minute" in finding["advice"]
 
 
 def list_unconditional(advice):
