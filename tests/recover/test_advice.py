@@ -201,6 +201,26 @@ def test_the_writes_in_the_wal_of_a_damaged_member_are_kept(new_site: Site) -> N
     assert played.acknowledged <= new_site.read().keys.keys()
 
 
+def test_the_keys_of_a_member_that_could_not_be_compared_are_put_back(new_site: Site) -> None:
+    played = Round(new_site, 0)
+    longer, shorter, wiped = new_site.members
+    for member, count in ((longer, 5), (shorter, 1)):
+        member.configure({"force-new-cluster": "true"})
+        member.systemctl("restart", member.unit)
+        for number in range(count):
+            member.connect().put(b"%b %d" % (member.name.encode(), number), b"")
+        member.configure({"force-new-cluster": None})
+        member.systemctl("stop", member.unit)
+        member.run(f"rm -r {member.data_dir}/member/wal")
+    played.cause("wiped", [wiped])
+    advice = f"  dcos-etcdctl recover --from-member {longer.name} --salvage {new_site.hosts}"
+
+    played.operator.follow(longer, {"id": "quorum-lost", "advice": advice})
+
+    assert "recovered: " in played.operator.log[0], played.operator.log
+    assert {b"m1 4", b"m2 0"} <= new_site.read().keys.keys(), played.operator.log
+
+
 def test_a_partition_is_named_and_no_data_is_touched(own_site: Site) -> None:
     played, cut = Round(own_site, 0), own_site.members[2]
     played.cause("partition", [cut])

@@ -126,11 +126,17 @@ class Run:
         )
 
     def _advise_put_back(self, surveys: Mapping[str, Survey]) -> Iterator[str]:
-        for target in self.recovery.members:
+        """Name the old data that has, or may have, writes which the survivor lacks."""
+        recovery = self.recovery
+        unknown = set(recovery.uncompared) - {recovery.survivor} if recovery.survivor else set()
+        for target in recovery.members:
             survey, planned = surveys.get(target.host), self.planned.get(target.host)
-            if target.has_own_writes and survey and survey.journal and planned:
-                is_damaged = planned.to_evidence(target.host).is_damaged
-                yield advise_put_back(target.host, survey.journal.side_dir, self.fleet.access, is_damaged=is_damaged)
+            if not (survey and survey.journal and planned):
+                continue
+            old = planned.to_evidence(target.host)
+            if target.has_own_writes or (target.name in unknown and old.has_keys):
+                kept = survey.journal.side_dir
+                yield advise_put_back(target.host, kept, self.fleet.access, is_damaged=old.is_damaged)
 
     def start(self, hosts: Iterable[str]) -> dict[str, str]:
         """Start etcd, and return the failures.
