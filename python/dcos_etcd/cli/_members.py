@@ -11,7 +11,7 @@ from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._calls.progress import clear_progress_line
 from dcos_etcd._commands.recover.api import TIMEOUT
 from dcos_etcd._commands.recover.progress import open_progress
-from dcos_etcd.cli._output import write_line
+from dcos_etcd.cli._output import print_warnings, write_line
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_user
 from dcos_etcd.models import RecoveryProgress
@@ -52,6 +52,9 @@ def show_progress(
                 steps[event.host] = event.step
                 clear_progress_line()
                 write_line(escape_line(f"{event.host}: {event.step}"))
+            if event.obstacle:
+                clear_progress_line()
+                print_warnings([event.obstacle])
             draw_line(event)
 
         yield show

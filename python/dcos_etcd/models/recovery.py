@@ -80,12 +80,14 @@ class RecoveryProgress:
         step: What the machine does now. Only `stopping`, `exchanging` and `starting` interrupt the service.
         done: The number of bytes that this step has processed, or 0.
         total: The number of bytes that this step will process, or `None` if it is unknown.
+        obstacle: Why the step can't go on, and what to do about it. Usually `None`.
     """
 
     host: str | None
     step: Literal["reading", "checking", "receiving", "staging", "stopping", "exchanging", "starting", "proving"]
     done: int = 0
     total: int | None = None
+    obstacle: str | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

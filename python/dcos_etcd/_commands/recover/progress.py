@@ -38,7 +38,8 @@ def _line_callback(show_text: Callable[[str], object]) -> Callable[[RecoveryProg
     def show(event: RecoveryProgress) -> None:
         texts.pop(None, None)
         part = f" {100 * event.done // event.total}%" if event.total else ""
-        texts[event.host] = f"{event.host or 'backup'}: {event.step}{part}"
+        obstacle = f", but {event.obstacle}" if event.obstacle else ""
+        texts[event.host] = f"{event.host or 'backup'}: {event.step}{part}{obstacle}"
         show_text(" | ".join(texts.values()))
 
     return show

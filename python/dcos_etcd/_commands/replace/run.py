@@ -33,6 +33,9 @@ R = TypeVar("R")
 
 _PAUSE = 0.3
 
+_CHECK_INTERVAL = 15.0
+"""The seconds between two checks of the quorum while a step fails. An election takes less."""
+
 
 class _NotYetError(Exception):
     """A step has not succeeded, but may do so later."""
@@ -54,13 +57,14 @@ class _Run:
         self._fleet, self._scene = fleet, planned
         self._request = replace(request, host=planned.host, hosts=list(planned.others))
         self._may_have_writes = False
+        self._step: Step = "checking"
         self.outcome: Literal["unchanged", "unfinished"] = "unchanged"
 
     def replace(self) -> ReplacementReport:
         warnings = self._take_over()
         scene, name = self._scene, self._scene.target.setup.name
         self.outcome = "unfinished"
-        self._fleet.caller.note = f"{name} may be stopped. To go on, repeat this command"
+        self._set_note(has_quorum=True)
         self._call(scene.host, "begin", host=scene.host, cluster_id=scene.cluster_id)
         for host in scene.helpers:
             self._call(host, "note", name=name, host=scene.host, cluster_id=scene.cluster_id)
@@ -129,32 +133,46 @@ class _Run:
 
     def _repeat(self, step: Callable[[str], R]) -> R:
         """Try a step on one serving member after the other, until it succeeds or the time is up."""
-        deadline = time.monotonic() + self._fleet.access.timeout
+        deadline, next_check = time.monotonic() + self._fleet.access.timeout, time.monotonic() + _CHECK_INTERVAL
+        outage = None
         while True:
             for host in self._scene.helpers:
                 try:
-                    return step(host)
+                    result = step(host)
                 except _NotYetError as error:
-                    if time.monotonic() > deadline:
-                        self._check_quorum()
-                        raise RecoveryError(str(error)) from None
+                    failure = str(error)
+                else:
+                    self._set_note(has_quorum=True)
+                    return result
+                if time.monotonic() > next_check:
+                    known, outage = outage, self._find_outage()
+                    next_check = time.monotonic() + _CHECK_INTERVAL
+                    if outage and not known:
+                        way_on = f'If they don\'t come back, stop this command, and run "{DIAGNOSE}"'
+                        self._report(self._step, f"{outage}. This waits for them until its time limit. {way_on}")
+                if time.monotonic() > deadline:
+                    raise RecoveryError(self._find_outage() or failure)
                 self._fleet.caller.check()
                 time.sleep(_PAUSE)
 
-    def _check_quorum(self) -> None:
-        """Raise the error for other members of which none shows a quorum. To repeat the command would not help."""
+    def _find_outage(self) -> str | None:
+        """Describe the other members if none of them shows a quorum."""
         helpers = self._scene.helpers
 
         def probe(host: Host) -> Status:
             return build_model(Status, host.call("replace", step="probe", setup=helpers[host.name].setup)["status"])
 
         statuses, failures = self._fleet.attempt(helpers, probe)
-        if any(one.has_quorum for one in statuses.values()):
-            return
+        has_quorum = any(one.has_quorum for one in statuses.values())
+        self._set_note(has_quorum=has_quorum)
+        if has_quorum:
+            return None
         states = describe_failures({host: one.error or "no quorum" for host, one in statuses.items()} | failures)
-        name = self._scene.target.setup.name
-        self._fleet.caller.note = f'{name} may be stopped. Run "{DIAGNOSE}", which names the repair'
-        raise RecoveryError(f"the other members no longer show a quorum ({states})")
+        return f"the other members no longer show a quorum ({states})"
+
+    def _set_note(self, *, has_quorum: bool) -> None:
+        way_on = "To go on, repeat this command" if has_quorum else f'Run "{DIAGNOSE}", which names the repair'
+        self._fleet.caller.note = f"{self._scene.target.setup.name} may be stopped. {way_on}"
 
     def _list(self, host: str) -> tuple[Member, ...]:
         try:
@@ -247,8 +265,9 @@ class _Run:
             not_compared=tuple(host for host in scene.others if host not in scene.helpers),
         )
 
-    def _report(self, step: Step) -> None:
-        self._fleet.caller.report(RecoveryProgress(host=self._scene.host, step=step))
+    def _report(self, step: Step, obstacle: str | None = None) -> None:
+        self._step = step
+        self._fleet.caller.report(RecoveryProgress(host=self._scene.host, step=step, obstacle=obstacle))
 
     def _call(self, machine: str, step: str, **arguments: object) -> Any:  # noqa: ANN401 - any JSON value
         setup = self._scene.surveys[machine].setup
