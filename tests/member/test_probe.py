@@ -7,9 +7,10 @@ import select
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 import trustme
 
-from dcos_etcd import Tls, _core
+from dcos_etcd import Tls, _core, diagnose
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd.models import HashKv
@@ -73,8 +74,12 @@ def test_finds_an_etcd_that_waits_for_the_lock_of_its_database(etcd_cluster):
     assert _core.find_users(str(member.data_dir / "absent")) == []
 
 
-def test_server_that_crashes_during_the_handshake_has_not_denied_access(tmp_path):
-    """etcd listens before it reads its data. A real one can't be made to crash at this moment."""
+@pytest.fixture
+def crashing(tmp_path):
+    """The URL and `Tls` of a server that ends during the first handshake.
+
+    etcd listens before it reads its data. A real one can't be made to crash at this moment.
+    """
     trustme.CA().cert_pem.write_to_path(tmp_path / "ca.crt")
     listener = socket.create_server(("127.0.0.1", 0))
     url = f"https://127.0.0.1:{listener.getsockname()[1]}"
@@ -85,8 +90,22 @@ def test_server_that_crashes_during_the_handshake_has_not_denied_access(tmp_path
 
     with ThreadPoolExecutor(1) as pool:
         pool.submit(crash)
-        tls = Tls(cacert=tmp_path / "ca.crt")
-        found = run_quietly(dict, _core.request_status(access=ClusterAccess([url], tls, None, 10, 10)))
+        yield url, Tls(cacert=tmp_path / "ca.crt")
+
+
+def test_server_that_crashes_during_the_handshake_has_not_denied_access(crashing):
+    url, tls = crashing
+
+    found = run_quietly(dict, _core.request_status(access=ClusterAccess([url], tls, None, 10, 10)))
 
     assert (found["answers"], found["denied"]) == (False, False)
     assert "refused" in found["error"]
+
+
+def test_diagnosis_does_not_blame_the_certificate_for_such_a_crash(crashing):
+    url, tls = crashing
+
+    [found] = diagnose(endpoints=url, tls=tls).endpoints
+
+    assert (found.reachable, found.denied) == (False, False)
+    assert "refused" in found.error

@@ -123,6 +123,10 @@ async fn query_endpoint(
     expected_member_id: Option<u64>,
 ) -> Option<EndpointAnswers> {
     let (mut facts, mut connection) = ask(connector, &endpoint).await;
+    if facts.denied && !facts.reachable {
+        // As in `probe_member`: this may have been an etcd that has ended during the handshake.
+        (facts, connection) = ask(connector, &endpoint).await;
+    }
     if !facts.overdue_requests.is_empty() {
         // A single timeout is normal during an election, which can drop a request.
         let overdue_before = facts.overdue_requests;
