@@ -173,6 +173,16 @@ def test_a_quorum_that_needs_a_damaged_member_does_not_go_on():
     assert list_steps([first, replace(second, answer="stuck"), wiped]) == []  # it may only be slow
 
 
+def test_members_that_apply_no_write_ask_for_a_silent_one():
+    *running, off = see("running", "running", "off")
+    stuck = [replace(one, answer="stuck") for one in running]
+
+    [step] = judge([*stuck, off]).steps
+
+    assert (step.action, step.unknown) == ("gather", (off,))
+    assert list_steps([*stuck, replace(off, is_gone=True)]) == []
+
+
 def test_a_member_that_runs_without_an_answer_gets_time_and_is_then_replaced():
     *others, stopped = see("running", "running", "stopped")
     hanging = replace(stopped, answer="hangs", process="running")
