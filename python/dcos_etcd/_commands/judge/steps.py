@@ -243,9 +243,9 @@ def _without_quorum(verdict: Verdict) -> list[Step]:  # noqa: PLR0911 - a table
     writing = [one for one in members if one.answer in ("serves", "stuck")]
     if {one.answer for one in writing} == {"stuck"} and not any(one.needs_data for one in verdict.problems):
         # It may only be slow, so no data is replaced. But a silent member may be the one that it waits for.
-        unseen = _find_unknown(members)
-        silent = (one for one in verdict.problems if one.id == "member-unreachable" and one.member in unseen)
-        return [Step("gather", found, unknown=unseen) for found in silent][:1]
+        unread = _find_unknown(members)
+        silent = (one for one in verdict.problems if one.id == "member-unreachable" and one.member in unread)
+        return [Step("gather", found, unknown=unread) for found in silent][:1]
     problem = _describe_cluster(verdict)
     if unknown := _find_unknown(members):
         return [Step("gather", problem, unknown=unknown)]
