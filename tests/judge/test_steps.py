@@ -56,6 +56,17 @@ def test_a_member_with_other_entries_in_the_same_term_is_not_started():
     assert (step.action, step.problem.id, step.loss.is_fork) == ("replace", "own-writes", True)
 
 
+def test_equal_logs_do_not_hide_databases_with_different_histories():
+    first, second, _ = see("stopped", "stopped", "stopped")
+    old, new = replace(first.log, stored=86, limit=86), replace(second.log, stored=12, limit=14)
+    kept, emptied = replace(first, log=old, revision=86), replace(second, log=new, revision=14)
+
+    assert copies.find_gap(kept, emptied).is_fork
+    assert copies.find_gap(emptied, kept).is_fork
+    assert copies.choose_survivor([emptied, kept]) is kept
+    assert copies.find_gap(kept, replace(emptied, log=replace(new, limit=86))) is None
+
+
 def test_a_start_names_a_log_that_could_not_be_compared():
     *others, stopped = see("running", "running", "stopped")
     purged = [replace(one, log=Log(runs=(Run(900, 999, 9, None),), write=999), revision=999) for one in others]

@@ -13,7 +13,7 @@ from recover.breaking import Round
 from recover.coordinators import Point, kill_at
 from recover.following import Operator
 from recover.sites import BACKUP, JOURNAL, SAVED, build_command, lose_data, on_sites
-from support.etcd.diagnosing import list_recoveries, run_until_accepted
+from support.etcd.diagnosing import inspect_data_dir, list_recoveries, run_until_accepted
 from support.machines.hosts import TEMPORARY, as_operator
 from support.waiting import repeat_until, wait_until
 
@@ -219,6 +219,30 @@ def test_the_keys_of_a_member_that_could_not_be_compared_are_put_back(new_site: 
 
     assert "recovered: " in played.operator.log[0], played.operator.log
     assert {b"m1 4", b"m2 0"} <= new_site.read().keys.keys(), played.operator.log
+
+
+def test_a_new_log_that_has_overtaken_old_databases_hides_no_loss(new_site: Site) -> None:
+    played = Round(new_site, 0)
+    first, wiped, third = new_site.members
+    played.write()
+    databases = [one.host_path(f"{one.data_dir}/member/snap/db") for one in (first, third)]
+    wait_until(lambda: all(b"<key %d>" % played.count in path.read_bytes() for path in databases))
+    played.cause("stopped", new_site.members)
+    index = inspect_data_dir(first.host_path(first.data_dir)).end_index
+    played.cause("no WAL", [first, third])
+    played.cause("wiped and started", [wiped])
+    new_site.wait([wiped])
+    wiped.connect().put(b"skipped by the others", b"")
+    for _ in range(index):  # entries without a revision
+        wiped.connect().call("kv/deleterange", {"key": "AA=="})
+    wait_until(lambda: inspect_data_dir(wiped.host_path(wiped.data_dir)).highest_revision == 2)
+
+    plan = new_site.succeed(f"--from-member={wiped.name}", new_site.hosts)["plan"]
+    right = f"  dcos-etcdctl recover --from-member {first.name} --salvage {new_site.hosts}"
+    played.operator.follow(first, {"id": "cluster-split", "advice": right})
+
+    assert (plan["lost_revisions"], plan["risks"][0]["code"]) == (None, "survivor-behind")
+    assert {*played.acknowledged, b"skipped by the others"} <= new_site.read().keys.keys(), played.operator.log
 
 
 def test_a_partition_is_named_and_no_data_is_touched(own_site: Site) -> None:

@@ -46,7 +46,8 @@ def find_gap(one: Evidence, other: Evidence) -> Gap | Unknown | None:
         reason = f"{one.name} is in the cluster {one.ids.cluster}, and {other.name} is in {other.ids.cluster}"
         return Gap(reason, is_fork=True) if one.has_keys else Unknown(reason)
     if isinstance(one.log, Log) and isinstance(other.log, Log) and one.log.write:
-        return _compare_logs(one, one.log, other, other.log)
+        by_log = _compare_logs(one, one.log, other, other.log)
+        return (_find_surplus(one, other) or _find_surplus(other, one)) if by_log is None else by_log
     found = _compare_revisions(one, other)
     # A member that was restored has keys, and no write in its log.
     is_unwritten = isinstance(one.log, Log) and one.log.is_whole and one.log.end[0] == 1
@@ -85,6 +86,20 @@ def _compare_logs(one: Evidence, log: Log, other: Evidence, theirs: Log) -> Gap 
             is_fork=not is_beyond,
         )
     return found
+
+
+def _find_surplus(one: Evidence, other: Evidence) -> Gap | None:
+    """Return the fork that equal logs hide: `one` has more revisions than the same writes can give `other`.
+
+    A member that has lost its WAL keeps its database, and skips the entries of a new log up to its old index.
+    """
+    log, theirs = one.log, other.log
+    if not (isinstance(log, Log) and isinstance(theirs, Log) and log.write and log.stored and theirs.limit):
+        return None
+    if log.stored <= theirs.limit or _compare_logs(one, log, other, theirs) is not None:
+        return None
+    found = f"{one.name} has revision {log.stored}, but the same log takes {other.name} only to {theirs.limit}"
+    return Gap(found, is_fork=True)
 
 
 def _is_below(one: Evidence, other: Evidence) -> bool:

@@ -51,12 +51,16 @@ class Log:
         write: The index of the last write of a client, or 0 if the runs have none.
         committed_write: The same for the writes that are known to be committed.
         is_whole: False if the WAL is damaged, or has lost its end.
+        stored: A revision that the database has reached, as read together with the log.
+        limit: The highest revision that this database can reach with it.
     """
 
     runs: tuple[Run, ...] = ()
     write: int = 0
     committed_write: int = 0
     is_whole: bool = True
+    stored: int | None = None
+    limit: int | None = None
 
     @property
     def end(self) -> tuple[int, int]:

@@ -162,9 +162,12 @@ def _to_log(data: DataDirInspection, defects: set[str], database: Database) -> L
     # A snapshot from the leader stands for the writes before it.
     received = max((run.first for run in runs if run.mark is None and run is not runs[0]), default=0)
     write, committed = data.last_write_index or 0, data.committed_write_index or 0
+    unapplied = max(write - (applied or 0), 0)
     return Log(
         runs=runs,
         write=write if write >= received else 0,
         committed_write=committed if committed >= received else 0,
         is_whole=not any(code.startswith(("wal-", "snap-")) for code in defects),
+        stored=data.revision or (data.highest_revision and data.highest_revision - unapplied),
+        limit=data.highest_revision,
     )
