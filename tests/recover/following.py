@@ -8,6 +8,7 @@ import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from dcos_etcd._commands.recover import api
 from recover.sites import BACKUP
 from support.machines.hosts import as_operator
 from support.waiting import TIMEOUT, wait_until
@@ -18,9 +19,6 @@ if TYPE_CHECKING:
 DIAGNOSTIC = "dcos-etcdctl diagnostic"
 
 MAX_STEPS = 10
-
-TIME_LIMIT = 360
-"""The default of `--timeout`. So long, a command waits for members that have failed after its plan."""
 
 
 @dataclass
@@ -111,10 +109,9 @@ class Operator:
             done = self.site.workstation.machine.run(*as_operator(*words, "--yes"), timeout=self.patience)
         else:
             is_planned = re.match("dcos-etcdctl (recover|replace-member)", command)
-            line, patience = (
-                (f"{command} --yes", self.patience + TIME_LIMIT) if is_planned else (command, self.patience)
-            )
-            done = member.machine.run("sh", "-c", line, timeout=patience)
+            # Such a command waits until its own time limit for members that have failed after its plan.
+            patience = self.patience + (api.TIMEOUT if is_planned else 0)
+            done = member.machine.run("sh", "-c", f"{command} --yes" if is_planned else command, timeout=patience)
         self.log.append(f"{member.name}$ {command}\n{done.stdout}{done.stderr}")
         self.has_named_loss |= bool(re.search(r"lost revisions: +(?!0\b)|stay in its old data", self.log[-1]))
         for host, put_back in dict.fromkeys(re.findall(r'old data of (\S+) has, run there: "([^"]+)"', done.stderr)):
