@@ -61,10 +61,21 @@ def test_equal_logs_do_not_hide_databases_with_different_histories():
     old, new = replace(first.log, stored=86, limit=86), replace(second.log, stored=12, limit=14)
     kept, emptied = replace(first, log=old, revision=86), replace(second, log=new, revision=14)
 
-    assert copies.find_gap(kept, emptied).is_fork
-    assert copies.find_gap(emptied, kept).is_fork
+    assert copies.find_ahead(emptied, [kept])[kept].is_fork
+    assert copies.find_ahead(kept, [emptied])[emptied].is_fork
     assert copies.choose_survivor([emptied, kept]) is kept
-    assert copies.find_gap(kept, replace(emptied, log=replace(new, limit=86))) is None
+    assert copies.find_ahead(replace(emptied, log=replace(new, limit=86)), [kept]) == {}
+
+
+def test_a_member_that_has_dropped_a_write_is_replaced_without_a_loss():
+    members = [
+        replace(one, log=replace(one.log, stored=revision, limit=revision), revision=revision, keys=Keys(revision))
+        for one, revision in zip(see("running", "running", "running"), (86, 86, 85), strict=True)
+    ]
+
+    [step] = judge(members).steps
+
+    assert (step.action, step.problem.id, step.loss) == ("replace", "key-space-mismatch", None)
 
 
 def test_a_start_names_a_log_that_could_not_be_compared():

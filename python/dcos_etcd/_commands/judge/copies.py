@@ -46,8 +46,7 @@ def find_gap(one: Evidence, other: Evidence) -> Gap | Unknown | None:
         reason = f"{one.name} is in the cluster {one.ids.cluster}, and {other.name} is in {other.ids.cluster}"
         return Gap(reason, is_fork=True) if one.has_keys else Unknown(reason)
     if isinstance(one.log, Log) and isinstance(other.log, Log) and one.log.write:
-        by_log = _compare_logs(one, one.log, other, other.log)
-        return (_find_surplus(one, other) or _find_surplus(other, one)) if by_log is None else by_log
+        return _compare_logs(one, one.log, other, other.log)
     found = _compare_revisions(one, other)
     # A member that was restored has keys, and no write in its log.
     is_unwritten = isinstance(one.log, Log) and one.log.is_whole and one.log.end[0] == 1
@@ -88,11 +87,19 @@ def _compare_logs(one: Evidence, log: Log, other: Evidence, theirs: Log) -> Gap 
     return found
 
 
-def _find_surplus(one: Evidence, other: Evidence) -> Gap | None:
-    """Return the fork that equal logs hide: `one` has more revisions than the same writes can give `other`.
+def find_hidden_fork(one: Evidence, other: Evidence) -> Gap | None:
+    """Return the fork that equal logs may hide. It counts for a recovery, which keeps only one of the databases.
 
-    A member that has lost its WAL keeps its database, and skips the entries of a new log up to its old index.
+    A member that has lost its WAL keeps its database, and skips the entries of a new log up to its old index. A member
+    that has only dropped a write looks the same, so this must not keep a majority from replacing it.
     """
+    if one.is_blank or is_left_out(one, other) or find_gap(one, other) is not None:
+        return None
+    return _find_surplus(one, other) or _find_surplus(other, one)
+
+
+def _find_surplus(one: Evidence, other: Evidence) -> Gap | None:
+    """Return a gap if `one` has more revisions than the same writes can give `other`."""
     log, theirs = one.log, other.log
     if not (isinstance(log, Log) and isinstance(theirs, Log) and log.write and log.stored and theirs.limit):
         return None
@@ -250,7 +257,8 @@ def find_ahead(survivor: Evidence, members: Sequence[Evidence]) -> dict[Evidence
     """Return the members with writes that the survivor lacks, and that a client may have got an answer for."""
     gaps = {one: find_gap(one, survivor) for one in members if one is not survivor}
     is_live = survivor.answer == "serves"
-    return {
+    hidden = {one: fork for one in gaps if (fork := find_hidden_fork(one, survivor))}
+    return hidden | {
         one: gap
         for one, gap in gaps.items()
         if isinstance(gap, Gap) and not gap.is_overruled

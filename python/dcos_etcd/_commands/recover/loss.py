@@ -58,7 +58,7 @@ def compare_target(
     if (
         source is not None
         and own in copies.find_ahead(source, verdict.members)
-        and isinstance(copies.find_gap(source, own), copies.Gap)
+        and isinstance(copies.find_hidden_fork(own, source) or copies.find_gap(source, own), copies.Gap)
     ):
         return replace(target, has_own_writes=True)
     if any(copies.began_empty(own, real) for real in verdict.members):
