@@ -98,6 +98,33 @@ def test_a_wal_from_the_first_entry_needs_no_database(database, line, tmp_path):
         assert "--salvage" in call_main(command[0], tmp_path, *command[1:]).stderr
 
 
+def test_a_new_wal_does_not_replace_the_keys_from_before_it(etcd_cluster):
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
+    [member] = cluster.members
+    databases = []
+    for name, count in ((b"old", 20), (b"new", 40)):
+        shutil.rmtree(member.data_dir / "member", ignore_errors=True)
+        cluster.start()
+        for number in range(count):
+            connect(cluster).put(b"/%s/%d" % (name, number), b"value")
+        cluster.stop()
+        databases.append(member.db.read_bytes())
+    member.db.write_bytes(databases[0])
+
+    (_, found, _), report = salvage(member.data_dir)
+
+    assert {b"/old/0", b"/old/19", b"/new/39"} <= found.keys()
+    assert not report.is_exact
+
+
+def test_the_database_of_another_member_does_not_replace_the_wal(tmp_path):
+    history = record("3.6", kubernetes_writes)
+
+    found, report = salvage(history.write(tmp_path, record().moments[40].database, history.wal_at(149)))
+
+    assert (found, report.way, report.is_exact) == (served(history.moments[149]), "wal", True)
+
+
 def test_an_old_root_page_is_not_trusted(tmp_path):
     history = record("3.4", kubernetes_writes)
     for at in range(30, 150):

@@ -100,11 +100,12 @@ impl Backup {
         Ok(backup)
     }
 
-    /// Returns the result of a replay that has ended early, if the pages show that it is of their history.
-    pub(super) fn from_replay(file: &File, pages: &Pages, progress: &dyn Progress) -> Result<Option<Self>> {
+    /// Returns the result of a replay, compared with the pages.
+    pub(super) fn from_replay(file: &File, pages: &Pages, progress: &dyn Progress) -> Result<Self> {
         let file = SnapshotFile::from_file(file, &pages.path, &Identities::default())?;
-        let replayed = Self::new(VerifiedSnapshot::from_file(&file, true, progress)?)?;
-        Ok((replayed.compare(pages, progress)? == History::Same).then_some(replayed))
+        let mut replayed = Self::new(VerifiedSnapshot::from_file(&file, true, progress)?)?;
+        replayed.history = replayed.compare(pages, progress)?;
+        Ok(replayed)
     }
 
     fn new(snapshot: VerifiedSnapshot) -> Result<Self> {

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `LastCommit`, `EarlierCommit` | one of the two that the meta pages lead to |
 //! | `Backup` | the one that the user has named |
-//! | `Wal` | an empty one, if the WAL begins with the cluster |
+//! | `Wal` | an empty one, if the WAL begins with the cluster, and the member's pages have no other history |
 //! | `Scan` | the entries on all pages, with those of `Backup` or `Wal` in their holes |
 //!
 //! A result is *complete* if its database passes all checks and lacks no revision, if the WAL is whole and agrees with
@@ -44,10 +44,12 @@ use super::copy::read_blocks;
 use super::replay::{Link, Refusal, Replay};
 use super::verify::try_open;
 use crate::base::error::{Error, Result, read_error};
+use crate::base::hex::hex_id;
 use crate::base::option::SALVAGE;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::snapshot::file::{MemberFiles, Salvage, SnapshotFile, Way, WriteDetector, data_dirs_in};
 use crate::snapshot::raft::wal::{WalSummary, read_wal_dir};
+use crate::snapshot::schema::buckets;
 use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
@@ -298,7 +300,23 @@ impl Site<'_> {
         if read_wal_dir(&self.member.join("wal"))?.first_index != 1 {
             return Ok(Err("its first entries are gone".to_owned()));
         }
-        self.add_wal(&self.build(rebuild::write_empty)?, &Salvage::new(Way::Wal))
+        match self.add_wal(&self.build(rebuild::write_empty)?, &Salvage::new(Way::Wal))? {
+            Ok(saved) if self.has_older_history(&saved)? => {
+                Ok(Err("the database has another history, as after a start without a WAL".to_owned()))
+            }
+            attempt => Ok(attempt),
+        }
+    }
+
+    /// Returns whether the pages are of this member, and have another history than a replay. A member that has lost its
+    /// WAL begins a new one with the first entry, but keeps its keys.
+    fn has_older_history(&self, replay: &Saved) -> Result<bool> {
+        let own = self.wal.as_ref().and_then(|wal| wal.metadata).map(|ids| hex_id(ids.node_id));
+        let members = Rebuilt::new(&self.pages, None, false).own_bucket(buckets::MEMBERS);
+        let is_foreign = own.zip(members).is_some_and(|(own, members)| !members.contains_key(own.as_bytes()));
+        Ok(!is_foreign
+            && !self.pages.entries.is_empty()
+            && matches!(Backup::from_replay(&replay.file, &self.pages, self.progress)?.history, History::Other(_)))
     }
 
     /// The WAL can only be added if the end of a commit is known. Otherwise all entries are taken as they are.
@@ -308,7 +326,8 @@ impl Site<'_> {
         if self.pages.entries.is_empty() {
             return Ok(Err("no page has a key".to_owned()));
         }
-        let replayed = replayed.map_or(Ok(None), |file| Backup::from_replay(file, &self.pages, self.progress))?;
+        let replayed = replayed.map(|file| Backup::from_replay(file, &self.pages, self.progress)).transpose()?;
+        let replayed = replayed.filter(|replayed| replayed.history == History::Same);
         let source = [self.own_backup(), replayed.as_ref()].into_iter().flatten().max_by_key(|one| one.revision());
         let rebuild = |is_cut| {
             let rebuilt = Rebuilt::new(&self.pages, source, is_cut);
