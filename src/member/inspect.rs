@@ -12,6 +12,7 @@ use bbolt::{Database, Defect, FileSource, ReadError};
 use serde::{Deserialize, Serialize};
 
 use super::in_use::{MemberLockHolder, find_member_lock};
+use super::samples::read_samples;
 use super::verify::try_open;
 use crate::base::budget::Budget;
 use crate::base::error::{Error, Result};
@@ -101,6 +102,10 @@ pub struct MemberInspection {
     pub committed_write_index: Option<u64>,
     /// Raft term at `applied_index`. etcd 3.4 does not store it.
     pub applied_term: Option<u64>,
+    /// Revision of the last compaction, or 0 if there was none. `None` while a compaction is unfinished.
+    pub compact_revision: Option<i64>,
+    /// The revision and the CRC of a few puts, by which the database can be compared with another one.
+    pub samples: Vec<(i64, u32)>,
     /// Number of live keys in the database. Deleted keys are not counted.
     pub total_key: Option<u64>,
     /// Size of the database file in bytes.
@@ -197,7 +202,15 @@ impl MemberInspection {
             Err(ReadError::Io(error)) => return Err(Error::io("reading", path)(error)),
             found => found.ok(),
         };
-        self.revision_with_wal = key_bucket.map(|found| meta.start_revision(found.last_key_revision));
+        if let Some(found) = key_bucket {
+            self.revision_with_wal = Some(meta.start_revision(found.last_key_revision));
+            let finished = meta.finished_compact.map_or(0, |revision| revision.main);
+            self.compact_revision = (meta.compact_revision().unwrap_or(0) == finished).then_some(finished);
+            self.samples = match read_samples(&database, &found.key_bucket) {
+                Err(ReadError::Io(error)) => return Err(Error::io("reading", path)(error)),
+                samples => samples.unwrap_or_default(),
+            };
+        }
         self.storage_version = meta.storage_version;
         Ok(())
     }

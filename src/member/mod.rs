@@ -29,6 +29,7 @@ mod in_use;
 mod inspect;
 pub mod replay;
 mod salvage;
+mod samples;
 mod verify;
 
 #[cfg(test)]

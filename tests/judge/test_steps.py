@@ -67,6 +67,29 @@ def test_equal_logs_do_not_hide_databases_with_different_histories():
     assert copies.find_ahead(replace(emptied, log=replace(new, limit=86)), [kept]) == {}
 
 
+@pytest.mark.parametrize(
+    ("samples", "compacted", "differs"),
+    [
+        ({2: 1, 4: 1, 8: 1}, 0, None),
+        ({2: 1}, 0, None),  # it lags behind
+        ({}, 0, None),
+        ({2: 1, 4: 7, 8: 1}, 0, 4),
+        ({3: 1, 8: 1}, 0, 2),
+        ({3: 1, 8: 1}, 6, None),
+        ({3: 1, 8: 1}, None, None),
+        ({3: 1, 8: 7}, 6, 8),
+    ],
+)
+def test_equal_logs_and_revisions_do_not_hide_other_keys(samples, compacted, differs):
+    first, second, _ = see("stopped", "stopped", "stopped")
+    one = replace(first, log=replace(first.log, samples=((2, 1), (4, 1), (8, 1)), compact_revision=0))
+    other = replace(second, log=replace(second.log, samples=tuple(samples.items()), compact_revision=compacted))
+
+    found = [gap.evidence for gap in copies.find_ahead(one, [other]).values()]
+
+    assert found == ([f"the databases of m2 and m1 differ at revision {differs}"] if differs else [])
+
+
 def test_a_member_that_has_dropped_a_write_is_replaced_without_a_loss():
     members = [
         replace(one, log=replace(one.log, stored=revision, limit=revision), revision=revision, keys=Keys(revision))

@@ -190,6 +190,8 @@ class DataDirInspection(TabularReport):
             The checksum is `None` if the log begins here.
         committed_write_index: The raft index of the last write that is known to be committed.
         applied_term: The term at `applied_index`, or `None` before etcd 3.5.
+        compact_revision: The revision of the last compaction, 0 without one, or `None` while one is unfinished.
+        samples: The revision and a checksum of the first put from each of the revisions 2, 4, 8 and so on.
     """
 
     data_dir: Path
@@ -220,6 +222,8 @@ class DataDirInspection(TabularReport):
     runs: tuple[tuple[int, int, int, int | None], ...] = ()
     committed_write_index: int | None = None
     applied_term: int | None = None
+    compact_revision: int | None = None
+    samples: tuple[tuple[int, int], ...] = ()
 
     @property
     def ok(self) -> bool:

@@ -95,7 +95,22 @@ def find_hidden_fork(one: Evidence, other: Evidence) -> Gap | None:
     """
     if one.is_blank or is_left_out(one, other) or find_gap(one, other) is not None:
         return None
-    return _find_surplus(one, other) or _find_surplus(other, one)
+    return _find_surplus(one, other) or _find_surplus(other, one) or _compare_samples(one, other)
+
+
+def _compare_samples(one: Evidence, other: Evidence) -> Gap | None:
+    """Return a gap if the databases differ in a put. After different compactions, each may lack some of the other's."""
+    log, theirs = one.log, other.log
+    if not (isinstance(log, Log) and isinstance(theirs, Log)):
+        return None
+    own, their = dict(log.samples), dict(theirs.samples)
+    revisions = own.keys() & their.keys()
+    if log.compact_revision is not None and log.compact_revision == theirs.compact_revision:
+        end = min(max(own, default=0), max(their, default=0))
+        revisions = {revision for revision in (*own, *their) if revision <= end}
+    if first := min((revision for revision in revisions if own.get(revision) != their.get(revision)), default=None):
+        return Gap(f"the databases of {one.name} and {other.name} differ at revision {first}", is_fork=True)
+    return None
 
 
 def _find_surplus(one: Evidence, other: Evidence) -> Gap | None:

@@ -53,6 +53,7 @@ class Log:
         is_whole: False if the WAL is damaged, or has lost its end.
         stored: A revision that the database has reached, as read together with the log.
         limit: The highest revision that this database can reach with it.
+        samples: As in `DataDirInspection`, like `compact_revision`. A damaged database has none.
     """
 
     runs: tuple[Run, ...] = ()
@@ -61,6 +62,8 @@ class Log:
     is_whole: bool = True
     stored: int | None = None
     limit: int | None = None
+    samples: tuple[tuple[int, int], ...] = ()
+    compact_revision: int | None = None
 
     @property
     def end(self) -> tuple[int, int]:

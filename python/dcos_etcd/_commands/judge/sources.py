@@ -170,4 +170,6 @@ def _to_log(data: DataDirInspection, defects: set[str], database: Database) -> L
         is_whole=not any(code.startswith(("wal-", "snap-")) for code in defects),
         stored=data.revision or (data.highest_revision and data.highest_revision - unapplied),
         limit=data.highest_revision,
+        samples=() if database == "damaged" else data.samples,
+        compact_revision=data.compact_revision,
     )
