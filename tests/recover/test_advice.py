@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import sys
 from typing import TYPE_CHECKING, Any
@@ -221,27 +222,56 @@ def test_the_keys_of_a_member_that_could_not_be_compared_are_put_back(new_site: 
     assert {b"m1 4", b"m2 0"} <= new_site.read().keys.keys(), played.operator.log
 
 
-def test_a_new_log_that_has_overtaken_old_databases_hides_no_loss(new_site: Site) -> None:
-    played = Round(new_site, 0)
-    first, wiped, third = new_site.members
+def overtake_old_databases(site: Site, *, has_equal_revisions: bool) -> Round:
+    """Start two members without their WALs, and the second one without data, until the new log is the longer one."""
+    played = Round(site, 0)
+    first, wiped, third = site.members
+
+    def add_entries(member, count):
+        for _ in range(count):
+            member.connect().call("kv/deleterange", {"key": "AA=="})
+
+    add_entries(first, 30)
     played.write()
     databases = [one.host_path(f"{one.data_dir}/member/snap/db") for one in (first, third)]
     wait_until(lambda: all(b"<key %d>" % played.count in path.read_bytes() for path in databases))
-    played.cause("stopped", new_site.members)
-    index = inspect_data_dir(first.host_path(first.data_dir)).end_index
+    played.cause("stopped", site.members)
+    old = inspect_data_dir(first.host_path(first.data_dir))
     played.cause("no WAL", [first, third])
     played.cause("wiped and started", [wiped])
-    new_site.wait([wiped])
-    wiped.connect().put(b"skipped by the others", b"")
-    for _ in range(index):  # entries without a revision
-        wiped.connect().call("kv/deleterange", {"key": "AA=="})
-    wait_until(lambda: inspect_data_dir(wiped.host_path(wiped.data_dir)).highest_revision == 2)
+    site.wait([wiped])
+    revision = old.highest_revision if has_equal_revisions else 2
+    for _ in range(revision - 1):
+        wiped.connect().put(b"skipped by the others", b"")
+    add_entries(wiped, old.end_index)
+    wait_until(lambda: inspect_data_dir(wiped.host_path(wiped.data_dir)).highest_revision == revision)
+    return played
+
+
+@pytest.mark.parametrize("has_equal_revisions", [False, True], ids=["lower revision", "equal revision"])
+def test_a_new_log_that_has_overtaken_old_databases_hides_no_loss(new_site: Site, has_equal_revisions) -> None:
+    played = overtake_old_databases(new_site, has_equal_revisions=has_equal_revisions)
+    first, wiped, _ = new_site.members
 
     plan = new_site.succeed(f"--from-member={wiped.name}", new_site.hosts)["plan"]
     right = f"  dcos-etcdctl recover --from-member {first.name} --salvage {new_site.hosts}"
     played.operator.follow(first, {"id": "cluster-split", "advice": right})
 
-    assert (plan["lost_revisions"], plan["risks"][0]["code"]) == (None, "survivor-behind")
+    assert plan["lost_revisions"] is None
+    assert plan["risks"][0]["code"] in ("survivor-behind", "other-history")
+    assert {*played.acknowledged, b"skipped by the others"} <= new_site.read().keys.keys(), played.operator.log
+
+
+def test_a_replacement_from_a_log_without_the_old_keys_names_the_recovery(new_site: Site) -> None:
+    played = overtake_old_databases(new_site, has_equal_revisions=False)
+    first, wiped, _ = new_site.members
+    new_site.wait(new_site.members)
+
+    done = wiped.machine.run("dcos-etcdctl", "replace-member", wiped.name, "--yes", "--timeout=40s", timeout=300)
+    way_on = re.search('Then only "([^"]+)" repairs it', done.stderr)
+    assert way_on, done.stderr
+    played.operator.follow(first, {"id": "key-space-mismatch", "advice": f"  {way_on[1]}"})
+
     assert {*played.acknowledged, b"skipped by the others"} <= new_site.read().keys.keys(), played.operator.log
 
 

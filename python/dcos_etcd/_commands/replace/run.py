@@ -7,7 +7,7 @@ import time
 from dataclasses import replace
 from typing import IO, TYPE_CHECKING, Any, Literal, TypeVar
 
-from dcos_etcd._base.output.commands import UserFlags, using
+from dcos_etcd._base.output.commands import PROGRAM, Command, Need, UserFlags, using
 from dcos_etcd._commands.judge.by_hand import DIAGNOSE
 from dcos_etcd._commands.recover.hosts import Fleet, TakenOverError, describe_failures
 from dcos_etcd._commands.recover.planning import survey_hosts
@@ -239,7 +239,12 @@ class _Run:
             raise _NotYetError(f"the new member does not serve this cluster ({status.error})")
         proof = compare_members(self._fleet, setups, setups)
         if proof.key_space is None:
-            raise _NotYetError(describe_failures(proof.failures))
+            source, hosts = next(iter(self._scene.helpers)), ",".join(self._scene.surveys)
+            way_on = Command(PROGRAM, "recover", "--from-member", source, "--salvage", "--hosts", hosts, Need.MEMBERS)
+            raise _NotYetError(
+                f"{describe_failures(proof.failures)}. If only the hash of the new member differs, the log of the "
+                f'others does not lead to their keys, as after a start without a WAL. Then only "{way_on}" repairs it'
+            )
         return proof.key_space
 
     def _build_report(self, new: Member, key_space: HashKv, warnings: list[str]) -> ReplacementReport:
