@@ -197,6 +197,25 @@ def test_a_member_that_applies_no_write_may_be_slow_unless_its_keys_differ(group
     assert list_steps([*others, replace(third, answer="stuck", keys=Keys(group))]) == steps
 
 
+def test_the_log_of_a_member_that_applies_no_write_is_compared():
+    *others, third = see("running", "running", "running")
+    stuck, unread = replace(third, answer="stuck"), Unknown("it is on another machine")
+    far = [replace(one, database=unread, log=unread) for one in (*others, stuck)]
+
+    assert [step.unknown for step in judge([*others, far[2]]).steps] == [(far[2],)]
+    assert [step.unknown for step in judge([*far[:2], stuck]).steps] == [(far[0], far[1])]
+
+
+@pytest.mark.parametrize(("term", "steps"), [(2, []), (3, [("stop", "m1"), ("stop", "m2")])], ids=["late", "set back"])
+def test_a_shorter_log_in_a_later_term_has_lost_writes(term, steps):
+    *others, third = see("running", "running", "running")
+    longer = Log(runs=(Run(1, 9, 2, 7),), write=9, committed_write=9)
+    shorter = Log(runs=(Run(1, 5, 2, 7), Run(6, 6, 3, 0))[: term - 1], write=5, committed_write=5)
+    members = [*(replace(one, log=shorter) for one in others), replace(third, answer="stuck", log=longer)]
+
+    assert list_steps(members) == steps
+
+
 def test_a_member_that_applies_no_write_of_an_empty_cluster_is_not_slow():
     *empty, real = see("began anew", "began anew", "cut off")
 

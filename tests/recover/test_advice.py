@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 
 BUMP_FLAGS = ("--bump-revision=1000000000", "--mark-compacted")
 
+SET_BACK = "rm -r member; cp -a /var/old member"
+
 
 def diagnose(site: Site, member: Member, *, as_root: bool = True) -> list[dict[str, Any]]:
     """Return the findings of an unhealthy cluster."""
@@ -94,8 +96,12 @@ def test_advice_for_an_empty_cluster_uses_the_member_that_is_off(new_site: Site)
 
 
 @on_sites("systemd-3.4")
-@pytest.mark.parametrize("loss", ["rm -r member", "rm -r member; cp -a /var/old member"], ids=["wiped", "old copy"])
-def test_advice_keeps_the_writes_of_a_member_that_follows_a_shorter_log(new_site: Site, loss: str) -> None:
+@pytest.mark.parametrize(
+    ("loss", "later"),
+    [("rm -r member", [b"without the real data"]), (SET_BACK, [b"without the real data"]), (SET_BACK, [])],
+    ids=["wiped", "old copy", "old copy and no write"],
+)
+def test_advice_keeps_the_writes_of_a_member_that_follows_a_shorter_log(new_site: Site, loss: str, later) -> None:
     """Such a member still reads its keys, but applies no write."""
     site, played = new_site, Round(new_site, 0)
     real, *others = site.members
@@ -110,13 +116,14 @@ def test_advice_keeps_the_writes_of_a_member_that_follows_a_shorter_log(new_site
     for member in others:
         member.systemctl("start", "--no-block", member.unit)
     site.wait(others)
-    others[0].connect().put(b"without the real data", b"")
+    for key in later:
+        others[0].connect().put(key, b"")
     real.machine.run_checked("ip", "route", "flush", "type", "blackhole")
     wait_until(lambda: played.operator.diagnose(real)["id"] not in ("quorum-lost", "partition", "no-leader"))
 
     played.operator.repair(real)
 
-    assert {*played.acknowledged, b"without the real data"} <= site.read().keys.keys()
+    assert {*played.acknowledged, *later} <= site.read().keys.keys()
 
 
 @on_sites("dcos", "systemd")

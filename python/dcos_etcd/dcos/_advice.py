@@ -68,7 +68,7 @@ class OnMasters(ByHand):
         one, problem = step.problem.member, step.problem
         if step.action not in ("gather", "replace", "recover", "salvage", "restore", "choose"):
             return ""
-        if problem.id == "key-space-mismatch":
+        if problem.id in ("key-space-mismatch", "requests-time-out"):
             return self.advise(problem.id, None)
         if not is_majority(verdict.serving, verdict.members) and len(find_groups(verdict.members)) > 1:
             return self.choose()

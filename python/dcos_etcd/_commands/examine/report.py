@@ -43,6 +43,7 @@ _MESSAGES = {
     "own-writes": "{} has writes that the others lack",
     "partition": "a partition cuts {} off from the others",
     "quorum-lost": "quorum lost: the cluster does not serve",
+    "requests-time-out": "{} applies no write in time",
 }
 
 _ABOUT_SILENCE = ("cluster-unreachable", "member-unreachable", "endpoint-unreachable")

@@ -82,7 +82,8 @@ def _compare_logs(one: Evidence, log: Log, other: Evidence, theirs: Log) -> Gap 
             f"the log of {one.name} has {kind} at index {index} of term {own.term}, and that of {other.name} does not",
             is_committed=is_committed,
             is_overruled=not is_committed and theirs.end[0] > own.term,
-            is_fork=not is_beyond,
+            # The terms of a log never fall, so one that ends in a later term has parted before this entry.
+            is_fork=not is_beyond or (is_committed and theirs.end[0] > own.term),
         )
     return found
 

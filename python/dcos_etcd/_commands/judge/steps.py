@@ -99,7 +99,7 @@ def judge(members: Sequence[Evidence], *, replacing: Evidence | None = None) -> 
     elif not (steps := _with_quorum(verdict)) and _has_false_quorum(verdict):
         verdict = _assess(members, [])
         steps = _without_quorum(verdict)
-    return replace(verdict, steps=list(_repair(verdict, steps)) or steps)
+    return replace(verdict, steps=list(_repair(verdict, steps)) or steps or _compare_stuck(verdict))
 
 
 def _assess(members: Sequence[Evidence], serving: Sequence[Evidence]) -> Verdict:
@@ -153,6 +153,16 @@ def _with_quorum(verdict: Verdict) -> list[Step]:
     ready = [step for first in prepared for step in first if step.action == "replace"]
     steps += ready or ([] if steps else next(filter(None, prepared), []))
     return steps + [step for step in wanted if step.action == "gather" and step not in steps]
+
+
+def _compare_stuck(verdict: Verdict) -> list[Step]:
+    """A member that applies no write may be slow, or have committed entries that its leader lacks."""
+    serving = () if any(one.is_examined for one in verdict.serving) else verdict.serving
+    return [
+        Step("gather", Problem("requests-time-out", one, f"{one.name} applies no write"), unknown=unknown)
+        for one in verdict.members
+        if verdict.serving and one.answer == "stuck" and (unknown := _find_unknown([one, *serving]))
+    ][:1]
 
 
 def _choose(verdict: Verdict, problem: Problem) -> Step | None:  # noqa: PLR0911 - a table
