@@ -104,6 +104,22 @@ def test_names_the_way_on_if_the_others_lose_their_quorum_meanwhile(own_site):
     check_whole(site)
 
 
+def test_a_learner_does_not_hide_that_the_others_have_lost_their_quorum(own_site):
+    site = own_site
+    first, second, broken = site.members
+    break_database(site, broken)
+    with Coordinator(site, Point("start", 1), broken.name, site.hosts, command="replace-member") as coordinator:
+        coordinator.kill()
+    wait_until(lambda: all("clientURLs" in one for one in list_members(first)))
+    second.crash(second.unit)
+    lose_data(second)
+    wait_until(lambda: "leader" not in first.connect().call("maintenance/status"))
+
+    Operator(site).repair(broken)
+
+    site.check_new(site.old.keys)
+
+
 def test_refuses_a_member_that_has_the_only_new_writes(new_site):
     site = new_site
     lagging, wiped, ahead = site.members

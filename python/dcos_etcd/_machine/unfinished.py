@@ -23,8 +23,9 @@ def _add_replacement(diagnosis: Diagnosis) -> Diagnosis:
         journal = replacement.read_replacement()
     except OSError:
         return diagnosis
-    # Without a leader, a replacement can't go on.
-    cluster_ids = {one.cluster_id for one in diagnosis.endpoints if one.leader not in (None, "0")}
+    # Without a leader, a replacement can't go on. A learner starts no election, so it keeps the name of a lost one.
+    voters = [one for one in diagnosis.endpoints if one.leader is not None and not one.is_learner]
+    cluster_ids = {one.cluster_id for one in voters or diagnosis.endpoints if one.leader not in (None, "0")}
     if journal is None or journal.is_finished or journal.cluster_id not in cluster_ids:
         return diagnosis
     finding = Finding(
