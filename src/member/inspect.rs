@@ -206,10 +206,8 @@ impl MemberInspection {
             self.revision_with_wal = Some(meta.start_revision(found.last_key_revision));
             let finished = meta.finished_compact.map_or(0, |revision| revision.main);
             self.compact_revision = (meta.compact_revision().unwrap_or(0) == finished).then_some(finished);
-            self.samples = match read_samples(&database, &found.key_bucket) {
-                Err(ReadError::Io(error)) => return Err(Error::io("reading", path)(error)),
-                samples => samples.unwrap_or_default(),
-            };
+            // A bad sector among the keys must not hide the log of a member that is to be salvaged.
+            self.samples = read_samples(&database, &found.key_bucket).unwrap_or_default();
         }
         self.storage_version = meta.storage_version;
         Ok(())
