@@ -264,8 +264,7 @@ def test_a_new_log_that_has_overtaken_old_databases_hides_no_loss(new_site: Site
     right = f"  dcos-etcdctl recover --from-member {first.name} --salvage {new_site.hosts}"
     played.operator.follow(first, {"id": "cluster-split", "advice": right})
 
-    assert plan["lost_revisions"] is None
-    assert plan["risks"][0]["code"] in ("survivor-behind", "other-history")
+    assert (plan["lost_revisions"], plan["risks"][0]["code"]) == (None, "survivor-behind")
     assert {*played.acknowledged, b"skipped by the others"} <= new_site.read().keys.keys(), played.operator.log
 
 
