@@ -13,7 +13,7 @@ from dcos_etcd._commands.examine.advice import Adviser
 from dcos_etcd._commands.examine.local import Controls
 from dcos_etcd._commands.judge import copies
 from dcos_etcd._commands.judge.evidence import Evidence, Keys, Log, Run, Settings, Unknown
-from dcos_etcd._commands.judge.steps import judge
+from dcos_etcd._commands.judge.steps import can_replace, judge
 from dcos_etcd.models import Member
 from dcos_etcd.models._convert import build_model
 from judge.model import World
@@ -141,6 +141,23 @@ def test_a_second_dead_voter_is_removed_first_if_etcd_would_refuse_the_learner(v
     members = [replace(one, settings=Settings(is_strict=is_strict)) for one in members]
 
     assert list_steps(members, replacing=members[3]) == [*first, ("replace", "m4")]
+
+
+@pytest.mark.parametrize(
+    ("states", "version", "expected"),
+    [
+        (("running", "running", "stopped"), LENIENT, True),
+        (("running", "running", "damaged database"), LENIENT, True),
+        (("running", "running", "running", "stopped", "no data"), LENIENT, True),
+        (("running", "running", "running", "stopped", "no data"), STRICT, False),
+        (("running", "stopped", "no data"), LENIENT, False),
+        (("old copy runs", "old copy runs", "stopped"), LENIENT, False),
+    ],
+)
+def test_a_replacement_can_go_on_unless_the_others_need_a_step_or_lack_its_writes(states, version, expected):
+    members = see(*states, version=version)
+
+    assert can_replace(members, members[-1]) is expected
 
 
 def test_an_older_program_is_upgraded_before_the_member_is_replaced():

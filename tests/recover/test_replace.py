@@ -120,12 +120,13 @@ def test_a_learner_does_not_hide_that_the_others_have_lost_their_quorum(own_site
     site.check_new(site.old.keys)
 
 
-def test_refuses_a_member_that_has_the_only_new_writes(new_site):
-    site = new_site
+def outvote(site, *keys):
+    """Return a stopped member that has these new keys. The others serve without them."""
     lagging, wiped, ahead = site.members
     lagging.systemctl("stop", lagging.unit)
     site.wait([wiped, ahead])
-    ahead.connect().put(b"only here", b"")
+    for key in keys:
+        ahead.connect().put(key, b"")
     ahead.crash(ahead.unit)
     lose_data(wiped)
     wiped.systemctl("start", "--no-block", wiped.unit)
@@ -134,6 +135,12 @@ def test_refuses_a_member_that_has_the_only_new_writes(new_site):
     site.wait([lagging, wiped])
     for _ in range(10):
         lagging.connect().put(b"later", b"")
+    return ahead
+
+
+def test_refuses_a_member_that_has_the_only_new_writes(new_site):
+    site = new_site
+    ahead = outvote(site, b"only here")
 
     with site.untouched():
         check_error(replace(site, ahead.name, "--yes", site.hosts), "has writes that the others lack", "--from-member")
@@ -141,6 +148,21 @@ def test_refuses_a_member_that_has_the_only_new_writes(new_site):
 
     assert "stay in its old data" in report["warnings"][0]
     assert b"only here" not in check_whole(site).keys
+
+
+def test_an_unfinished_replacement_that_would_be_refused_does_not_hide_the_way_on(new_site):
+    site, operator = new_site, Operator(new_site)
+    ahead = outvote(site, b"only here", b"saves the commit of the first")
+    words = (ahead.name, "--drop-writes", site.hosts)
+    with Coordinator(site, Point("halt", 1), *words, command="replace-member") as coordinator:
+        coordinator.kill()
+
+    done = ahead.machine.run("dcos-etcdctl", "diagnostic", "--all-members", "-w", "json")
+
+    first, *others = (one["id"] for one in json.loads(done.stdout)["findings"])
+    assert (first, "replacement-unfinished" in others) == ("own-writes", True)
+    operator.repair(ahead)
+    assert b"only here" in check_whole(site).keys
 
 
 def test_says_how_to_find_writes_that_could_not_be_compared(site):

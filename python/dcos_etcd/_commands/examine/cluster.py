@@ -14,10 +14,10 @@ from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._commands.examine.local import Examination
 from dcos_etcd._commands.examine.platforms import PlatformByHand, choose_adviser
-from dcos_etcd._commands.examine.report import Report, place_finding
+from dcos_etcd._commands.examine.report import LATER, Report, place_finding
 from dcos_etcd._commands.judge import sources
 from dcos_etcd._commands.judge.evidence import Evidence, Ids, Log, Unknown
-from dcos_etcd._commands.judge.steps import judge
+from dcos_etcd._commands.judge.steps import can_replace, judge
 from dcos_etcd._commands.recover import membership, peers
 from dcos_etcd._commands.recover.api import TIMEOUT, check_access, check_hosts, planning
 from dcos_etcd._commands.recover.hosts import OTHER_RELEASE, describe_failures
@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._calls.arguments import Duration
     from dcos_etcd._calls.job import Caller
+    from dcos_etcd._commands.judge.steps import Verdict
     from dcos_etcd._commands.recover.hosts import Access, Fleet, Host
     from dcos_etcd._commands.recover.progress import ProgressArgument
     from dcos_etcd.models import Diagnosis
@@ -130,8 +131,10 @@ class _Cluster:
         flags, host = USER_FLAGS.get(), None if main.own.peer_urls == self._here else main.own.host
         with using(flags._replace(endpoints=main.own.endpoint, login={**dict(main.controls.login), **flags.login})):
             diagnosis = Report(adviser, main.answers, by_hand).build(others, host)
-        unfinished = next((one.unfinished for one in self._found.values() if one.unfinished), None)
-        return put_first(unfinished, diagnosis) if unfinished else diagnosis
+        for name, found in self._found.items():
+            if found.unfinished:
+                return _add_unfinished(found.unfinished, owns[name], adviser.verdict, diagnosis)
+        return diagnosis
 
     def _first_hosts(self) -> list[str]:
         request = self._request
@@ -248,6 +251,14 @@ class _Cluster:
                 is_mistake = not one.name and one.host in self._found
                 is_gone = is_mistake or (self._is_gone(one) and not one.is_running)
                 yield replace(one, database=Unknown(reason), is_gone=is_gone)
+
+
+def _add_unfinished(finding: Finding, own: Evidence, verdict: Verdict, diagnosis: Diagnosis) -> Diagnosis:
+    """If `replace-member` can't go on, it refers to this diagnosis. So the steps of the judge then stay first."""
+    if finding.id == "replacement-unfinished" and verdict.steps and not can_replace(verdict.members, own):
+        first, *rest = diagnosis.findings
+        return replace(diagnosis, findings=(first, replace(finding, advice=LATER), *rest), healthy=False)
+    return put_first(finding, diagnosis)
 
 
 def _add_keys(own: Evidence, main: Examination) -> Evidence:

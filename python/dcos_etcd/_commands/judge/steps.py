@@ -102,6 +102,13 @@ def judge(members: Sequence[Evidence], *, replacing: Evidence | None = None) -> 
     return replace(verdict, steps=list(_repair(verdict, steps)) or steps or _compare_stuck(verdict))
 
 
+def can_replace(members: Sequence[Evidence], one: Evidence) -> bool:
+    """Return whether a replacement needs no step for another member first, and no choice between two histories."""
+    steps = [step for step in judge(members, replacing=one).steps if step.action != "repair"]
+    is_contested = any(isinstance(step.loss, Gap) and not step.loss.is_given_up for step in steps)
+    return bool(steps) and all(step.member is one for step in steps) and not is_contested
+
+
 def _assess(members: Sequence[Evidence], serving: Sequence[Evidence]) -> Verdict:
     problems = [found for one in members if (found := find_problem(one, members, serving))]
     problems.sort(key=lambda found: found.member is not None and found.member.is_gone)

@@ -74,7 +74,9 @@ class _Run:
             self._report("stopping")
             self._call(scene.host, "halt")
             stopped = checks.survey_again(self._fleet, self._request, scene)
+            self._fleet.caller.note = f"{name} is stopped"  # the same command would be refused again
             warnings += checks.check_writes(self._request, stopped)
+            self._set_note(has_quorum=True)
             self._may_have_writes = checks.find_loss(stopped) is not None
             self._report("exchanging")
             self._repeat(self._remove_old)
