@@ -18,8 +18,7 @@ from kubeadm.steps import (
 from recover.following import list_unconditional
 from recover.sites import check_error
 from support.machines.hosts import as_operator
-from support.machines.kubeadm.node import wait_until
-from support.waiting import repeat_until
+from support.machines.kubeadm.node import repeat_until, wait_until
 
 CONFIG = "/var/lib/kubelet/config.yaml"
 

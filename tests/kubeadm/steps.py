@@ -6,9 +6,8 @@ from types import SimpleNamespace
 
 from recover.sites import BACKUP
 from support.docs.documents import group_code_blocks
-from support.machines.kubeadm.node import ETCDCTL, SLOW, Node, wait_until
+from support.machines.kubeadm.node import ETCDCTL, SLOW, Node, repeat_until, wait_until
 from support.paths import ROOT
-from support.waiting import repeat_until
 
 EMERGENCY, KUBERNETES, RESTORE = (
     group_code_blocks(ROOT / f"docs/guide/{name}.md") for name in ("emergency", "kubernetes", "restore")

@@ -33,8 +33,11 @@ DNS = "10.96.0.10"
 SLOW = 900
 """Seconds for a command of kubeadm, or a recovery."""
 
-wait_until = partial(waiting.wait_until, timeout=300)
-"""A kubelet can pause for a minute before it asks an API server again."""
+_KUBELET_TIME = 300
+"""A kubelet can pause for a minute before it asks an API server again, and need longer to exchange a pod."""
+
+wait_until = partial(waiting.wait_until, timeout=_KUBELET_TIME)
+repeat_until = partial(waiting.repeat_until, timeout=_KUBELET_TIME)
 
 CONTAINERD = f"""\
 version = 2
