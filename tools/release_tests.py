@@ -75,6 +75,8 @@ def run_tests(release: str, arguments: list[str], *, is_whole: bool) -> bool:
         f"--expected-failures={DATA / release / 'expected-failures.txt'}",
         *(f"--ignore={name}" for name in (() if is_whole else list_unchanged(source))),
         "-Wignore::DeprecationWarning",  # old names may warn
+        # Older tests leave sockets open. The test during which the garbage collector finds them would fail.
+        "-Wignore:unclosed <socket.socket:ResourceWarning",
         "-rfE",
     ]
     command = [*OFFLINE, sys.executable, "-m", "pytest", *options, *arguments]
