@@ -5,9 +5,11 @@ The Rust tests in `src/snapshot/file/tests` flip every bit of an archive, and tr
 
 from __future__ import annotations
 
+import gzip
 import io
 import random
 import tarfile
+import zlib
 from pathlib import Path
 
 import pytest
@@ -19,13 +21,14 @@ from support.etcd.gateway import Gateway, connect, put_op
 from support.etcd.releases import find_etcd
 
 FORMATS = ["tar.gz", "tar.zst", "db"]
+GZIP_HEADER_LEN = 10
 
 
-def test_verify_and_status_do_not_change_the_file(tmp_path: Path) -> None:
+def test_verify_and_status_do_not_change_the_file(archive: Path, tmp_path: Path) -> None:
     """Compares content, modification time and directory."""
     for kind in FORMATS:
         path = tmp_path / f"snapshot.{kind}"
-        make_snapshot(path, {"/a": "1"})
+        dcos_etcd.export(archive, path)
         path.chmod(0o400)
         before = (path.read_bytes(), path.stat().st_mtime_ns, sorted(tmp_path.iterdir()))
 
@@ -55,6 +58,22 @@ def test_rejects_a_manifest_of_another_snapshot(archive: Path, tmp_path: Path) -
 
     assert "manifest-hash" in {defect.code for defect in caught.value.defects}
     assert not (tmp_path / "data").exists()
+
+
+def test_warns_of_a_complete_snapshot_that_gzip_cannot_read(archive: Path, tmp_path: Path) -> None:
+    path = tmp_path / "damaged.tar.gz"
+    whole, damaged = dcos_etcd.verify(archive), bytearray(archive.read_bytes())
+    damaged[GZIP_HEADER_LEN] ^= 1  # marks the first deflate block as the last
+    path.write_bytes(damaged)
+    with pytest.raises((gzip.BadGzipFile, zlib.error)):
+        gzip.decompress(damaged)
+
+    verified, restored = dcos_etcd.verify(path), dcos_etcd.restore(path, data_dir=tmp_path / "data")
+
+    assert not whole.warnings
+    for report in (verified, restored):
+        assert report.sha256 == whole.sha256
+        assert any("gzip and tar can't read it" in warning for warning in report.warnings)
 
 
 def save_during_lease_changes(gateway: Gateway, rng: random.Random, path: Path, cluster: Cluster) -> list[Path]:

@@ -36,6 +36,14 @@ pub(super) struct BlockIndex {
     table: BlockTable,
 }
 
+/// Whether a program that reads the archive from start to end gets past a block whose content is correct.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum BlockEnd {
+    Intact,
+    /// Damage ends the gzip stream in this block.
+    Damaged,
+}
+
 /// Decompresses blocks one after the other, and reuses its buffers.
 #[derive(Default)]
 pub(super) struct BlockDecompressor {
@@ -186,14 +194,16 @@ impl BlockIndex {
         block_number: usize,
         decompressor: &mut BlockDecompressor,
         output: &mut Vec<u8>,
-    ) -> io::Result<()> {
+    ) -> io::Result<BlockEnd> {
         let start = self.table.offsets.get(block_number).copied().unwrap_or(u64::MAX);
         decompressor.compressed.resize(usize::try_from(self.compressed_len(block_number)).unwrap_or_default(), 0);
         source.read_exact_at(&mut decompressor.compressed, start)?;
         let decompressed = decompressor.decompress(self.codec, self.raw_len(block_number), output);
         let expected_hash = self.table.blake3.get(block_number);
-        if decompressed.is_some() && expected_hash.is_some_and(|hash| **hash == *blake3::hash(output).to_hex()) {
-            return Ok(());
+        if let Some(end) = decompressed
+            && expected_hash.is_some_and(|hash| **hash == *blake3::hash(output).to_hex())
+        {
+            return Ok(end);
         }
         let message = format!("block {block_number} of the archive is damaged");
         Err(Defect::new("block-damaged", message).at_offset(start).into())
@@ -251,8 +261,9 @@ impl BlockIndex {
 impl BlockDecompressor {
     /// Decompresses `self.compressed` into `output`. Returns `None` if the compressed data is damaged, or if its
     /// uncompressed length is not `expected_len`.
-    fn decompress(&mut self, codec: Codec, expected_len: usize, output: &mut Vec<u8>) -> Option<()> {
+    fn decompress(&mut self, codec: Codec, expected_len: usize, output: &mut Vec<u8>) -> Option<BlockEnd> {
         output.resize(expected_len, 0);
+        let mut end = BlockEnd::Intact;
         let len = match codec {
             Codec::Gzip => {
                 // An empty final deflate block completes the stream, so that data after `expected_len` is noticed.
@@ -260,6 +271,9 @@ impl BlockDecompressor {
                 let gzip = self.gzip.get_or_insert_with(|| Decompress::new(false));
                 gzip.reset(false);
                 let status = gzip.decompress(&self.compressed, output, FlushDecompress::Finish).ok()?;
+                if gzip.total_in() != self.compressed.len() as u64 {
+                    end = BlockEnd::Damaged;
+                }
                 usize::try_from(gzip.total_out()).ok().filter(|_| status == Status::StreamEnd)?
             }
             Codec::Zstd => {
@@ -270,7 +284,7 @@ impl BlockDecompressor {
             }
             _ => return None,
         };
-        (len == expected_len).then_some(())
+        (len == expected_len).then_some(end)
     }
 }
 

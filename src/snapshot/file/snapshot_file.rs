@@ -12,7 +12,7 @@ use std::thread::{self, Builder};
 
 use bbolt::{FileSource, ReadAt};
 
-use super::blocks::{BlockDecompressor, BlockIndex, read_index};
+use super::blocks::{BlockDecompressor, BlockEnd, BlockIndex, read_index};
 use super::codec::Codec;
 use super::content::{Content, HEAD_LEN, describe};
 use super::decompressed_reader::DecompressedReader;
@@ -277,9 +277,10 @@ impl SnapshotFile {
             return self.unpacked(progress)?.extract(target, hashable_len, progress);
         }
         let source = &*self.source.read_ahead().unwrap_or_else(|| Arc::clone(&self.source));
+        let mut ends = BlockEnd::Intact;
         let Extracted { snapshot_len, manifest, text_after, has_other_files } = match &self.blocks {
             Some((manifest, index)) => {
-                self.extract_parallel(source, index, target, progress)?;
+                ends = self.extract_parallel(source, index, target, progress)?;
                 Extracted {
                     snapshot_len: index.snapshot_len(),
                     manifest: Some(manifest.clone()),
@@ -292,7 +293,12 @@ impl SnapshotFile {
         if has_other_files {
             self.require_single(progress)?;
         }
-        let (snapshot_len, origin) = self.trim_copy(target, snapshot_len, &text_after)?;
+        let (snapshot_len, mut origin) = self.trim_copy(target, snapshot_len, &text_after)?;
+        origin.warnings.extend((ends == BlockEnd::Damaged).then(|| {
+            "the compression of the archive is damaged, so gzip and tar can't read it; the snapshot is complete, but \
+             make a new backup"
+                .to_owned()
+        }));
         let (database_len, trailer) = read_trailer(target, snapshot_len)
             .and_then(|(database_len, trailer)| target.set_len(database_len).map(|()| (database_len, trailer)))
             .map_err(Error::io("writing the database of", &self.path))?;
@@ -312,17 +318,19 @@ impl SnapshotFile {
         self.database_file.as_ref()
     }
 
-    /// Reads and checks all blocks on several threads, in any order, and extracts the snapshot.
+    /// Reads and checks all blocks on several threads, in any order, and extracts the snapshot. Returns the worst end
+    /// of a block.
     fn extract_parallel(
         &self,
         source: &dyn ReadAt,
         index: &BlockIndex,
         target: &File,
         progress: &dyn Progress,
-    ) -> Result<()> {
+    ) -> Result<BlockEnd> {
         let threads = thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS);
         let next_block = &AtomicUsize::new(0);
-        let (sender, compressed_block_lens) = channel();
+        let (sender, blocks) = channel();
+        let mut worst_end = BlockEnd::Intact;
         let finished = thread::scope(|scope| {
             for number in 0..threads {
                 let (sender, cancel_flag) = (sender.clone(), cancel_flag());
@@ -340,17 +348,18 @@ impl SnapshotFile {
             }
             drop(sender);
             let (mut finished, mut read_len) = (0, 0);
-            // If this loop returns an error, `compressed_block_lens` is dropped. Then the threads can't send results,
-            // and stop.
-            for block_len in compressed_block_lens {
+            // If this loop returns an error, `blocks` is dropped. Then the threads can't send results, and stop.
+            for block in blocks {
+                let (compressed_len, end) = block?;
                 finished += 1;
-                read_len += block_len?;
+                read_len += compressed_len;
+                worst_end = worst_end.max(end);
                 progress.report_progress(ProgressStage::Read, read_len, Some(self.source.len()))?;
             }
             Ok(finished)
         })?;
         if finished == index.block_count() {
-            return Ok(());
+            return Ok(worst_end);
         }
         Err(Error::io("reading", &self.path)(io::Error::other("a decompression thread ended unexpectedly")))
     }
@@ -408,7 +417,7 @@ fn send_hashable_len(hashable_len: &Sender<u64>, len: u64) {
 }
 
 /// Extracts blocks until no block is left. Several threads run this function, and share the number of the next block in
-/// `next_block`. Sends the compressed length of each extracted block to `compressed_block_lens`. `path` is used only in
+/// `next_block`. Sends the compressed length and the end of each extracted block to `blocks`. `path` is used only in
 /// error messages.
 fn extract_blocks(
     source: &dyn ReadAt,
@@ -416,7 +425,7 @@ fn extract_blocks(
     index: &BlockIndex,
     next_block: &AtomicUsize,
     target: &File,
-    compressed_block_lens: &Sender<Result<u64>>,
+    blocks: &Sender<Result<(u64, BlockEnd)>>,
 ) {
     let (mut decompressor, mut block) = (BlockDecompressor::default(), Vec::new());
     loop {
@@ -425,14 +434,14 @@ fn extract_blocks(
             return;
         }
         let read = index.read_block(source, number, &mut decompressor, &mut block);
-        let extracted = read.map_err(|error| read_error(error, path)).and_then(|()| {
+        let extracted = read.map_err(|error| read_error(error, path)).and_then(|end| {
             if let Some(offset) = index.snapshot_offset(number) {
                 target.write_all_at(&block, offset).map_err(Error::io("writing the database of", path))?;
             }
-            Ok(index.compressed_len(number))
+            Ok((index.compressed_len(number), end))
         });
         let has_failed = extracted.is_err();
-        if compressed_block_lens.send(extracted).is_err() || has_failed {
+        if blocks.send(extracted).is_err() || has_failed {
             return;
         }
     }

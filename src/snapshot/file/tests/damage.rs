@@ -1,5 +1,7 @@
 //! Tests with truncated archives and flipped bits.
 
+use std::io::Read;
+
 use super::super::layout::{BLOCK_LEN, SNAPSHOT_ENTRY};
 use super::*;
 
@@ -55,6 +57,37 @@ fn rejects_every_flipped_bit_that_matters() {
         // Some bits have no effect, for example the time in the gzip header of the footer.
         assert!(harmless.len() <= 500, "{codec:?} {} {harmless:?}", harmless.len());
     }
+}
+
+/// Decompresses an archive from start to end, as other programs do.
+fn decompress_stream(codec: Codec, bytes: &[u8]) -> Option<Vec<u8>> {
+    if codec == Codec::Zstd {
+        return zstd::decode_all(bytes).ok();
+    }
+    let mut tar = Vec::new();
+    flate2::read::MultiGzDecoder::new(bytes).read_to_end(&mut tar).ok().map(|_| tar)
+}
+
+#[test]
+fn warns_of_every_accepted_flipped_bit_that_stops_other_programs() {
+    let mut warned = 0;
+    for codec in BOTH {
+        let mut bytes = archive_with_some_key_revisions(codec, &snapshot(1024));
+        let tar = decompress_stream(codec, &bytes).unwrap();
+        assert_eq!(Vec::<String>::new(), extract_bytes(&bytes).unwrap().0.origin.warnings);
+        for bit in 0..bytes.len() * 8 {
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            if let Ok((info, _)) = extract_bytes(&bytes)
+                && info.footer_warning().is_none()
+            {
+                let is_unreadable = decompress_stream(codec, &bytes).as_ref() != Some(&tar);
+                assert_eq!(is_unreadable, !info.origin.warnings.is_empty(), "{codec:?} bit {bit}");
+                warned += usize::from(is_unreadable);
+            }
+            bytes[bit / 8] ^= 1 << (bit % 8);
+        }
+    }
+    assert_ne!(0, warned);
 }
 
 #[test]
