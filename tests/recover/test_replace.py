@@ -150,6 +150,19 @@ def test_refuses_a_member_that_has_the_only_new_writes(new_site):
     assert b"only here" not in check_whole(site).keys
 
 
+def test_refuses_a_member_that_gets_the_only_new_writes_after_the_plan(new_site):
+    site, last = new_site, new_site.members[-1]
+    last.systemctl("stop", last.unit)
+    with Coordinator(site, Point("halt"), last.name, site.hosts, command="replace-member") as coordinator:
+        last.systemctl("start", last.unit)
+        site.wait(site.members)
+        outvote(site, b"only here", b"saves the commit of the first")
+        done = coordinator.finish()
+
+    error = check_error(done, "has writes that the others lack", f"{last.name} is stopped")
+    assert "repeat" not in error
+
+
 def test_an_unfinished_replacement_that_would_be_refused_does_not_hide_the_way_on(new_site):
     site, operator = new_site, Operator(new_site)
     ahead = outvote(site, b"only here", b"saves the commit of the first")
@@ -159,8 +172,9 @@ def test_an_unfinished_replacement_that_would_be_refused_does_not_hide_the_way_o
 
     done = ahead.machine.run("dcos-etcdctl", "diagnostic", "--all-members", "-w", "json")
 
-    first, *others = (one["id"] for one in json.loads(done.stdout)["findings"])
-    assert (first, "replacement-unfinished" in others) == ("own-writes", True)
+    first, *others = json.loads(done.stdout)["findings"]
+    assert (first["id"], "replacement-unfinished" in [one["id"] for one in others]) == ("own-writes", True)
+    assert first["advice"].startswith("If 'dcos-etcdctl replace-member' still runs, wait for it.")
     operator.repair(ahead)
     assert b"only here" in check_whole(site).keys
 

@@ -8,6 +8,8 @@ from dcos_etcd._machine.journal import PATH, Journal, read_journal
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Diagnosis, Finding
 
+WAIT_FOR_REPLACEMENT = "If 'dcos-etcdctl replace-member' still runs, wait for it."
+
 
 def add_recovery_finding(diagnosis: Diagnosis) -> Diagnosis:
     """Put a finding about an unfinished recovery or replacement first, and withhold the advice of critical findings."""
@@ -33,8 +35,8 @@ def _add_replacement(diagnosis: Diagnosis) -> Diagnosis:
         severity="critical",
         message=f"the replacement of {journal.name} is unfinished",
         evidence=f"{replacement.PATH}: it is in the state {journal.state}",
-        advice="If 'dcos-etcdctl replace-member' still runs, wait for it. Otherwise repeat it, and add --yes after its "
-        f"plan:\n  {Command(PROGRAM, 'replace-member', journal.name, '--host', journal.host, Need.MEMBERS)}",
+        advice=f"{WAIT_FOR_REPLACEMENT} Otherwise repeat it, and add --yes after its plan:\n"
+        f"  {Command(PROGRAM, 'replace-member', journal.name, '--host', journal.host, Need.MEMBERS)}",
     )
     return put_first(finding, diagnosis)
 

@@ -25,7 +25,7 @@ from dcos_etcd._commands.recover.planning import survey_hosts
 from dcos_etcd._commands.recover.progress import open_progress
 from dcos_etcd._commands.recover.transport import is_host
 from dcos_etcd._machine.system import is_loopback, url_hosts
-from dcos_etcd._machine.unfinished import put_first
+from dcos_etcd._machine.unfinished import WAIT_FOR_REPLACEMENT, put_first
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Finding, RecoveryProgress
 
@@ -254,9 +254,13 @@ class _Cluster:
 
 
 def _add_unfinished(finding: Finding, own: Evidence, verdict: Verdict, diagnosis: Diagnosis) -> Diagnosis:
-    """If `replace-member` can't go on, it refers to this diagnosis. So the steps of the judge then stay first."""
+    """If `replace-member` can't go on, it refers to this diagnosis. So the steps of the judge then stay first.
+
+    One that runs may still succeed, for example with `--drop-writes`.
+    """
     if finding.id == "replacement-unfinished" and verdict.steps and not can_replace(verdict.members, own):
         first, *rest = diagnosis.findings
+        first = replace(first, advice=f"{WAIT_FOR_REPLACEMENT} {first.advice}")
         return replace(diagnosis, findings=(first, replace(finding, advice=LATER), *rest), healthy=False)
     return put_first(finding, diagnosis)
 
