@@ -160,6 +160,15 @@ def test_a_replacement_can_go_on_unless_the_others_need_a_step_or_lack_its_write
     assert can_replace(members, members[-1]) is expected
 
 
+def test_a_replacement_can_not_go_on_after_it_has_shown_that_the_others_are_damaged():
+    new, *others = see("running", "running", "running")
+    new = replace(new, keys=Keys(2), revision=1, log=replace(new.log, stored=1, limit=1))
+    members = [new, *(replace(one, database="damaged", keys=Keys(1), log=replace(one.log, stored=3)) for one in others)]
+
+    assert not can_replace(members, new)
+    assert list_steps(members) == [("stop", "m3"), ("stop", "m1")]
+
+
 def test_an_older_program_is_upgraded_before_the_member_is_replaced():
     *others, lost = see("running", "running", "no data")
 

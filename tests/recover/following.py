@@ -120,6 +120,19 @@ class Operator:
         refusal = re.search(r'"([^"]+)" says which history to keep', done.stderr)
         if refusal and "--hosts" not in command and (finding := self.diagnose(member, refusal[1])):
             self.follow(member, finding)
+        if way_on := re.search(r'serves other keys\. Run "([^"]+)"', done.stderr):
+            self._keep_following(member, way_on[1])
+
+    def _keep_following(self, member, command):
+        """Repeat one diagnosis, as its advice says."""
+
+        def is_done():
+            assert len(self.steps) <= MAX_STEPS, "\n".join(["there is no way out", *self.log])
+            if finding := self.diagnose(member, command):
+                self.follow(member, finding)
+            return not finding
+
+        wait_until(is_done, self.patience + api.TIMEOUT)
 
     def _find(self, host, default):
         return next(one for one in self.site.members if host in (one.name, one.ip)) if host else default

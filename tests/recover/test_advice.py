@@ -281,6 +281,19 @@ def test_a_replacement_from_a_log_without_the_old_keys_names_the_recovery(new_si
     assert {*played.acknowledged, b"skipped by the others"} <= new_site.read().keys.keys(), played.operator.log
 
 
+def test_a_replacement_that_has_got_other_keys_is_not_advised_again(new_site: Site) -> None:
+    played = overtake_old_databases(new_site, has_equal_revisions=False)
+    first, wiped, _ = new_site.members
+    new_site.wait(new_site.members)
+
+    played.operator.follow(wiped, {"id": "key-space-mismatch", "advice": f"  dcos-etcdctl replace-member {wiped.name}"})
+    commands = played.operator.repair(wiped, first)
+
+    assert f"{wiped.name} serves other keys" in played.operator.log[0], played.operator.log
+    assert not any("replace-member" in command for command in commands[1:]), played.operator.log
+    assert {*played.acknowledged, b"skipped by the others"} <= new_site.read().keys.keys(), played.operator.log
+
+
 def test_a_partition_is_named_and_no_data_is_touched(own_site: Site) -> None:
     played, cut = Round(own_site, 0), own_site.members[2]
     played.cause("partition", [cut])

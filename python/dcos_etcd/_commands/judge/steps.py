@@ -104,6 +104,8 @@ def judge(members: Sequence[Evidence], *, replacing: Evidence | None = None) -> 
 
 def can_replace(members: Sequence[Evidence], one: Evidence) -> bool:
     """Return whether a replacement needs no step for another member first, and no choice between two histories."""
+    if not judge(members).serving:
+        return False
     steps = [step for step in judge(members, replacing=one).steps if step.action != "repair"]
     is_contested = any(isinstance(step.loss, Gap) and not step.loss.is_given_up for step in steps)
     return bool(steps) and all(step.member is one for step in steps) and not is_contested
@@ -277,6 +279,8 @@ def _without_quorum(verdict: Verdict) -> list[Step]:  # noqa: PLR0911 - a table
         return [Step("back-up", problem, survivor)]
     if survivor in writing:  # `recover` refuses a survivor that gets writes after its copy
         stopping = [one for one in writing if one is not survivor] or [survivor]
+        # The damage of a member that serves is looked for only while another one has other keys.
+        stopping.sort(key=lambda one: not one.is_damaged)
         return [Step("stop", problem, one) for one in stopping]
     ahead, uncompared = copies.find_ahead(survivor, members), copies.find_uncompared(survivor, members)
     unseen = Unknown(f"the logs of {', '.join(uncompared)} are lost, or could not be compared") if uncompared else None

@@ -243,11 +243,22 @@ class _Run:
         if proof.key_space is None:
             source, hosts = next(iter(self._scene.helpers)), ",".join(self._scene.surveys)
             way_on = Command(PROGRAM, "recover", "--from-member", source, "--salvage", "--hosts", hosts, Need.MEMBERS)
-            raise _NotYetError(
+            failure = (
                 f"{describe_failures(proof.failures)}. If only the hash of the new member differs, the log of the "
                 f'others does not lead to their keys, as after a start without a WAL. Then only "{way_on}" repairs it'
             )
+            if self._lacks_revisions():
+                self._fleet.caller.note = f'{self._scene.target.setup.name} serves other keys. Run "{DIAGNOSE}"'
+                raise RecoveryError(failure)
+            raise _NotYetError(failure)
         return proof.key_space
+
+    def _lacks_revisions(self) -> bool:
+        """After a linearizable read, the new member must have each revision that the others had in the plan."""
+        revision = self._probe().revision
+        return revision is not None and any(
+            revision < (one.status.revision or 0) for one in self._scene.others.values()
+        )
 
     def _build_report(self, new: Member, key_space: HashKv, warnings: list[str]) -> ReplacementReport:
         scene = self._scene
