@@ -212,9 +212,11 @@ def test_the_writes_in_the_wal_of_a_damaged_member_are_kept(new_site: Site) -> N
 def test_the_keys_of_a_member_that_could_not_be_compared_are_put_back(new_site: Site) -> None:
     played = Round(new_site, 0)
     longer, shorter, wiped = new_site.members
+    for member in new_site.members:  # one that runs would hear of its removal, and end again and again
+        member.systemctl("stop", member.unit)
     for member, count in ((longer, 5), (shorter, 1)):
         member.configure({"force-new-cluster": "true"})
-        member.systemctl("restart", member.unit)
+        member.systemctl("start", member.unit)
         for number in range(count):
             member.connect().put(b"%b %d" % (member.name.encode(), number), b"")
         member.configure({"force-new-cluster": None})
