@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import errno
 import io
+import re
 import signal
 import subprocess
 import sys
@@ -13,7 +14,7 @@ import pytest
 from dcos_etcd import api, cli, exceptions
 from dcos_etcd.cli._commands import put_back
 from dcos_etcd.testing import make_snapshot
-from support.command_line import environment
+from support.command_line import call_main, environment, has_crashed
 from support.fake_api import replace_api_function
 from support.faults.faulty_servers import SilentServer
 
@@ -60,15 +61,43 @@ def test_error_is_one_line_and_an_optional_hint(
     assert all(line.startswith("hint: ") and hint in line for line in rest if hint)
 
 
-def test_unexpected_exception_is_printed_with_its_traceback(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+class PanicException(BaseException):
+    """Like the class that PyO3 raises for a panic."""
+
+
+@pytest.mark.parametrize("kind", [ValueError, PanicException])
+def test_unexpected_exception_is_called_a_bug(monkeypatch, kind):
+    error = kind("a secret")
+    error.__notes__ = ["the archive x is complete"]
+    replace_api_function(monkeypatch, "backup", error)
+
+    done = call_main("backup", "x")
+
+    assert done.returncode == 1
+    assert has_crashed(done.stderr)
+    assert re.sub(r"line \d+", "line N", done.stderr) == (
+        f"dcos-etcdctl: error: this is a bug in dcos-etcd: unexpected {kind.__name__} in "
+        "dcos_etcd.cli._commands.backup, line N; the archive x is complete\n"
+        "hint: please report it, with the output of 'dcos-etcdctl --version'; --debug shows the traceback\n"
+    )
+
+
+@pytest.mark.parametrize(("flags", "variables"), [(["--debug"], {}), ([], {"ETCDCTL_DEBUG": "true"})])
+def test_debug_shows_the_traceback_of_a_bug(monkeypatch, flags, variables):
     replace_api_function(monkeypatch, "backup", ValueError("a bug"))
 
-    assert cli.main(["backup", "x"]) == 1
-    shown = capsys.readouterr().err
-    assert shown.startswith("Traceback")
-    assert shown.endswith("ValueError: a bug\n")
+    done = call_main("backup", "x", *flags, **variables)
+
+    assert done.returncode == 1
+    assert "Traceback" in done.stderr
+    assert "ValueError: a bug\ndcos-etcdctl: error: this is a bug" in done.stderr
+    assert "--debug" not in done.stderr
+
+
+def test_debug_shows_the_traceback_of_a_bug_in_the_parser(monkeypatch):
+    monkeypatch.setattr("dcos_etcd.cli._main.parse_command_line", lambda _: 1 / 0)
+
+    assert call_main("--debug", "backup", "x").stderr.startswith("Traceback")
 
 
 def test_ctrl_c_exits_130(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
@@ -143,10 +172,10 @@ def test_unexpected_exception_in_diff_exits_2(
     make_snapshot(tmp_path / "a.db", {"/a": "1"})
     monkeypatch.setattr("dcos_etcd._commands.compare.is_live_cluster", lambda _: 1 / 0)
 
-    assert cli.main(["diff", str(tmp_path / "a.db"), str(tmp_path / "a.db"), "-w", "json"]) == 2
+    assert cli.main(["diff", str(tmp_path / "a.db"), str(tmp_path / "a.db"), "-w", "json", "--debug"]) == 2
     shown = capsys.readouterr().err
     assert shown.startswith("Traceback")
-    assert shown.endswith("ZeroDivisionError: division by zero\n")
+    assert "ZeroDivisionError: division by zero\n" in shown
 
 
 @pytest.mark.parametrize(

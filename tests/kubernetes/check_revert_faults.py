@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 from dcos_etcd._servers.processes import ReservedPort
+from support.command_line import has_crashed
 from support.etcd.gateway import connect
 from support.kubernetes.accidents import manifests as make
 from support.kubernetes.accidents.manifests import apply
@@ -193,7 +194,7 @@ def test_a_signal_halfway(scene, tmp_path, ending) -> None:
         assert process.returncode in {-ending, 128 + ending}, printed
         assert pids
         assert wait_until_ended(pids)
-        assert "Traceback" not in printed
+        assert not has_crashed(printed)
         if ending != signal.SIGKILL:
             assert "1 object written so far; the same command with --revisions " in printed
         webhook.release.set()

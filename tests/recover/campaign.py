@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING
 from recover.coordinators import Coordinator, Point
 from recover.replacing import replace
 from recover.sites import lose_data
+from support.command_line import has_crashed
 from support.docs.documents import group_code_blocks
 from support.etcd.gateway import GatewayError, encode_base64
 from support.machines.hosts import TEMPORARY
@@ -235,7 +236,7 @@ class Round:
     def _read(self, done: CompletedProcess[str]) -> CompletedProcess[str]:
         """Add up the loss that a command names after it has acted. Its plan counts only for an earlier recovery."""
         self.log.append(f"{done.stdout}{done.stderr}exit status {done.returncode}")
-        assert "Traceback" not in done.stderr, self.log
+        assert not has_crashed(done.stderr), self.log
         report = "".join(re.findall(r"(?m)^lost revisions:.*", done.stdout)[1:]) or done.stderr.partition("error: ")[2]
         counts = re.findall(r"(?:at most|has lost up to) (\d+)", report)
         self.named_loss += float("inf") if "the history of" in report else max(map(int, counts), default=0)

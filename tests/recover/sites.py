@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import pytest
 
+from support.command_line import has_crashed
 from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS, run_until_accepted
 from support.etcd.gateway import GatewayError
 from support.etcd.releases import LINES
@@ -86,7 +87,7 @@ def build_command(host: Host, *words: str | Path) -> list[str | Path]:
 def check_error(done: CompletedProcess[str], *texts: str) -> str:
     """Check that a command has failed with one error that contains these texts, and return the error."""
     errors = [line for line in done.stderr.splitlines() if line.startswith("dcos-etcdctl: error: ")]
-    assert (done.returncode != 0, len(errors), "Traceback" in done.stderr) == (True, 1, False), done.stderr
+    assert (done.returncode != 0, len(errors), has_crashed(done.stderr)) == (True, 1, False), done.stderr
     error = done.stderr[done.stderr.index(errors[0]) :]
     for text in texts:
         assert text in error, error

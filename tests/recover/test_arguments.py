@@ -91,3 +91,15 @@ def test_program_that_is_no_agent(backup: Path, tmp_path: Path, code: str, messa
     assert line.startswith("dcos-etcdctl: error: m1: ")
     assert message in line
     assert line.endswith("nothing was changed")
+
+
+def test_a_bug_in_the_agent_has_a_traceback_only_with_debug(backup, tmp_path):
+    code = "from dcos_etcd._commands.recover import agent\nagent.Agent.on_hello = lambda *_, **__: 1 / 0\nagent.serve()"
+    arguments = ["recover", backup, "--hosts=m1", "--ssh", write_program(tmp_path / "ssh", code)]
+
+    short, long = call_main(*arguments), call_main(*arguments, "--debug")
+
+    assert short.returncode == long.returncode == 1
+    assert "this is a bug in dcos-etcd: unexpected ZeroDivisionError" in short.stderr
+    assert "Traceback" not in short.stderr
+    assert "DEBUG [agent] Traceback" in long.stderr

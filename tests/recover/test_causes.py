@@ -12,6 +12,7 @@ import pytest
 from recover.following import Operator
 from recover.replacing import break_database, check_whole
 from recover.sites import lose_data, on_sites
+from support.command_line import has_crashed
 from support.etcd.diagnosing import run_until_accepted
 from support.etcd.releases import find_etcd
 from support.machines.hosts import as_operator
@@ -22,7 +23,7 @@ NOISE = ("slow-read", "disk-slow")
 
 def diagnose(member):
     done = member.machine.run("dcos-etcdctl", "diagnostic", "-w", "json", "--command-timeout=2s", "--dial-timeout=2s")
-    assert "Traceback" not in done.stderr, done.stderr
+    assert not has_crashed(done.stderr), done.stderr
     report = json.loads(done.stdout)
     assert done.returncode == (0 if report["healthy"] else 1)
     return [one for one in report["findings"] if one["id"] not in NOISE]

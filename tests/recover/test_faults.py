@@ -8,6 +8,7 @@ import pytest
 
 from recover.coordinators import Coordinator, Point, kill_at
 from recover.sites import BACKUP, SAVED, Member, Site, check_error, list_sides
+from support.command_line import has_crashed
 from support.waiting import wait_until
 
 
@@ -53,7 +54,7 @@ def test_ctrl_c_does_not_leave_etcd_stopped(site: Site) -> None:
         coordinator.send_signal(signal.SIGINT)
         done = coordinator.finish()
 
-    assert "Traceback" not in done.stderr
+    assert not has_crashed(done.stderr)
     site.wait()
     site.check_new()
 

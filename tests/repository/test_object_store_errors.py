@@ -30,7 +30,8 @@ from support.stores.object_stores import BUCKET, S3Server
 from support.waiting import wait_for_time_between_changes, wait_until
 
 FALSE_CLAIMS = re.compile(
-    "Traceback|is damaged|incomplete|not an etcd snapshot|can't be restored|exists already|another cluster:.*and not"
+    "Traceback|this is a bug|"
+    "is damaged|incomplete|not an etcd snapshot|can't be restored|exists already|another cluster:.*and not"
 )
 """No output may say this about the sample repository."""
 

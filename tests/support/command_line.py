@@ -17,6 +17,11 @@ from support.paths import TESTS
 from support.stores.cloud_settings import isolate
 
 
+def has_crashed(output: str) -> bool:
+    """Return whether the output of a command shows an unexpected exception."""
+    return "this is a bug" in output or "Traceback" in output
+
+
 def run(*arguments: str | os.PathLike[str], **options: Any) -> subprocess.CompletedProcess[str]:
     """Run `dcos-etcdctl` in a separate process, as a shell does, and return its output and exit status."""
     command = [sys.executable, "-m", "dcos_etcd", *arguments]

@@ -105,7 +105,7 @@ def test_flags_and_arguments(command, cluster, repository, closed, capfd):
 
             output = call_main(command, *flags, "--", *positionals).stderr + capfd.readouterr().err
 
-            assert not re.search("Traceback|panic", output), (name, value[:50], output)
+            assert not re.search("Traceback|this is a bug|panic", output), (name, value[:50], output)
 
 
 @pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")

@@ -24,8 +24,8 @@ ROOT = "dcos_etcd"
 # The logger for settings of other tools that are not followed.
 _SETTINGS = f"{ROOT}.storage.settings"
 
-# The level WARNING of `logging`.
-_WARNING = 30
+# Levels of `logging`.
+_DEBUG, _INFO, _WARNING = 10, 20, 30
 
 # The functions that get the messages of `_SETTINGS`, with or without `logging`.
 _listeners: list[Callable[[str], None]] = []
@@ -112,11 +112,15 @@ def reporting_settings(report: Callable[[str], None]) -> Generator[None]:
         _listeners.remove(listener)
 
 
-def info(topic: str, message: str) -> None:
+def _log(level: int, topic: str, message: str) -> None:
     """Log a message of the Python code, after the waiting records of the core."""
     if "logging" in sys.modules:
         forward_records()
-        _root_logger().getChild(topic).info("%s", message, stacklevel=2)
+        _root_logger().getChild(topic).log(level, "%s", message, stacklevel=2)
+
+
+debug = functools.partial(_log, _DEBUG)
+info = functools.partial(_log, _INFO)
 
 
 @contextmanager

@@ -19,6 +19,7 @@ from dcos_etcd.cli._output import (
     BROKEN_PIPE,
     FAILED,
     INTERRUPTED,
+    IS_DEBUG,
     IS_QUIET,
     OUTCOME,
     Failure,
@@ -109,6 +110,7 @@ def _escape_char(error: UnicodeError) -> tuple[str | bytes, int]:
 
 def _run(arguments: Sequence[str], stack: ExitStack) -> int:
     failure_status = FAILED
+    IS_DEBUG.set("--debug" in arguments)  # for a bug in the parser
     try:
         try:
             flags = _parse_flags(arguments, stack)
@@ -117,6 +119,7 @@ def _run(arguments: Sequence[str], stack: ExitStack) -> int:
             outcome.is_json = getattr(flags, "write_out", None) == "json"
             outcome.has_archive = flags.spec.writes_archive and flags.path == "-"
             outcome.failed_report = flags.spec.failed_report
+            IS_DEBUG.set(flags.debug)
             IS_QUIET.set(flags.quiet)
             USER_FLAGS.set(read_user_flags(flags))
             print_warnings(flags.given.warnings)
@@ -136,9 +139,9 @@ def _run(arguments: Sequence[str], stack: ExitStack) -> int:
                 current_outcome().failure = Failure(stop, "terminated")
         # stdout is flushed before the program exits, so that a full disk is reported as an error of the command.
         end_output(status)
-    except BrokenPipeError:
+    except (BrokenPipeError, KeyboardInterrupt, SystemExit):
         raise
-    except Exception as error:  # noqa: BLE001 - a bug is printed with its traceback
+    except BaseException as error:  # noqa: BLE001 - a panic of the core is no `Exception`
         return max(failure_status, report_error(error))
     else:
         return status

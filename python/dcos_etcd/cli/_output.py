@@ -26,6 +26,9 @@ BROKEN_PIPE = 141  # 128 + SIGPIPE
 IS_QUIET = ContextVar("IS_QUIET", default=False)
 """True if the running command prints no report, warnings and progress (`--quiet`)."""
 
+IS_DEBUG = ContextVar("IS_DEBUG", default=False)
+"""True if a bug is printed with its traceback (`--debug`)."""
+
 
 class UsageError(Exception):
     """An invalid command line or environment variable. The program exits with status 2."""
@@ -104,7 +107,7 @@ def would(action: str) -> None:
         print_stderr("dry run", f"would {action}")
 
 
-def describe_error(error: Exception) -> tuple[str, str | None] | None:
+def describe_error(error: BaseException) -> tuple[str, str | None] | None:
     """Return the message and the hint that the command line prints for an error.
 
     Return `None` for an unexpected exception, which is a bug.
@@ -123,18 +126,25 @@ def describe_error(error: Exception) -> tuple[str, str | None] | None:
     return None
 
 
-def report_error(error: Exception) -> int:
-    """Print an error and its hint to stderr, and return the exit status.
-
-    An unexpected exception, which is a bug, is printed with its traceback.
-    """
+def report_error(error: BaseException) -> int:
+    """Print an error and its hint to stderr, and return the exit status."""
     message_and_hint = describe_error(error)
     if message_and_hint is None:
-        sys.excepthook(type(error), error, error.__traceback__)
-        current_outcome().failure = Failure(error, f"a bug: {type(error).__name__}; stderr has the traceback")
+        _print_bug(error)
         return FAILED
     print_error(error, *message_and_hint)
     return USAGE if isinstance(error, (UsageError, InvalidArgumentError)) else FAILED
+
+
+def _print_bug(error: BaseException) -> None:
+    from dcos_etcd._base.bugs import describe_bug  # noqa: PLC0415 - the import of `traceback` is slow
+
+    hint = f"please report it, with the output of '{PROGRAM} --version'"
+    if IS_DEBUG.get():
+        sys.excepthook(type(error), error, error.__traceback__)
+    else:
+        hint += "; --debug shows the traceback"
+    print_error(error, describe_bug(error), hint)
 
 
 def print_error(cause: BaseException | type[BaseException], message: str, hint: str | None = None) -> None:

@@ -46,7 +46,7 @@ def with_ping(run: Callable[[argparse.Namespace], str | None]) -> Callable[[argp
         except (KeyboardInterrupt, SystemExit) as stop:
             _ping(flags.ping_url, "; ".join(("stopped by a signal", *get_notes(stop))))
             raise
-        except Exception as error:
+        except BaseException as error:  # a panic of the core is no `Exception`
             message, _ = describe_error(error) or (type(error).__name__, None)
             _ping(flags.ping_url, message)
             raise

@@ -14,6 +14,7 @@ import pytest
 
 from dcos.machines.procedures import ARCHIVE
 from dcos_etcd.testing import NotReadyError
+from support.command_line import has_crashed
 from support.faults.kill_points import TracedCommand, pick_evenly
 from support.file_trees import read_tree
 from support.machines.bed import BACKUPS, CLUSTER_STATE, DATA_DIR, NODES, STATE, DcosTestBed, Master, copy_tree
@@ -152,7 +153,7 @@ def test_full_disk_changes_nothing(target: MasterToKill) -> None:
         statuses.append(report["status"])
         if report["status"] != 0:
             assert "No space left on device" in errors
-            assert "Traceback" not in errors
+            assert not has_crashed(errors)
             assert read_tree(target.master.path(STATE)) == before
             target.master.run_cli_checked("restore", ARCHIVE)
         # With the status 0, the restore did not need more space after this step.

@@ -18,6 +18,7 @@ from dataclasses import replace
 from typing import IO, TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._base.bugs import describe_bug
 from dcos_etcd._base.output.commands import using
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import run_quietly, run_task
@@ -99,7 +100,7 @@ class Agent:
             except ChannelLostError:
                 raise
             except Exception as error:  # noqa: BLE001 - the coordinator reports it
-                self._channel.send({"error": _describe(error)})
+                self._channel.send(_describe(error))
             else:
                 is_raw = isinstance(result, bytes)
                 self._channel.send({"result": None if is_raw else result}, result if is_raw else b"")
@@ -365,9 +366,9 @@ class Agent:
             self._files.close()
 
 
-def _describe(error: Exception) -> str:
+def _describe(error: Exception) -> Message:
     if isinstance(error, EtcdError):
-        return error.message
+        return {"error": error.message}
     if isinstance(error, OSError) and error.strerror:
-        return f"{error.filename}: {error.strerror}" if error.filename else error.strerror
-    return f"a bug in the agent: {''.join(traceback.format_exception(error))}"
+        return {"error": f"{error.filename}: {error.strerror}" if error.filename else error.strerror}
+    return {"error": describe_bug(error), "traceback": "".join(traceback.format_exception(error))}

@@ -20,6 +20,7 @@ from dcos_etcd._base.output.commands import (
     Command,
 )
 from dcos_etcd._base.output.options import option
+from dcos_etcd._calls import log
 from dcos_etcd._commands.recover.transport import SSH_FAILED, is_refusal
 from dcos_etcd._commands.recover.wire import CHUNK_SIZE, LEVEL, PROTOCOL, Channel, ChannelLostError, choose_silence
 from dcos_etcd.exceptions import RecoveryError
@@ -123,6 +124,8 @@ class Host:
         while True:
             answer, data = self._channel.receive(self._caller.check, skip_text=name == "hello")
             if "error" in answer:
+                for line in str(answer.get("traceback", "")).splitlines():
+                    log.debug("agent", line)
                 raise RecoveryError(str(answer["error"]))
             if "result" in answer:
                 return data or answer["result"]

@@ -95,7 +95,8 @@ options:
   --version        print the version and exit
   --env-file FILE  read variables from FILE, such as /etc/backup-etcd.env
   -v, --verbose    log endpoints, retries, chosen files and times to stderr
-  --debug          also log each request; keys, values and secrets are left out
+  --debug          also log each request, without keys, values and secrets, and
+                   show the traceback of a bug
 
 {_COMMAND_LINES}
 

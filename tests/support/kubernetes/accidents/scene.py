@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from support.command_line import has_crashed
 from support.etcd.gateway import connect
 from support.etcd.recording import Recorder, record
 from support.kubernetes.accidents.kubectl import CountedKubectl
@@ -57,7 +58,7 @@ class Scene:
         )
         output = f"{shlex.join(map(str, command))}\n{done.stdout}{done.stderr}"
         assert done.returncode == status, output
-        assert "Traceback" not in done.stderr, output
+        assert not has_crashed(done.stderr), output
         return done
 
     def run_advice(self, command: str, *flags: str, status: int = 0) -> subprocess.CompletedProcess[str]:
