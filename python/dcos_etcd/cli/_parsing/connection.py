@@ -126,7 +126,7 @@ def read_user_flags(flags: argparse.Namespace, found: Mapping[str, Any] | None =
         path=given("path") or "PATH",
         identities=tuple(given("identity") or ()),
         env_files=tuple(dict.fromkeys(flags.env_files)),
-        endpoints=",".join(found["endpoints"] if found else given("endpoints") or ()),
+        endpoints=",".join(found.get("endpoints", ()) if found else given("endpoints") or ()),
         login={name: value if value is True else os.fspath(value) for name, value in login.items() if value},
         # `recover` finds the certificates on the members.
         members=(f"--user={user}",) if user else (),
