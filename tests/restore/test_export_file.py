@@ -37,7 +37,7 @@ def past(tmp_path_factory):
         gateway.put(b"/app/a", b"1")
         gateway.put(b"/locks/a", b"held", gateway.grant_lease(3600))
         with record(directory / "repo", cluster.endpoints) as recorder:
-            gateway.put(b"/app/a", b"2")
+            recorder.wait_for(gateway.put(b"/app/a", b"2"))
             time = wait_for_time_between_changes(cluster)
             gateway.put(b"/other", b"3")
             recorder.wait_for(gateway.transact([delete_op(b"/app/a")]))

@@ -51,7 +51,11 @@ def count_requests(member: Member, method: str) -> int:
 
 
 def wait_for_time_between_changes(cluster: Cluster) -> datetime:
-    """Returns a time for `at` that is after all changes that are already recorded, and before all later ones."""
+    """Returns a time for `at` that is after all changes that are already recorded, and before all later ones.
+
+    A change has the time at which the recorder receives it, which can be in a later second than the write. So first
+    wait until the last write is recorded.
+    """
 
     def count_reads() -> int:
         return sum(count_requests(member, "Range") for member in cluster.members)
