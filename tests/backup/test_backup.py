@@ -22,7 +22,7 @@ from support.command_line import call_main, cluster_flags, environment
 from support.etcd.background_writer import BackgroundWriter
 from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
 from support.etcd.flags import QUICK_START
-from support.etcd.releases import LINES, find_etcd
+from support.etcd.releases import LINES, NEWEST, find_etcd
 from support.etcd.sample_cluster import wait_for_versions
 from support.etcd.trailer import HASH_LEN
 from support.faults.faulty_servers import DisconnectingProxy
@@ -31,7 +31,7 @@ from support.waiting import TIMEOUT
 SUFFIXES = (".tar.gz", ".tar.zst")
 
 
-@pytest.fixture(scope="module", params=[LINES[0], LINES[-1]])
+@pytest.fixture(scope="module", params=[LINES[0], NEWEST])
 def small_cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """A voting member with some keys, and a learner. Tests must not write to them.
 

@@ -49,7 +49,7 @@ def test_backup_verify_restore_and_diagnose(tmp_path: Path) -> None:
 
 
 def test_tls_flags_and_variables(tmp_path: Path) -> None:
-    with Cluster(1, "3.7", tls=True, directory=tmp_path / "cluster", extra_args=QUICK_START) as cluster:
+    with Cluster(1, tls=True, directory=tmp_path / "cluster", extra_args=QUICK_START) as cluster:
         tls = cluster.access["tls"]
         variables = {"ETCDCTL_CACERT": str(tls.cacert), "ETCDCTL_CERT": str(tls.cert), "ETCDCTL_KEY": str(tls.key)}
         bare = cluster.endpoints[0].removeprefix("https://")

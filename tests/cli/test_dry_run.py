@@ -17,7 +17,7 @@ from support.stores.fake_backups import add_fake_backup
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(1, "3.6", extra_args=QUICK_START) as cluster:
+    with Cluster(1, extra_args=QUICK_START) as cluster:
         yield cluster
 
 

@@ -53,7 +53,7 @@ FORMATTED = [command for command in COMMANDS if command not in WITHOUT_FORMAT]
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(1, "3.6", extra_args=QUICK_START) as cluster:
+    with Cluster(1, extra_args=QUICK_START) as cluster:
         cluster.etcdctl("put", "/app/a", "old")
         cluster.etcdctl("put", "/app/a", "new")
         yield cluster

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd._servers.processes import ReservedPort, spawn_process
 from support.command_line import call_main, environment
 from support.etcd.flags import QUICK_START
-from support.etcd.releases import find_etcd
+from support.etcd.releases import NEWEST, find_etcd
 from support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ class Server:
 
 
 @contextmanager
-def serve(directory: Path, urls: str, *flags: str, release: str = "3.6") -> Iterator[Server]:
+def serve(directory: Path, urls: str, *flags: str, release: str = NEWEST) -> Iterator[Server]:
     """Run etcd in `directory`, with its data in `data`. `{port}` in `urls` is a free port."""
     with ExitStack() as stack:
         client, peer = ReservedPort(), ReservedPort()

@@ -18,7 +18,7 @@ from support.etcd.diagnosing import ALLOW_EARLY_RECONFIG, LONG_TIMEOUT_FLAGS
 from support.etcd.flags import QUICK_START, STABLE_LEADER
 from support.etcd.gateway import connect, hash_members, wait_until_writes_are_applied
 from support.etcd.recording import record
-from support.etcd.releases import LINES
+from support.etcd.releases import LINES, prefer
 from support.faults.small_disk import mount_tmpfs
 from support.processes import pause_process
 from support.waiting import wait_until
@@ -31,7 +31,7 @@ PATIENT = {"dial_timeout": 60, "command_timeout": 60}
 
 @pytest.fixture
 def start(etcd_cluster):
-    def start(members=1, version="3.6", *flags, **options):
+    def start(members=1, version=None, *flags, **options):
         timing = QUICK_START if members == 1 else STABLE_LEADER
         cluster = etcd_cluster(members, version, extra_args=[*timing, *ALLOW_EARLY_RECONFIG, *flags], **options)
         cluster.start()
@@ -94,7 +94,7 @@ def test_a_full_database_takes_writes_again(version, etcd_cluster):
 
 def test_the_alarm_stays_if_live_keys_fill_the_quota(etcd_cluster):
     keys = {"/app/small/a": "value"} | {f"/app/large/{number}": LARGE for number in range(10)}
-    cluster = start_full(etcd_cluster, 1, "3.5", keys)
+    cluster = start_full(etcd_cluster, 1, prefer("3.5"), keys)
 
     report = asyncio.run(aio.defrag(compact=True, **cluster.access | PATIENT))
 
@@ -116,7 +116,7 @@ def test_a_member_with_little_to_gain_is_skipped(start):
 
 
 def test_a_kill_at_each_step_is_ended_by_the_same_command(etcd_cluster):
-    cluster = start_full(etcd_cluster, 3, "3.6", VERSIONS)
+    cluster = start_full(etcd_cluster, 3, None, VERSIONS)
     keys = connect(cluster).read_keys()
     flags = [*cluster_flags(cluster.access), *LONG_TIMEOUT_FLAGS, "--compact", "--yes"]
 
@@ -158,7 +158,7 @@ def test_it_stops_when_a_member_is_down(start, monkeypatch):
 
 
 def test_a_learner_is_skipped(start):
-    cluster = start(1, "3.5")
+    cluster = start(1, prefer("3.5"))
     learner = cluster.add_member(learner=True)
 
     report = dcos_etcd.defrag(cluster.endpoints[0], **PATIENT)

@@ -8,7 +8,6 @@ import shlex
 
 import pytest
 import yaml
-from IPython.core.formatters import DisplayFormatter
 
 import dcos_etcd
 from dcos_etcd.exceptions import IncompleteManifestsError
@@ -171,7 +170,7 @@ def test_a_notebook_saves_no_value_of_a_secret(stored) -> None:
         results = [cluster.manifests(namespace="shop"), cluster.list("secrets", namespace="shop")]
 
     for result in results:
-        outputs, _ = DisplayFormatter().format(result)
+        outputs, _ = pytest.importorskip("IPython.core.formatters").DisplayFormatter().format(result)
         assert password in json.dumps(result)
         assert outputs.keys() == {"text/plain", "text/html"}
         assert all("web-token" in text and password not in text for text in (*outputs.values(), str(result)))

@@ -9,7 +9,6 @@ from importlib import import_module
 from types import SimpleNamespace
 
 import pytest
-from matplotlib.figure import Figure
 
 import dcos_etcd
 from dcos_etcd import aio
@@ -84,6 +83,7 @@ def test_old_exceptions_catch_errors_and_take_their_attributes(snapshot, tmp_pat
 
 
 def test_old_members_of_a_snapshot(snapshot):
+    new_figure = pytest.importorskip("matplotlib.figure").Figure
     with dcos_etcd.open(snapshot) as opened:
         with warns("at_revision"):
             assert opened.at(revision=2)["/a/1"].value == b"old"
@@ -96,8 +96,8 @@ def test_old_members_of_a_snapshot(snapshot):
     assert isinstance(stats.largest[0], figure)
     assert stats.most_rewritten[0] == figure(key=b"/a/1", figure=2)
     with warns("max_prefix_bars"):
-        old = stats.plot(Figure().subplots(), most=1)
-    assert len(old.patches) == len(stats.plot(Figure().subplots(), max_prefix_bars=1).patches)
+        old = stats.plot(new_figure().subplots(), most=1)
+    assert len(old.patches) == len(stats.plot(new_figure().subplots(), max_prefix_bars=1).patches)
     with warns("has_all_different_keys"):
         assert dcos_etcd.compare(snapshot, snapshot, revision_a=2, limit=1).complete is False
 

@@ -14,7 +14,6 @@ import pytest
 from dcos_etcd.testing import Cluster
 from support.command_line import environment
 from support.etcd.flags import QUICK_START
-from support.etcd.releases import find_etcd
 
 RELEASES = Path(__file__).parent / "releases"
 PROGRAMS = sorted(path for path in RELEASES.glob("*/programs/*") if path.suffix in {".py", ".sh"})
@@ -39,7 +38,7 @@ def variables(tmp_path_factory):
             self.send_error(403)
 
     with (
-        Cluster(1, binaries=find_etcd("3.5"), extra_args=QUICK_START) as cluster,
+        Cluster(1, extra_args=QUICK_START) as cluster,
         HTTPServer(("127.0.0.1", 0), Store) as store,
         socket.socket() as dead,
     ):

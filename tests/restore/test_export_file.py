@@ -18,7 +18,7 @@ from support.command_line import call_main
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect, delete_op, hash_members
 from support.etcd.recording import record
-from support.etcd.releases import LINES
+from support.etcd.releases import LINES, prefer
 from support.faults.small_disk import mount_tmpfs
 from support.stores.age import KEYS
 from support.waiting import wait_for_time_between_changes
@@ -32,7 +32,7 @@ BUMP = {"bump_revision": 1000, "mark_compacted": True}
 def past(tmp_path_factory):
     """A repository, its last backup, a damaged member, and a time. Only the recorder has the revisions 4 to 6."""
     directory = tmp_path_factory.mktemp("past")
-    with Cluster(1, "3.5", extra_args=QUICK_START) as cluster:
+    with Cluster(1, prefer("3.5"), extra_args=QUICK_START) as cluster:
         gateway = connect(cluster)
         gateway.put(b"/app/a", b"1")
         gateway.put(b"/locks/a", b"held", gateway.grant_lease(3600))

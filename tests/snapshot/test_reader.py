@@ -29,10 +29,8 @@ from dcos_etcd import (
 from dcos_etcd.testing import make_snapshot
 from oracle import bbolt
 from support.command_line import call_main, run_program
-from support.etcd.releases import LINES
+from support.etcd.releases import LINES, NEWEST
 from support.etcd.sample_cluster import SampleSnapshot
-
-LINE = "3.6"
 
 
 @pytest.fixture(params=LINES)
@@ -43,7 +41,7 @@ def sample_of_each_line(request: pytest.FixtureRequest, source: Callable[[str], 
 
 @pytest.fixture
 def sample(source: Callable[[str], SampleSnapshot]) -> SampleSnapshot:
-    return source(LINE)
+    return source(NEWEST)
 
 
 def test_snapshot_contains_the_data_of_the_cluster(sample_of_each_line: SampleSnapshot) -> None:
