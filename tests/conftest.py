@@ -24,6 +24,7 @@ from support.etcd.flags import GO_VARIABLES
 from support.etcd.releases import SUFFIXES, find_etcd
 from support.etcd.sample_cluster import SampleSnapshot, make_sample_snapshot
 from support.faults.faulty_servers import SilentServer
+from support.paths import TESTS
 from support.shared_files import SharedFiles
 from support.stores.cloud_settings import isolate
 
@@ -35,13 +36,16 @@ if TYPE_CHECKING:
     from support.workers import WorkerScheduling
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--suite", choices=suites.SUITES, help="run only the tests of this suite; see tests/suites")
+    parser.addoption("--not-suite", choices=suites.SUITES, help="leave out the tests that this suite has too")
+
+
 def pytest_configure(config: pytest.Config) -> None:
     # Background jobs of a shell ignore SIGINT. With a handler here, child processes do not inherit this.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     config.addinivalue_line("markers", "damages: the test leaves databases that it damaged on purpose")
     config.addinivalue_line("markers", "any_store: the test runs with each server in $DCOS_ETCD_TEST_STORES")
-    for name, meaning in suites.MARKS.items():
-        config.addinivalue_line("markers", f"{name}: {meaning}")
     # With PYTHONDONTWRITEBYTECODE, every command that a test runs would compile the package again.
     compileall.compile_dir(dcos_etcd.__path__[0], quiet=2)
     refuse_unknown_keys()
@@ -77,9 +81,20 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         metafunc.parametrize("object_store_server", stores, indirect=True)
 
 
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    if (suite := config.getoption("suite")) and collection_path.match("test_*.py"):
+        return not suites.needs_file(suite, str(collection_path.relative_to(TESTS))) or None
+    return None
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    suites.add_marks(config, items)
+    if config.args_source == config.ArgsSource.TESTPATHS and not config.getoption("lf", default=False):
+        suites.check_entries(items)
+    if suite := config.getoption("suite"):
+        items[:] = [item for item in items if suites.has_test(suite, item)]
+    if suite := config.getoption("not_suite"):
+        items[:] = [item for item in items if not suites.has_test(suite, item)]
 
 
 MISSING_ETCD = re.compile(r"(no etcd \S+) in .*", re.DOTALL)
@@ -101,8 +116,6 @@ pytest_runtest_setup = pytest_runtest_call
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Lists each reason for skipped tests once."""
-    reports = (one for group in terminalreporter.stats.values() for one in group)
-    suites.update_slow_list([one for one in reports if isinstance(one, pytest.TestReport)])
     skipped = terminalreporter.stats.get("skipped", [])
     reasons = Counter(MISSING_ETCD.sub(r"\1: run make etcd-binaries", report.longrepr[2]) for report in skipped)
     if reasons:
@@ -123,7 +136,7 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> WorkerSch
 @pytest.fixture(scope="session")
 def member() -> Iterator[Cluster]:
     """A member with 40 MB of keys: many messages, and more than a small disk holds. Tests must not write to it."""
-    cluster = Cluster(members=1, version="3.5.1")
+    cluster = Cluster(members=1)
     cluster.restore({f"/{number}": random.Random(number).randbytes(500_000).hex() for number in range(40)})
     with cluster:
         yield cluster

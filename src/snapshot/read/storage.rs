@@ -262,6 +262,7 @@ mod tests {
     ];
 
     #[test]
+    #[ignore = "make test-long"]
     fn extracts_an_archive_only_if_its_pages_are_scattered() {
         let ordered = open(&make_archive(&SNAPSHOT));
         for read_all_keys in LONG_READS {
@@ -292,6 +293,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "make test-long"]
     fn repeats_a_cancelled_extraction() {
         let store = open(&SCATTERED_ARCHIVE);
 
@@ -302,6 +304,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "make test-long"]
     fn continues_in_place_if_the_extraction_fails() {
         // The damaged byte is in the table of key revisions, which only the extraction reads. The table is followed by
         // the manifest, which has less than 10,000 bytes.
