@@ -17,7 +17,8 @@ import re
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from dcos_etcd.testing import Cluster, EtcdBinaries
@@ -85,32 +86,64 @@ def list_change_files(repository: str) -> dict[Path, range]:
     return {path: range(int(found[1]), int(found[2]) + 1) for path, found in matches.items() if found}
 
 
-def record(release: Release, repository: str, writes: int, *flags: str) -> None:
-    """Records some writes, a compaction and a deletion, each in its own change file."""
+@contextmanager
+def recording(release: Release, repository: str, *flags: str) -> Iterator[Callable[..., None]]:
+    """Runs the recorder. Yields a function that runs etcdctl, and waits for the change file."""
 
     def change(*arguments: str) -> None:
+        known = list_change_files(repository).keys()
         revision = json.loads(release.etcdctl(*arguments, "--write-out=json"))["header"]["revision"]
-        wait_until(lambda: any(revision in revisions for revisions in list_change_files(repository).values()))
+        # After a restore, an older file can have the same revision.
+        wait_until(
+            lambda: any(revision in found for path, found in list_change_files(repository).items() if path not in known)
+        )
 
+    backups = set(Path(repository).glob("snapshots/*.json"))
     command = [release.program, "archive", repository, "--max-delay=10ms", *release.flags, *flags]
     with subprocess.Popen(command) as recorder:
         try:
-            wait_until(lambda: list(Path(repository).glob("snapshots/*.json")))
-            release.note_keys()
-            for number in range(writes):
-                change("put", f"/recorded/{number % 3}", str(number))
-            release.etcdctl("compact", str(release.note_keys() - 1), "--physical")
-            change("put", "/rewritten", repository)
-            change("del", "/recorded/0")
-            release.note_keys()
+            wait_until(lambda: set(Path(repository).glob("snapshots/*.json")) - backups)
+            yield change
         finally:
             recorder.terminate()
     assert recorder.returncode == 0
+
+
+def record(release: Release, repository: str, writes: int, *flags: str) -> None:
+    """Records some writes, a compaction and a deletion, each in its own change file."""
+    with recording(release, repository, *flags) as change:
+        release.note_keys()
+        for number in range(writes):
+            change("put", f"/recorded/{number % 3}", str(number))
+        release.etcdctl("compact", str(release.note_keys() - 1), "--physical")
+        change("put", "/rewritten", repository)
+        change("del", "/recorded/0")
+        release.note_keys()
     # `prune` would delete the files that a merged file contains, but only after ten minutes.
     files = list_change_files(repository)
     for path, revisions in files.items():
         if any(set(revisions) < set(other) for other in files.values()):
             path.unlink()
+
+
+def record_histories(release: Release, repository: str) -> None:
+    """Records two histories of an empty cluster, which part after revision 2. The second reverts revision 4."""
+    with recording(release, repository) as change:
+        for value in ("common", "old", "old", "old"):
+            change("put", "/app/key", value)
+    release.cluster.remove_data()
+    # Of two histories that share a second, neither is the later one.
+    time.sleep(2)
+    restored_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+    flags = [flag for flag in release.cluster.members[0].restore_flags if "-token" not in flag]
+    release.run("restore", repository, "--revision=2", *flags)
+    release.cluster.start()
+    with recording(release, repository) as change:
+        change("put", "/app/key", "new")
+        change("del", "/app/key")
+        release.run("revert", repository, "--revisions=4", f"--since={restored_at}", "--yes", *release.flags)
+    listed = json.loads(release.run("list", repository, "--write-out=json"))
+    Path("histories.json").write_text(json.dumps(listed["histories"]) + "\n")
 
 
 def main(program: str, etcd_dir: str, directory: str) -> None:
@@ -136,6 +169,8 @@ def main(program: str, etcd_dir: str, directory: str) -> None:
             release.run("drill", "repository/", "--members=1")
             record(release, "encrypted-repository/", 3, recipient)
         Path("keys.json").write_text(json.dumps(release.keys) + "\n")
+    with Cluster(1, binaries=binaries) as cluster:
+        record_histories(Release(program, cluster), "histories/")
 
 
 if __name__ == "__main__":

@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
-"""Runs the tests of the releases, from `git archive`, against the package that is installed in this environment.
+"""Runs the tests of the newest release, from `git archive`, against the package that is installed in this environment.
 
-Usage: release_tests.py new|all|COMMIT [PYTEST_ARGUMENT ...]
+Usage: release_tests.py changed|all [PYTEST_ARGUMENT ...]
        release_tests.py build COMMIT
 
-`new` takes the newest release. It leaves out the test files that the checkout still has unchanged, because its own
-suites run them. `all` runs every file of every release. `tests/project/releases/COMMIT/expected-failures.txt` lists
-the tests that may fail. The tests need root.
+`changed` leaves out the test files that the checkout still has unchanged, because its own suites run them.
+`tests/project/releases/COMMIT/expected-failures.txt` lists the tests that may fail. The tests need root.
 
 `build` installs a release itself in `target/releases/COMMIT/venv`, for the tests with its agent.
 """
@@ -73,10 +72,9 @@ def run_tests(release: str, arguments: list[str], *, is_whole: bool) -> bool:
         "--override-ini=python_files=test_*.py check_*.py",
         *("-p", "private_names", "-p", "expected_failures"),
         f"--expected-failures={DATA / release / 'expected-failures.txt'}",
+        "--ignore=target",  # without any such flag, the release demands that its tests with machines are collected
         *(f"--ignore={name}" for name in (() if is_whole else list_unchanged(source))),
         "-Wignore::DeprecationWarning",  # old names may warn
-        # Older tests leave sockets open. The test during which the garbage collector finds them would fail.
-        "-Wignore:unclosed <socket.socket:ResourceWarning",
         "-rfE",
     ]
     command = [*OFFLINE, sys.executable, "-m", "pytest", *options, *arguments]
@@ -106,10 +104,8 @@ def main() -> int:
         case ["build", release] if release in releases:
             build(release)
             return 0
-        case [choice, *arguments] if choice in ("new", "all", *releases):
-            chosen = {"new": releases[:1], "all": releases}.get(choice, [choice])
-            results = [run_tests(release, arguments, is_whole=choice != "new") for release in chosen]
-            return 0 if all(results) else 1
+        case ["changed" | "all" as files, *arguments]:
+            return 0 if run_tests(releases[0], arguments, is_whole=files == "all") else 1
         case _:
             raise SystemExit(__doc__)
 

@@ -39,16 +39,29 @@ def test_each_kind_of_skip_fails(run_pytest, tmp_path):
     assert "1 failed, 1 passed, 1 deselected, 2 errors" in done.stdout
 
 
+MINIMUM = "minimum-passed 1\n"
+EXCUSE = "wording test_a.py::test_fails\n    assert False\n"
+
+
 @pytest.mark.parametrize(
-    ("listed", "status"),
+    ("listed", "status", "message"),
     [
-        ("wording test_a.py::test_fails", 0),
-        ("wording test_a.py::test_fail", 1),
-        ("wording test_a.py::test_fails\nwording test_a.py::test_passes", 1),
-        ("flaky test_a.py::test_fails", pytest.ExitCode.USAGE_ERROR),
+        (MINIMUM + EXCUSE, 0, "1 xfailed"),
+        (MINIMUM + "not-run test_a.py::test_fails", 0, "1 passed, 2 skipped in"),
+        (MINIMUM + EXCUSE.replace("test_fails", "test_fail"), 1, "1 failed"),
+        (MINIMUM + EXCUSE.replace("assert False", "KeyError"), 1, "1 failed"),
+        (MINIMUM + EXCUSE.replace("assert False", "def test_fails"), 1, "1 failed"),
+        (MINIMUM + EXCUSE + EXCUSE.replace("test_fails", "test_passes"), 1, "these pass, so remove them"),
+        ("minimum-passed 2\n" + EXCUSE, 1, "only 1 tests have passed"),
+        (EXCUSE, pytest.ExitCode.USAGE_ERROR, "needs a line 'minimum-passed"),
+        (MINIMUM + "wording test_a.py::test_fails", pytest.ExitCode.USAGE_ERROR, "needs the text of its failure"),
+        (MINIMUM + EXCUSE.replace("wording", "flaky"), pytest.ExitCode.USAGE_ERROR, "unknown class flaky"),
     ],
 )
-def test_exactly_the_listed_tests_may_fail(run_pytest, tmp_path, listed, status):
+def test_exactly_the_listed_tests_may_fail(run_pytest, tmp_path, listed, status, message):
     (tmp_path / "list.txt").write_text(listed)
 
-    assert run_pytest("-p", "expected_failures", "--expected-failures=list.txt").returncode == status
+    done = run_pytest("-p", "expected_failures", "--expected-failures=list.txt")
+
+    assert done.returncode == status
+    assert message in done.stdout + done.stderr

@@ -1,9 +1,19 @@
 """A plugin for pytest that applies the list of a release's tests which fail with today's package.
 
-Each line of the list has a class, and a file, a test function or one of its cases. `#` begins a comment line.
+The list has three kinds of entries. `#` begins a comment line. TESTS is a file, a test function or one of its cases.
+
+    minimum-passed NUMBER
+    not-run TESTS
+    CLASS TESTS
+        a text that the error of each of these tests must contain
+
+The text keeps an entry from excusing a second, unrelated failure.
 """
 
+import re
+from collections.abc import Generator
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -13,53 +23,90 @@ CLASSES = ("wording", "private-name", "corrected-result")
 NOT_RUN = "not-run"
 """The class of the tests that need machines, or that examine the release's checkout and not the package."""
 
-
-def read_list(path: Path) -> dict[str, str]:
-    """Returns the class of each entry."""
-    lines = [line.split(maxsplit=1) for line in path.read_text().splitlines() if line and not line.startswith("#")]
-    if unknown := {kind for kind, _ in lines} - {*CLASSES, NOT_RUN}:
-        raise pytest.UsageError(f"{path} has the unknown classes {', '.join(sorted(unknown))}")
-    return {entry: kind for kind, entry in lines}
+MINIMUM = "minimum-passed"
 
 
-def covers(entry: str, node: str) -> bool:
-    """Returns whether an entry names a test, or something that contains it."""
-    return node == entry or node.startswith((f"{entry}/", f"{entry}::", f"{entry}["))
+class Entry(NamedTuple):
+    """Some tests that may fail with one text, or that don't run."""
+
+    kind: str
+    tests: str
+    text: str
+
+    def covers(self, node: str) -> bool:
+        """Returns whether the entry names a test, or something that contains it."""
+        return node == self.tests or node.startswith((f"{self.tests}/", f"{self.tests}::", f"{self.tests}["))
+
+
+def read_list(path: Path) -> tuple[list[Entry], int]:
+    """Returns the entries, and the number of tests that must pass."""
+    entries, minimum = [], 0
+    for kind, value, text in re.findall(r"^([^#\s]+) *(.*)(?:\n +(\S.*))?", path.read_text(), re.MULTILINE):
+        if kind == MINIMUM:
+            minimum = int(value)
+        elif kind not in (*CLASSES, NOT_RUN):
+            raise pytest.UsageError(f"{path} has the unknown class {kind}")
+        elif kind in CLASSES and not text:
+            raise pytest.UsageError(f"{path}: {value} needs the text of its failure, indented on the next line")
+        else:
+            entries.append(Entry(kind, value, text))
+    if minimum < 1:
+        raise pytest.UsageError(f"{path} needs a line '{MINIMUM} NUMBER'")
+    return entries, minimum
 
 
 class ExpectedFailures:
-    """Marks the listed tests, and fails the run if none of the tests of an entry has failed."""
+    """Excuses the listed failures. Fails the run if an entry excuses nothing, or if too few tests pass."""
 
     def __init__(self, path: Path) -> None:
-        self._path, self._entries = path, read_list(path)
-        self._has_failed: dict[str, bool] = {}
+        self._path = path
+        self._entries, self._minimum = read_list(path)
+        self._is_needed: dict[Entry, bool] = {}
+        self._passed = 0
 
-    def _find(self, node: str) -> str | None:
-        return next((entry for entry in self._entries if covers(entry, node)), None)
+    def _find(self, node: str) -> Entry | None:
+        return next((entry for entry in self._entries if entry.covers(node)), None)
+
+    def _is_left_out(self, node: str) -> bool:
+        return any(entry.kind == NOT_RUN and entry.covers(node) for entry in self._entries)
 
     def pytest_ignore_collect(self, collection_path: Path, config: pytest.Config) -> bool | None:
         """Leaves out whole files, which may not even be importable."""
-        return self._entries.get(str(collection_path.relative_to(config.rootpath))) == NOT_RUN or None
+        return self._is_left_out(str(collection_path.relative_to(config.rootpath))) or None
 
+    @pytest.hookimpl(trylast=True)
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
-        """Marks or removes single tests."""
-        for item in [*items]:
-            if entry := self._find(item.nodeid):
-                if self._entries[entry] == NOT_RUN:
-                    items.remove(item)
-                else:
-                    item.add_marker(pytest.mark.xfail(reason=self._entries[entry], strict=False))
+        """Leaves out single tests."""
+        items[:] = [item for item in items if not self._is_left_out(item.nodeid)]
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_makereport(
+        self, item: pytest.Item, call: pytest.CallInfo[None]
+    ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+        """Turns a failure with the listed text into an expected one."""
+        report = yield
+        entry = self._find(item.nodeid)
+        # Only the error is searched. The report also has the source of the test, which would match any failure.
+        if entry and report.failed and call.excinfo and entry.text in call.excinfo.exconly():
+            report.outcome, report.wasxfail = "skipped", entry.kind
+        return report
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Notes which entries are needed."""
+        """Counts the passed tests, and notes which entries are needed."""
+        if report.when == "call" and report.passed:
+            self._passed += 1
         if entry := self._find(report.nodeid):
-            self._has_failed[entry] = self._has_failed.get(entry, False) or report.skipped
+            self._is_needed[entry] = self._is_needed.get(entry, False) or not report.passed
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
-        """An entry that is not needed would hide a later break."""
-        unneeded = [entry for entry, has_failed in self._has_failed.items() if not has_failed]
-        if unneeded and not hasattr(session.config, "workerinput"):
+        """An entry that is not needed would hide a later break, and so would tests that are not collected."""
+        if hasattr(session.config, "workerinput"):
+            return
+        if unneeded := [entry.tests for entry, is_needed in self._is_needed.items() if not is_needed]:
             print(f"\nthese pass, so remove them from {self._path}:", *unneeded, sep="\n")
+            session.exitstatus = pytest.ExitCode.TESTS_FAILED
+        if self._passed < self._minimum:
+            print(f"\nonly {self._passed} tests have passed, but {self._path} demands {self._minimum}")
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
 

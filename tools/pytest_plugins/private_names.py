@@ -1,15 +1,14 @@
 """A plugin for pytest that lets the tests of a release import private names which today's package has moved.
 
 A name is taken from the one module that defines it today. If there is none, the import still succeeds, and each test
-that uses the name is an expected failure. So is a test whose own code misses a private attribute.
+that uses the name fails, so it needs an entry in the list of expected failures.
 """
 
 import ast
 import re
 import sys
-import traceback
 import warnings
-from collections.abc import Generator, Iterator
+from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
@@ -21,20 +20,6 @@ import dcos_etcd
 
 PACKAGE = Path(dcos_etcd.__file__).parent
 
-RENAMED = {
-    "spawn": "spawn_process",
-    "environment": "clean_environ",
-    "get_environment_without_etcd_variables": "clean_environ",
-    "cache_dirs": "release_dirs",
-    "list_default_release_dirs": "release_dirs",
-    "to_text": "format_blocks",
-    "format_blocks_as_text": "format_blocks",
-    "run_core_task_without_progress": "run_quietly",
-}
-"""Today's names of helpers that many old tests need."""
-
-PRIVATE_ATTRIBUTE = re.compile(r"has no attribute '_|dcos_etcd[\w.]*\._.* has no attribute|^_\w+$")
-
 
 class Gone:
     """Stands for a private name that the package lacks."""
@@ -44,7 +29,7 @@ class Gone:
 
     def __call__(self, *_arguments: object, **_options: object) -> NoReturn:
         """Ends the test."""
-        pytest.xfail(f"private name: {self._name}")
+        pytest.fail(f"the private name {self._name} is gone")
 
     def __getattr__(self, attribute: str) -> NoReturn:
         if attribute.startswith("_"):  # pytest examines each global of a test file
@@ -62,7 +47,6 @@ def list_imports(tests: Path) -> Iterator[tuple[str, str]]:
 
 def find_today(module: str, name: str, sources: dict[Path, str]) -> object:
     """Returns the only definition or module of this name. Of several, that in a file like `module` counts."""
-    name = RENAMED.get(name, name)
     definition = re.compile(rf"^((def|class) {name}\b|{name}(: .*)? = )", re.MULTILINE)
     defining = [path for path, text in sources.items() if definition.search(text)]
     match [path for path in defining if module.endswith(path.stem)] or defining:
@@ -95,18 +79,3 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
         for module, name in list_imports(early_config.rootpath / "tests"):
             if not hasattr(__import__(provide(module).__name__, fromlist=[name]), name):
                 setattr(sys.modules[module], name, find_today(module, name, sources))
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_call() -> Generator[None]:
-    """Expects the failure of a test that misses a private attribute. In the package itself, this would be a bug."""
-    try:
-        return (yield)
-    except AttributeError as error:
-        place = Path(traceback.extract_tb(error.__traceback__)[-1].filename)
-        if PRIVATE_ATTRIBUTE.search(str(error)) and not place.is_relative_to(PACKAGE):
-            pytest.xfail(f"private name: {error}")
-        raise
-
-
-pytest_runtest_setup = pytest_runtest_call
