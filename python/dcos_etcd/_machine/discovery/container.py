@@ -35,7 +35,7 @@ def find_contained(directory: Path | None = None) -> MemberSetup | None:
         InvalidArgumentError: `directory` is not the data directory, but a folder next to it or in it.
     """
     host = Machine(Path("/"))
-    launch = Launch(words=("etcd",), variables=dict(os.environ), directory=str(Path.cwd()), host_network=False)
+    launch = Launch(words=("etcd",), variables=dict(os.environ), directory=_working_dir(), host_network=False)
     has_variables = any(map(os.environ.get, _SIGNS))
     settings, source = read_settings(host, launch), "the ETCD_* variables" if has_variables else f"{directory}"
     if directory is not None:
@@ -48,6 +48,13 @@ def find_contained(directory: Path | None = None) -> MemberSetup | None:
     if directory is None and not has_variables:
         return None
     return describe(host, _add_stored(settings), "container", source)
+
+
+def _working_dir() -> str:
+    try:
+        return str(Path.cwd())
+    except FileNotFoundError:  # it is deleted, for example because a restore has replaced it
+        return "/proc/self/cwd"
 
 
 def find_data_dir(peer_urls: Collection[str]) -> Path | None:
