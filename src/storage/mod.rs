@@ -24,5 +24,5 @@ mod tree;
 pub use dir::{Dir, ListedFile};
 pub use location::Location;
 #[cfg(feature = "client")]
-pub use pending::{PendingFile, check_writable};
+pub use pending::PendingFile;
 pub use tree::Tree;

@@ -3,11 +3,9 @@
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
-use rustix::fs::{Access, access};
-
 use super::Location;
 use super::cloud::ObjectUpload;
-use super::disk::{NewFile, WritebackWriter};
+use super::disk::{NewFile, WritebackWriter, check_writable};
 use crate::base::error::{Error, Result};
 
 /// It overwrites nothing, and leaves nothing if it is dropped.
@@ -69,11 +67,4 @@ fn check_new_file(path: &Path) -> Result<()> {
         }
         Err(error) => Err(Error::io("accessing", path)(error)),
     }
-}
-
-/// Returns an error if no file can be created in a directory.
-pub fn check_writable(directory: &Path) -> Result<()> {
-    // With the dot, a file in place of the directory is an error.
-    access(directory.join("."), Access::WRITE_OK | Access::EXEC_OK)
-        .map_err(|errno| Error::io("creating a file in", directory)(errno.into()))
 }

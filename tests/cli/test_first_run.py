@@ -15,6 +15,8 @@ from support.command_line import has_crashed
 from support.etcd.flags import QUICK_START
 from support.kubernetes.values import config_map
 
+PROGRAM = Path(sys.executable).with_name("dcos-etcdctl")
+
 VALUES = {
     "PATH": "etcd.tar.zst",
     "A": "etcd.tar.zst",
@@ -74,10 +76,14 @@ NEED_ETCD = ("backup", "record", "diagnostic", "defrag", "defrag --yes", "revert
 REFUSED = (1, "http://127.0.0.1:2379: Connection refused")
 
 
-@pytest.fixture(scope="module")
-def backups(tmp_path_factory):
+@pytest.fixture(autouse=True)
+def namespaces():
     if obstacle := bare_machine.find_obstacle():
         pytest.skip(f"this needs user namespaces: {obstacle}")
+
+
+@pytest.fixture(scope="module")
+def backups(tmp_path_factory):
     directory = tmp_path_factory.mktemp("backups")
     with Cluster.restored({"/app/name": "shop", **config_map("settings")}, extra_args=QUICK_START) as cluster:
         for path in ("etcd.tar.zst", "backups/"):
@@ -102,7 +108,7 @@ def test_only_the_required_arguments(line, has_etcd, backups, tmp_path):
         shutil.copytree(backups, tmp_path, dirs_exist_ok=True)
 
     done = bare_machine.run(
-        [Path(sys.executable).with_name("dcos-etcdctl"), command, *list_required(command), *more],
+        [PROGRAM, command, *list_required(command), *more],
         tmp_path,
         etcd=EtcdBinaries.find().etcd,
         starts_etcd=has_etcd,
@@ -112,3 +118,23 @@ def test_only_the_required_arguments(line, has_etcd, backups, tmp_path):
     assert not has_crashed(done.stdout)
     assert text in done.stdout
     assert done.returncode == status, done.stdout
+
+
+def test_diagnostic_works_in_a_deleted_directory(tmp_path):
+    command = ["sh", "-c", 'mkdir gone && cd gone && rmdir ../gone && exec "$0" diagnostic', PROGRAM]
+
+    done = bare_machine.run(command, tmp_path, etcd=EtcdBinaries.find().etcd, starts_etcd=True)
+
+    assert OUTCOMES["diagnostic"][1] in done.stdout
+    assert done.returncode == 0
+
+
+@pytest.mark.parametrize("flag", ["--data-dir=disk", "--data-dir=disk/new/data", "--wal-dir=disk/wal"])
+def test_a_dry_run_warns_of_a_read_only_disk(flag, backups, tmp_path):
+    script = 'mkdir disk && mount -t tmpfs -o ro none disk && exec "$0" restore --dry-run "$@"'
+    command = ["sh", "-c", script, PROGRAM, backups / "etcd.tar.zst", flag]
+
+    done = bare_machine.run(command, tmp_path, etcd=EtcdBinaries.find().etcd, starts_etcd=False)
+
+    assert f"warning: the real restore would fail: {tmp_path}/disk: Read-only file system" in done.stdout
+    assert done.returncode == 0

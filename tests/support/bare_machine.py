@@ -36,7 +36,7 @@ def find_obstacle():
     return done.stderr.strip() if done.returncode else None
 
 
-def run(command, directory, *, etcd, starts_etcd, stop_at):
+def run(command, directory, *, etcd, starts_etcd, stop_at=""):
     """Runs a command in a directory. `stdout` of the result also has its stderr.
 
     The binary `etcd` is on the `PATH`. With `starts_etcd`, it also runs, without flags. If the command prints

@@ -9,8 +9,9 @@ use super::{BackupOptions, SkippedEndpoint, choose_destination};
 use crate::base::error::{Error, Result};
 use crate::client::EndpointConnector;
 use crate::repository::ClusterIdentity;
+use crate::storage::disk::check_writable;
 use crate::storage::encryption::{Recipients, strip_age};
-use crate::storage::{Location, PendingFile, check_writable};
+use crate::storage::{Location, PendingFile};
 
 /// What a backup would save.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

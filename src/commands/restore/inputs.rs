@@ -86,6 +86,15 @@ impl RestoreDestination {
     fn discards_old(&self, options: &RestoreOptions) -> bool {
         options.existing == OldDirPolicy::Discard && self.data_dir.has_content()
     }
+
+    /// Returns an error if this user can't write to the data directory or to the WAL directory.
+    pub(super) fn check_access(&self) -> Result<()> {
+        self.data_dir.check_access()?;
+        match &self.wal_dir {
+            WalDestination::InDataDir(_) => Ok(()),
+            WalDestination::Separate(wal_dir) => wal_dir.check_access(),
+        }
+    }
 }
 
 /// The source, the destination and the options of a restore, after they were checked.

@@ -45,6 +45,11 @@ fn simulate(inputs: &RestoreInputs<'_>, progress: &dyn Progress) -> Result<Resto
     let rewritten = database.snapshot.confirm(plan.simulate(progress))?;
     let mut report = build_report(inputs, &plan, rewritten.as_ref());
     old_dir::predict(inputs, &mut report);
+    // This is no error, because operators often make the dry run without `sudo`.
+    if let Err(error) = inputs.destination.check_access() {
+        let advice = "run it as a user who may write there, or choose another directory";
+        report.warnings.push(format!("the real restore would fail: {error}; {advice}"));
+    }
     Ok(report)
 }
 

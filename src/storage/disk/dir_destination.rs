@@ -7,6 +7,7 @@ use std::path::{self, Path, PathBuf};
 
 use rustix::process::geteuid;
 
+use super::new_file::check_writable;
 use super::pinned_dir::PinnedDir;
 use super::private_dir::remove_stale_dirs;
 use super::proc_tables::{find_mount, flock_holder, is_mount_point};
@@ -106,6 +107,13 @@ impl DirDestination {
     /// Returns true if the destination stays in place, and only its directory `member` will be replaced.
     pub fn is_volume(&self) -> bool {
         self.state == DestinationState::Volume
+    }
+
+    /// Returns an error if the new directory can't be built: beside a destination that is swapped, or else in it.
+    pub fn check_access(&self) -> Result<()> {
+        let is_swapped = self.state == DestinationState::Filled;
+        let mut candidates = self.absolute_path().ancestors().skip(usize::from(is_swapped));
+        candidates.find(|path| path.exists()).map_or(Ok(()), check_writable)
     }
 
     /// Returns the directory that will be replaced: the destination, or the `member` of a volume.

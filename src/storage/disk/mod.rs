@@ -34,7 +34,7 @@ mod sync;
 mod temp_files;
 
 pub use dir_destination::{DirDestination, is_in_temp_dir, list_content, lock_dir, remove_leftovers};
-pub use new_file::NewFile;
+pub use new_file::{NewFile, check_writable};
 pub use pinned_dir::{PinnedDir, open_in, open_trusted};
 pub use private_dir::create_all;
 pub use proc_tables::is_mount_point;

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{self, Path, PathBuf};
 
-use rustix::fs::{AtFlags, CWD, linkat};
+use rustix::fs::{Access, AtFlags, CWD, access, linkat};
 use rustix::io::Errno;
 
 use super::pinned_dir::{PinnedDir, proc_fd_path};
@@ -79,7 +79,7 @@ impl NewFile {
             Some(file) => Ok((file, None)),
             None => create_temp_file(&pinned, PARTIAL_TAG, &name).map(|(path, file)| (file, Some(path))),
         };
-        let (file, temp_path) = create().map_err(Error::io("creating a file in", &parent))?;
+        let (file, temp_path) = create().map_err(Error::io("creating a file there", &parent))?;
         remove_stale_files(&pinned, PARTIAL_TAG, &name, &file);
         let temporary = temp_path.map(|path| TempNameGuard { _directory: directory, path });
         Ok(Self { file, requested_path: path.to_owned(), parent, name, temporary })
@@ -165,6 +165,13 @@ pub(super) fn split_path(path: &Path) -> Result<(PathBuf, OsString)> {
         _ if fs::symlink_metadata(path).is_ok() => Err(Error::ArchiveExists { path: path.to_owned() }),
         _ => Err(Error::invalid_argument(format!("\"{}\" does not name a file", path.display()))),
     }
+}
+
+/// Returns an error if no file can be created in a directory.
+pub fn check_writable(directory: &Path) -> Result<()> {
+    // With the dot, a file in place of the directory is an error.
+    access(directory.join("."), Access::WRITE_OK | Access::EXEC_OK)
+        .map_err(|errno| Error::io("creating a file there", directory)(errno.into()))
 }
 
 #[cfg(test)]
