@@ -78,6 +78,7 @@ clean: ## Delete all build files, but not the downloaded etcd
 help:
 	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
 		/^[a-z-]+:.*## / { printf "  make %-21s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@printf '\nCONTRIBUTING.md says what each goal needs, such as micromamba.\n'
 
 ##@ While you work
 
@@ -247,7 +248,7 @@ lock: ## Pin the Python tools in tools/constraints.txt. ARGS=--upgrade takes the
 	target/uv/bin/uv pip compile --quiet --universal --python-version=3.10 --no-annotate \
 		--custom-compile-command='make lock' --group dev --group dist --group lock --output-file=$(CONSTRAINTS) $(ARGS)
 
-kubernetes-fields: ## Generate the table of the decoder from k8s.io/api, and test it with that module's samples. Needs Go
+kubernetes-fields: ## Generate the table of Kubernetes fields from k8s.io/api, and test it with that module's samples. Needs Go
 	go -C tools/kubernetes_fields run . > src/kubernetes/decode/fields.new
 	mv src/kubernetes/decode/fields.new src/kubernetes/decode/fields.txt
 	$(MAKE) --no-print-directory build
