@@ -180,8 +180,9 @@ def test_a_user_without_the_role_root_compacts_nothing(version, start):
     assert defrag(cluster, "--compact", "--yes").returncode == 0
 
 
-def test_a_release_that_can_lose_data_is_refused(member):
-    done = defrag(member, "--yes")
+@pytest.mark.etcd(version="3.5.1")
+def test_a_release_that_can_lose_data_is_refused(etcd):
+    done = defrag(etcd, "--yes")
 
     assert (done.returncode, "3.5.1; upgrade" in done.stderr) == (1, True)
 

@@ -263,9 +263,10 @@ def test_reads_our_archive_without_temporary_files(sample: SampleSnapshot, scrat
     assert result.stdout == f"{len(sample.state.keys)}\n", result.stderr
 
 
-def test_rejects_a_snapshot_of_a_newer_etcd(sample: SampleSnapshot, scratch: Path) -> None:
+@pytest.mark.etcd(version="3.6")
+def test_rejects_a_snapshot_of_a_newer_etcd(source: Callable[[str], SampleSnapshot], scratch: Path) -> None:
     path = scratch / "later.db"
-    database = sample.db.read_bytes()
+    database = source("3.6").db.read_bytes()
     later = database.replace(b"storageVersion3.6.0", b"storageVersion3.9.0")
     assert later != database
     path.write_bytes(later)
