@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from dcos_etcd._base.output.formats import to_json_value
+from dcos_etcd._base.output.formats import dump_json, to_json_value
 from dcos_etcd._commands.recover import wire
 from dcos_etcd._commands.recover.agent import Agent
 from dcos_etcd._commands.recover.survey import Status, Survey
@@ -20,11 +20,12 @@ from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 
 RELEASES = Path(__file__).parent / "releases"
-FORMATS = {"c5b336fce0": 1, "205dcd449a": 2, "6e4d08471a": 2, "7ecba264bf": 2}
+FORMATS = {"c5b336fce0": 1, "205dcd449a": 2, "6e4d08471a": 2, "7ecba264bf": 2, "a3f9dc1c87": 2}
 """The archive format of each release."""
 
 ARCHIVES = sorted(RELEASES.glob("*/etcd.tar.*"))
 REPOSITORIES = sorted(RELEASES.glob("*/*repository"))
+HISTORIES = sorted(RELEASES.glob("*/histories"))
 JOURNALS = sorted(RELEASES.glob("*/journal-*.json"))
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*copied to a temporary file:dcos_etcd.SnapshotWarning")
@@ -61,7 +62,8 @@ def serve(path, **options):
 def test_each_release_has_small_files():
     assert {path.parent.name for path in ARCHIVES} == set(FORMATS)
     assert {path.name for path in REPOSITORIES} == {"repository", "encrypted-repository"}
-    assert {path.parent.name for path in JOURNALS} == {"6e4d08471a", "7ecba264bf"}
+    assert {path.parent.name for path in JOURNALS} == {"6e4d08471a", "7ecba264bf", "a3f9dc1c87"}
+    assert {path.parent.name for path in HISTORIES} == {"a3f9dc1c87"}
     assert sum(path.stat().st_size for path in RELEASES.rglob("*") if path.is_file()) <= 100_000 * len(FORMATS)
 
 
@@ -110,6 +112,32 @@ def keep_fields(value, model):
     if isinstance(model, list):
         return [keep_fields(*pair) for pair in zip(value, model, strict=True)]
     return value
+
+
+@pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+@pytest.mark.parametrize("path", HISTORIES, ids=name_of)
+def test_reads_each_stored_history(path):
+    repository, stored = dcos_etcd.Repository(path), json.loads(path.with_suffix(".json").read_text())
+
+    histories = repository.list().histories
+
+    assert keep_fields(json.loads(dump_json(histories)), stored) == stored
+    old, new = sorted(histories, key=lambda history: history.started_at)
+    assert (old.parent, new.parent, new.parent_revision) == (None, old.name, 2)
+    for history, value in ((old.name, b"old"), (new.name, b"new"), (None, b"new")):
+        with repository.open(at=history, revision=3) as snapshot:
+            assert snapshot["/app/key"].value == value
+
+
+@pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+@pytest.mark.parametrize("path", HISTORIES, ids=name_of)
+def test_log_reads_the_note_of_a_revert(path):
+    [note] = path.glob("reverts/*.json")
+
+    [deletion] = dcos_etcd.log(path, deleted=True).mistakes
+
+    assert deletion.first_revision == 4
+    assert note.name.startswith(f"{deletion.taken_back_at:%Y%m%dT%H%M%SZ}")
 
 
 @pytest.mark.parametrize("path", JOURNALS, ids=name_of)
