@@ -79,7 +79,7 @@ impl NewFile {
             Some(file) => Ok((file, None)),
             None => create_temp_file(&pinned, PARTIAL_TAG, &name).map(|(path, file)| (file, Some(path))),
         };
-        let (file, temp_path) = create().map_err(Error::io("creating a file there", &parent))?;
+        let (file, temp_path) = create().map_err(Error::io("creating a file in", &parent))?;
         remove_stale_files(&pinned, PARTIAL_TAG, &name, &file);
         let temporary = temp_path.map(|path| TempNameGuard { _directory: directory, path });
         Ok(Self { file, requested_path: path.to_owned(), parent, name, temporary })
@@ -171,7 +171,7 @@ pub(super) fn split_path(path: &Path) -> Result<(PathBuf, OsString)> {
 pub fn check_writable(directory: &Path) -> Result<()> {
     // With the dot, a file in place of the directory is an error.
     access(directory.join("."), Access::WRITE_OK | Access::EXEC_OK)
-        .map_err(|errno| Error::io("creating a file there", directory)(errno.into()))
+        .map_err(|errno| Error::io("creating a file in", directory)(errno.into()))
 }
 
 #[cfg(test)]

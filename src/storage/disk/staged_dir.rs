@@ -110,7 +110,7 @@ impl StagedDir {
             }
         };
         let temp_dirs = create_temp_dir(&public_dir, &destination.temp_prefix())
-            .map_err(Error::io("creating a directory there", public_dir.real_path()))?;
+            .map_err(Error::io("creating a directory in", public_dir.real_path()))?;
         Ok(Self {
             destination,
             public_dir,
