@@ -26,6 +26,8 @@ from typing import NamedTuple
 from packaging.metadata import Metadata
 from packaging.utils import parse_sdist_filename, parse_wheel_filename
 
+from licenses import CRATES, RUST_LIBRARY
+
 ROOT = Path(__file__).parent.parent
 DIST = ROOT / "dist"
 PACKAGE = ROOT / "python" / "dcos_etcd"
@@ -105,6 +107,7 @@ def check_wheel(wheel: Path) -> None:
         names = set(opened.namelist())
         check_metadata(opened.read(f"{info}/METADATA"))
         scripts = opened.read(f"{info}/entry_points.txt").decode()
+        check_licenses(opened.read(f"{info}/licenses/{CRATES.name}").decode())
     modules = {
         f"dcos_etcd/{path.relative_to(PACKAGE)}"
         for pattern in ("*.py", "*.pyi", "py.typed")
@@ -120,6 +123,15 @@ def check_wheel(wheel: Path) -> None:
     assert {f"{info}/licenses/LICENSE", f"{info}/RECORD"} <= metadata
     assert "dcos-etcdctl=dcos_etcd.cli:main" in scripts.replace(" ", "")
     print(f"{wheel.name}: {len(names)} files, {wheel.stat().st_size / 1e6:.1f} MB")
+
+
+def check_licenses(text: str) -> None:
+    """Checks that each crate that Cargo links into the module is listed with a license."""
+    command = ["cargo", "tree", "--locked", "--features=python", "--edges=normal,no-proc-macro", "--prefix=none"]
+    linked = set(re.findall(r"^(\S+) v(\S+)", subprocess.check_output(command, cwd=ROOT, text=True), re.MULTILINE))
+    assert linked
+    missing = [f"{name} {version}" for name, version in linked if f"\n  {name} {version}\n" not in text]
+    assert not missing, f"{CRATES.name} lacks {missing}"
 
 
 def check_c_library(wheel: Path, platforms: set[str]) -> None:
@@ -161,7 +173,7 @@ def check_metadata(text: bytes) -> None:
     parsed = email.message_from_bytes(text)
     assert about.name == "dcos-etcd"
     assert str(about.license_expression) == "Apache-2.0"
-    assert about.license_files == ["LICENSE"]
+    assert sorted(about.license_files or ()) == ["LICENSE", CRATES.name, RUST_LIBRARY.name]
     assert str(about.requires_python) == ">=3.10"
     assert (about.description_content_type or "").startswith("text/markdown")
     assert (about.description or str(parsed.get_payload())).startswith("# dcos-etcd")

@@ -21,6 +21,8 @@ from pathlib import Path
 
 from packaging.utils import parse_wheel_filename
 
+from licenses import copy_cpython_licenses, copy_debian_licenses
+
 ROOT = Path(__file__).resolve().parent.parent
 DIST = ROOT / "dist"
 IMAGE = ROOT / "target" / "image"
@@ -31,6 +33,9 @@ LAUNCHER = ROOT / "tools" / "launcher.sh"
 
 CLIENT = ROOT / "client" / "dcos_etcd.py"
 """The module for older versions of Python."""
+
+LICENSES = "share/licenses"
+"""The directory below the CPython that has the licenses of all libraries."""
 
 UNUSED_MODULES = (
     "_pyrepl",
@@ -96,6 +101,7 @@ def make_image(cpython: Path) -> None:
     shutil.rmtree(IMAGE, ignore_errors=True)
     python = install_package(cpython, IMAGE / "usr", install_wheel, OPENSSL_MODULES)
     copy_debian_files(python)
+    copy_debian_licenses(DEBIAN_PACKAGES, IMAGE / "usr" / LICENSES)
     run("chmod", "--recursive", "u=rwX,go=rX", IMAGE)
     # A backup from a bucket is extracted there.
     (IMAGE / "tmp").mkdir()
@@ -148,7 +154,11 @@ def install_package(
     shutil.copy(program, python)
     copy_needed_libraries(cpython / "lib", directory)
     run("strip", *find_elf_files(directory))
+    copy_cpython_licenses(cpython, directory, directory / LICENSES)
     add_package(library / "site-packages")
+    for texts in library.glob("site-packages/*.dist-info/licenses"):
+        link = directory / LICENSES / texts.parent.name.partition("-")[0]
+        link.symlink_to(os.path.relpath(texts, link.parent))
     # Python does not need the sources of compiled modules. `-b` writes each compiled module to the directory of its
     # source, and `-s` removes the directory of this build from the paths in tracebacks.
     run(python, "-I", "-B", "-m", "compileall", "-q", "-b", "-s", directory, library)

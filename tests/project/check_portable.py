@@ -211,3 +211,28 @@ def test_image_runs_as_kubernetes_job(image: tuple[Path, dict[str, Any]], tmp_pa
             run_image(image, container["args"], options, user)
 
     assert len(dcos_etcd.Repository(tmp_path / "backups").list().snapshots) == 1
+
+
+# The licenses
+
+LIBRARIES = ("LICENSE-crates.txt", "LICENSE-rust-library.html", "python", "expat", "libffi", "shtab")
+
+
+def list_licenses(directory):
+    """Returns the paths of the license texts, as one text."""
+    return subprocess.check_output(["find", "-L", ".", "-type", "f", "-size", "+0"], cwd=directory, text=True)
+
+
+def test_bundle_has_the_licenses_of_its_libraries(tmp_path):
+    [archive] = DIST.glob("dcos-etcd-*-linux-*.tar.xz")
+    subprocess.run(["tar", "--extract", "--file", archive, "--directory", tmp_path, "--strip-components=1"], check=True)
+
+    names = list_licenses(tmp_path / "python/share/licenses")
+
+    assert [name for name in (*LIBRARIES, "openssl") if name not in names] == []
+
+
+def test_image_has_the_licenses_of_its_libraries(image):
+    names = list_licenses(image[0] / "usr/share/licenses")
+
+    assert [name for name in (*LIBRARIES, "libc6", "LGPL-2.1", "ca-certificates") if name not in names] == []
