@@ -79,7 +79,7 @@ O_TRACEFORK, O_TRACEVFORK, O_TRACECLONE, O_TRACESECCOMP, O_EXITKILL = 0x2, 0x4, 
 EVENT_SECCOMP = 7
 WALL = 0x40000000
 
-PR_SET_SECCOMP, SECCOMP_MODE_FILTER = 22, 2
+PR_SET_SECCOMP, PR_SET_NO_NEW_PRIVS, SECCOMP_MODE_FILTER = 22, 38, 2
 SECCOMP_RET_TRACE, SECCOMP_RET_ALLOW = 0x7FF00000, 0x7FFF0000
 
 AT_FDCWD = -100
@@ -118,6 +118,7 @@ def install_syscall_filter() -> None:
         code += struct.pack("HBBI", jump_if_equal, left, 0, number)
     code += struct.pack("HBBI", give, 0, 0, SECCOMP_RET_ALLOW) + struct.pack("HBBI", give, 0, 0, SECCOMP_RET_TRACE)
     program = FilterProgram(len(CALLS) + 3, code)
+    libc.prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)  # without it, only root may install a filter
     if libc.prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, ctypes.byref(program), 0, 0) != 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), "seccomp")
 
