@@ -61,6 +61,13 @@ def test_error_is_one_line_and_an_optional_hint(
     assert all(line.startswith("hint: ") and hint in line for line in rest if hint)
 
 
+def test_root_is_not_advised_for_an_object_store(monkeypatch):
+    replace_api_function(monkeypatch, "backup", PermissionError(errno.EACCES, "access denied", "s3://backups/x"))
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+
+    assert call_main("backup", "x").stderr == "dcos-etcdctl: error: s3://backups/x: access denied\n"
+
+
 class PanicException(BaseException):
     """Like the class that PyO3 raises for a panic."""
 

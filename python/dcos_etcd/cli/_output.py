@@ -120,7 +120,8 @@ def describe_error(error: BaseException) -> tuple[str, str | None] | None:
     if isinstance(error, OSError) and error.strerror:
         notes = "".join(f" ({note})" for note in get_notes(error))
         prefix = "" if error.filename is None else f"{os.fsdecode(error.filename)}: "
-        is_denied = isinstance(error, PermissionError) and os.geteuid() != 0
+        # Root has no more rights in an object store than other users.
+        is_denied = isinstance(error, PermissionError) and os.geteuid() != 0 and "://" not in prefix
         hint = "run the command as root, or as a user that may access this file" if is_denied else None
         return f"{prefix}{error.strerror}{notes}", hint
     return None
