@@ -37,6 +37,8 @@ def ask_cargo_about(program: str) -> dict[str, Any]:
         "targets": policy["graph"]["targets"],
         "ignore-build-dependencies": True,
         "ignore-dev-dependencies": True,
+        # A search of all source files takes many minutes. `NOTICES` has the deeper files that count.
+        "max-depth": 1,
     }
     subprocess.run(["cargo", "fetch", "--quiet", "--locked"], cwd=ROOT, check=True)
     with tempfile.TemporaryDirectory() as directory:
