@@ -406,5 +406,8 @@ target/auditors:
 	$(MICROMAMBA) --prefix $(CURDIR)/$@.new cargo-deny=0.19.0 actionlint=1.7.12
 	mv $@.new $@
 
+# Only its comparison of texts needs optimization.
 $(CARGO_ABOUT):
-	cargo install --quiet --locked --debug --features=cli --root=target/cargo-about cargo-about@0.9.3
+	cargo install --quiet --locked --debug --features=cli --root=target/cargo-about cargo-about@0.9.3 \
+		--config=profile.dev.debug=false --config=profile.dev.debug-assertions=false \
+		$(patsubst %,--config=profile.dev.package.%.opt-level=2,spdx regex-automata)
