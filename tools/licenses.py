@@ -53,12 +53,17 @@ def write_rust_licenses(cargo_about: str) -> None:
     """Writes the licenses of the crates, and those of Rust's standard library."""
     report = ask_cargo_about(cargo_about)
     sections = []
+    # For a license file that it does not recognize, cargo-about gives a template without the copyright holders.
+    unrecognized: set[str] = set()
     for found in report["licenses"]:
         users = "".join(f"\n  {user['crate']['name']} {user['crate']['version']}" for user in found["used_by"])
         sections.append(f"{found['name']}, used by:{users}\n\n{found['text']}")
+        if not found["source_path"]:
+            unrecognized.update(user["crate"]["name"] for user in found["used_by"])
     for crate in report["crates"]:
+        patterns = (*NOTICES, "LICENSE*", "LICENSES/*") if crate["package"]["name"] in unrecognized else NOTICES
         directory = Path(crate["package"]["manifest_path"]).parent
-        for path in sorted(path for pattern in NOTICES for path in directory.glob(pattern)):
+        for path in sorted(path for pattern in patterns for path in directory.glob(pattern) if path.is_file()):
             text = path.read_text(encoding="utf-8")
             sections.append(f"{path.relative_to(directory)} of {directory.name}\n\n{text}")
     sysroot = subprocess.check_output(["rustc", "--print=sysroot"], cwd=ROOT, text=True).strip()
