@@ -8,7 +8,7 @@
 //! than the old log. `recover` then relies on the revisions and on a few sampled puts. If they agree or can't be read,
 //! the count of lost revisions can be too low.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
@@ -17,6 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use super::in_use::{MemberLockHolder, find_member_lock};
 use super::samples::read_samples;
+use super::unused::is_unused;
+use super::v2::has_v2_keys;
 use super::verify::try_open;
 use crate::base::budget::Budget;
 use crate::base::error::{Error, Result};
@@ -24,9 +26,10 @@ use crate::base::hex::hex_id;
 use crate::base::progress::Progress;
 use crate::base::version::EtcdVersion;
 use crate::snapshot::file::member_dir;
-use crate::snapshot::raft::wal::{self, Run, WalSummary};
+use crate::snapshot::raft::v2::V2Log;
+use crate::snapshot::raft::wal::{self, Run, WalEvent, WalSummary};
 use crate::snapshot::raft::{ConfChange, snap};
-use crate::snapshot::schema::{MetaBucketContents, StoredMember, buckets, open_key_space};
+use crate::snapshot::schema::{MetaBucketContents, StoredAlarm, StoredMember, buckets, open_key_space};
 use crate::snapshot::verify::DatabaseSummary;
 
 /// A member of the cluster, as recorded in the data directory.
@@ -120,6 +123,12 @@ pub struct MemberInspection {
     /// Interrupted writes that etcd repairs at its next start, for example after a power failure. They can be at the
     /// end of the WAL, in one of the two meta pages of the database, and in a `.snap` file that is not needed.
     pub repaired_at_start: Vec<Defect>,
+    /// True if the raft files have keys of the v2 API, which are in no snapshot.
+    pub has_v2_keys: bool,
+    /// True if the directory has only the remains of a failed first start. `defects` still lists what they lack.
+    pub is_unused: bool,
+    /// Names of the alarms in the database, such as `NOSPACE`, of any member. Sorted, and each name once.
+    pub alarms: Vec<&'static str>,
 }
 
 /// Reads the state of the member in `data_dir`. `wal_dir` defaults to `member/wal` in `data_dir`.
@@ -145,11 +154,14 @@ pub fn inspect_member_dir(
         wal_dir: wal_dir.to_owned(),
         exists: data_dir.is_dir(),
         in_use: find_member_lock(data_dir, Some(wal_dir))?,
+        is_unused: is_unused(data_dir, Some(wal_dir)),
         ..MemberInspection::default()
     };
     let snap_dir = data_dir.join("member").join("snap");
     found.inspect_database(&snap_dir.join("db"), check_pages, progress)?;
-    found.inspect_raft(wal_dir, &snap_dir)?;
+    let mut v2_log = V2Log::default();
+    found.inspect_raft(wal_dir, &snap_dir, &mut v2_log)?;
+    found.has_v2_keys = has_v2_keys(&snap_dir, v2_log);
     // A member that was added later publishes its name in an ordinary entry, so the raft files lack it.
     for member in found.log_members.iter_mut().filter(|member| member.name.is_empty()) {
         member.name.extend(found.members.iter().find(|one| one.id == member.id).map(|one| one.name.as_str()));
@@ -199,6 +211,9 @@ impl MemberInspection {
         let members = entries(buckets::MEMBERS)?.filter_map(|(key, value)| StoredMember::parse(&key, &value).ok());
         let members_by_id: MembersById = members.map(|member| (member.id, member.into())).collect();
         self.members = members_by_id.into_values().collect();
+        let alarms = entries(buckets::ALARM)?.filter_map(|(key, _)| StoredAlarm::parse(&key).ok());
+        let names: BTreeSet<_> = alarms.map(|alarm| alarm.type_name()).collect();
+        self.alarms = names.into_iter().collect();
         let mut meta = MetaBucketContents::default();
         entries(buckets::META)?.for_each(|(key, value)| drop(meta.set_field(&key, &value)));
         (self.applied_index, self.applied_term) = (meta.consistent_index, meta.term);
@@ -228,14 +243,18 @@ impl MemberInspection {
         Ok(())
     }
 
-    fn inspect_raft(&mut self, wal_dir: &Path, snap_dir: &Path) -> Result<()> {
+    fn inspect_raft(&mut self, wal_dir: &Path, snap_dir: &Path, v2_log: &mut V2Log) -> Result<()> {
         if !wal_dir.is_dir() {
             if self.exists {
                 self.defects.push(Defect::new("wal-missing", format!("{}: no such directory", wal_dir.display())));
             }
             return Ok(());
         }
-        let mut wal = wal::read_wal_dir(wal_dir)?;
+        let mut wal = wal::visit_wal_dir(wal_dir, &mut |event| {
+            if let WalEvent::Entry(entry) = event {
+                v2_log.add(entry);
+            }
+        })?;
         self.cluster_id = wal.metadata.map(|metadata| hex_id(metadata.cluster_id));
         self.member_id = wal.metadata.map(|metadata| hex_id(metadata.node_id));
         self.term = wal.hard_state.map(|state| state.term);

@@ -32,6 +32,8 @@ mod nearby;
 pub mod replay;
 mod salvage;
 mod samples;
+mod unused;
+mod v2;
 mod verify;
 
 #[cfg(test)]
@@ -44,6 +46,6 @@ pub use exchange::{discard_side, member_inode, place_member};
 pub(crate) use in_use::check_unused;
 pub use in_use::{MemberLockHolder, find_member_lock, find_users};
 pub use inspect::{MemberInspection, RecordedMember, inspect_member_dir, warn_about_start};
-pub use nearby::{find_nearby, has_member};
+pub use nearby::{find_nearby, has_data, has_member};
 pub use salvage::{SalvageOptions, advise_salvage, salvage};
 pub use verify::verify_member_files;

@@ -7,6 +7,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use super::unused::is_unused;
 use crate::storage::disk::side_dir::is_side_name;
 use crate::storage::disk::{is_in_temp_dir, is_old_dir_name};
 
@@ -20,6 +21,11 @@ pub fn has_member(data_dir: &Path) -> bool {
     ["member/snap", "member/wal"].iter().any(|path| data_dir.join(path).exists())
 }
 
+/// Returns true if `data_dir` has a member that is more than the remains of a failed first start.
+pub fn has_data(data_dir: &Path) -> bool {
+    has_member(data_dir) && !is_unused(data_dir, None)
+}
+
 /// Returns the data directories above the absolute `path`, directly in it, and beside it, in this order.
 ///
 /// `path` need not exist. Unreadable directories, and old data that a restore or a recovery has kept, are left out.
@@ -27,7 +33,7 @@ pub fn find_nearby(path: &Path) -> Vec<PathBuf> {
     let above = || path.ancestors().skip(1).take(MAX_LEVELS);
     let beside = above().find(|parent| parent.exists()).map(list_candidates).unwrap_or_default();
     let candidates = above().map(Path::to_owned).chain(list_candidates(path)).chain(beside);
-    candidates.filter(|candidate| candidate != path && has_member(candidate)).collect()
+    candidates.filter(|candidate| candidate != path && has_data(candidate)).collect()
 }
 
 /// Returns the sorted entries of `dir` that an etcd may use as its data directory.

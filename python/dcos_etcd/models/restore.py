@@ -197,6 +197,10 @@ class DataDirInspection(TabularReport):
         applied_term: The term at `applied_index`, or `None` before etcd 3.5.
         compact_revision: The revision of the last compaction, 0 without one, or `None` while one is unfinished.
         samples: The revision and a checksum of the first put from each of the revisions 2, 4, 8 and so on.
+        has_v2_keys: True if the `.snap` file and the log have keys of the v2 API. A restore drops such keys.
+        is_unused: True if the directory has only the remains of a failed first start: no log, no `.snap` file, and an
+            intact database in which nothing was ever stored. `defects` still lists what is missing.
+        alarms: The alarms of all members in the database, such as `NOSPACE`, sorted and each once.
     """
 
     data_dir: Path
@@ -229,6 +233,9 @@ class DataDirInspection(TabularReport):
     applied_term: int | None = None
     compact_revision: int | None = None
     samples: tuple[tuple[int, int], ...] = ()
+    has_v2_keys: bool = False
+    is_unused: bool = False
+    alarms: tuple[str, ...] = ()
 
     @property
     def ok(self) -> bool:

@@ -14,6 +14,7 @@ mod messages;
 
 pub(crate) mod requests;
 pub mod snap;
+pub mod v2;
 pub mod wal;
 
 #[cfg(test)]

@@ -16,11 +16,13 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use bbolt::Defect;
+use chrono::DateTime;
 use prost::Message;
 use serde::Deserialize;
 
 use super::membership::InitialMembership;
 use super::messages::{ConfState, RaftSnapshot, SnapFile, SnapshotMetadata, decode_with_ids};
+use super::v2::V2Keys;
 use super::wal::RESTORED_TERM;
 use crate::base::budget::Budget;
 use crate::base::error::{Error, Result};
@@ -45,6 +47,8 @@ pub struct SnapFileContents {
     pub members: Vec<StoredMember>,
     /// Ids of removed members, in ascending order.
     pub removed: Vec<u64>,
+    /// The keys of the v2 API.
+    pub keys: V2Keys,
     /// Data in the v2 store that prevents the start of etcd 3.6.
     pub defects: Vec<Defect>,
 }
@@ -201,6 +205,7 @@ struct V2Store {
 #[serde(rename_all = "PascalCase", default)]
 struct V2Node {
     value: String,
+    expire_time: Option<String>,
     children: Option<BTreeMap<String, V2Node>>,
 }
 
@@ -210,6 +215,19 @@ impl V2Node {
     fn take_subdir(&mut self, subdir_name: &str) -> BTreeMap<String, Self> {
         let subdir = self.children.as_mut().and_then(|children| children.remove(subdir_name));
         subdir.and_then(|subdir| subdir.children).unwrap_or_default()
+    }
+
+    /// Adds this node, which is at `path`, and all nodes below it to `keys`.
+    fn collect(self, path: &str, keys: &mut V2Keys) {
+        let expiration =
+            self.expire_time.and_then(|time| DateTime::parse_from_rfc3339(&time).ok()?.timestamp_nanos_opt());
+        let value = self.children.is_none().then(|| self.value.into_bytes());
+        keys.insert(path.into(), value, expiration.unwrap_or_default());
+        for (name, child) in self.children.into_iter().flatten() {
+            if !keys.is_full() {
+                child.collect(&format!("{path}/{name}"), keys);
+            }
+        }
     }
 
     fn has_values(&self) -> bool {
@@ -237,6 +255,9 @@ fn parse_v2_store(store_json: &[u8], metadata: SnapshotMetadata) -> std::result:
     if root.has_values() {
         let message = "v2 store: contains keys of users, and etcd 3.6 refuses to start with them";
         contents.defects.push(Defect::new("snap-v2-content", message));
+    }
+    for (name, node) in root.take_subdir("1") {
+        node.collect(&format!("/1/{name}"), &mut contents.keys);
     }
     Ok(contents)
 }
