@@ -15,10 +15,12 @@ use super::access::EndpointUrl;
 use crate::base::error::{Error, strip_errno};
 use crate::base::option::{CERT, KEY, USER, either};
 
+/// Text of the error for a linearizable read during which another leader was elected.
+const LEADER_CHANGED: &str = "leader changed";
 /// Texts of etcd errors which mean that the request was not executed. The client can send the request again. etcd
 /// returns `ErrLeaderChanged` only for reads, and `ErrTooManyRequests` before it proposes the request. Raft returns
 /// `ErrProposalDropped` if there is no leader.
-const NOT_EXECUTED_ERRORS: [&str; 4] = ["leader changed", "no leader", "too many requests", "raft proposal dropped"];
+const NOT_EXECUTED_ERRORS: [&str; 4] = [LEADER_CHANGED, "no leader", "too many requests", "raft proposal dropped"];
 /// Texts of etcd errors after which the request may still be executed, because it may already be in the raft log.
 const UNKNOWN_OUTCOME_ERRORS: [&str; 6] = [
     "request timed out",
@@ -163,6 +165,11 @@ impl RequestFailure {
     pub fn tls_remedy(&self) -> Option<String> {
         let is_refusal = self.kind == FailureKind::Denied && self.mentions(&["certificate"]);
         self.message.split_once("; ").filter(|_| is_refusal).map(|(_, advice)| advice.to_owned())
+    }
+
+    /// Returns whether an election has interrupted a linearizable read.
+    pub fn is_leader_change(&self) -> bool {
+        self.mentions(&[LEADER_CHANGED])
     }
 
     /// Returns whether the request may succeed if the client sends it again.

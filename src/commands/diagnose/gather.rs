@@ -229,8 +229,13 @@ async fn request_facts(connection: &Connection, facts: &mut EndpointFacts) {
 /// Reads one key from a member, and measures the time until the answer. Returns the result for the report, and the
 /// failure if the read failed.
 async fn run_test_read(connection: &Connection, linearizable: bool) -> (TestReadResult, Option<RequestFailure>) {
-    let started = Instant::now();
-    let failure = connection.check_health(linearizable).await.err();
+    let mut started = Instant::now();
+    let mut failure = connection.check_health(linearizable).await.err();
+    // etcd fails all waiting reads when it gets a new leader, so this error says nothing about its health now.
+    if failure.as_ref().is_some_and(RequestFailure::is_leader_change) {
+        started = Instant::now();
+        failure = connection.check_health(linearizable).await.err();
+    }
     let took_seconds = started.elapsed().as_secs_f64();
     let error = failure.as_ref().map(ToString::to_string);
     (TestReadResult { healthy: failure.is_none(), took_seconds, error }, failure)
