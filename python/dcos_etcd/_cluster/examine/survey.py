@@ -81,6 +81,8 @@ class Survey:
         replacement: The journal of the last replacement of a member.
         evidence: The member for the judge, from an agent of level 3. `to_evidence` works for all agents.
         obstacle: Why a recovery can't stop and start this member. Only a survey that takes it as it is has one.
+        has_v2_keys: As in `DataDirInspection`, like `is_unused`. `None` if the data is lost or corrupt and shows
+            no key, and from an agent of version 0.3.0 or older.
         is_older: True if the agent has level 1. The coordinator sets it.
     """
 
@@ -114,7 +116,14 @@ class Survey:
     replacement: Replacement | None = None
     evidence: Evidence | None = None
     obstacle: str | None = None
+    has_v2_keys: bool | None = None
+    is_unused: bool = False
     is_older: bool = False
+
+    @property
+    def is_empty(self) -> bool:
+        """True if no data is in place. The remains of a failed first start have an inode, but are no data."""
+        return self.inode is None or self.is_unused
 
     @property
     def own(self) -> Member | None:
@@ -218,7 +227,7 @@ class Survey:
             _from_status(self.setup, status, is_started=self.is_started),
             host=host,
             ids=ids,
-            database="none" if self.inode is None else "unchecked",
+            database="none" if self.is_empty else "unchecked",
             log=found,
             revision=Unknown("its database can't be read") if self.revision is None else self.revision,
             applied=Unknown("its database can't be read") if self.applied_index is None else self.applied_index,
@@ -242,7 +251,7 @@ class Survey:
         if self.status.answers:
             is_following = self.status.is_learner and self.status.leader is not None
             return "serving" if self.status.has_quorum or is_following else "no quorum"
-        if self.inode is None:
+        if self.is_empty:
             return "no data"
         return "no answer" if self.is_started else "stopped"
 
@@ -311,6 +320,8 @@ def take_survey(
         defects=tuple(dict.fromkeys(defect.code for defect in data.defects)) if data else (),
         database_size=data.database_size or 0 if data else 0,
         replacement=read_replacement(),
+        has_v2_keys=data.has_v2_keys if data and (data.has_v2_keys or data.ok) else None,
+        is_unused=data is not None and data.is_unused,
     )
 
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from ipaddress import ip_address
 from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import switch
@@ -11,6 +13,7 @@ from dcos_etcd._cluster.examine.peers import Chains, Peer, Probe
 from dcos_etcd._cluster.examine.survey import Survey
 from dcos_etcd._cluster.fleet import calls
 from dcos_etcd._cluster.fleet.hosts import describe_failures
+from dcos_etcd._machine.system import is_loopback
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import RecoveryRisk
 
@@ -66,11 +69,51 @@ def check_peers(fleet: Fleet, surveys: Mapping[str, Survey], urls: Mapping[str, 
         others = tuple(peer for peer in peers if peer.host != host.name)
         return ". ".join(host.call(calls.check_peers, setup=surveys[host.name].setup, others=others)[:1])
 
-    if faults := {host: text for host, text in fleet.run(current, check).items() if text}:
+    faults = {host: text for host, text in fleet.run(current, check).items() if text}
+    if not faults and len(urls) > 1:
+        faults = dict(_check_listeners(fleet, surveys, urls))
+    if faults:
         raise RecoveryError(
             f"{subject} could not start. {describe_failures(faults)}. If etcd accepts this, or connects in a way that "
             f"this check can't try, such as through a proxy, add {switch('skip_peer_check')}"
         )
+
+
+def _check_listeners(
+    fleet: Fleet, surveys: Mapping[str, Survey], urls: Mapping[str, tuple[str, ...]]
+) -> Iterator[tuple[str, str]]:
+    """Yield the hosts whose peer ports would stay closed after a start, each with the reason."""
+    for host, peer_urls in urls.items():
+        setup = surveys[host].setup
+        if setup.peer is None or not (listen_urls := setup.peer.listen_urls):
+            continue
+        is_running = surveys[host].to_evidence(host).process in ("running", "starting")
+        is_missed = all(_listens_elsewhere(url, listen_urls, is_running=is_running) for url in peer_urls)
+        # A proxy may listen in etcd's place.
+        if is_missed and ask_peer(fleet, surveys, peer_urls).reach == "closed":
+            reason = (
+                f"nothing listens at its peer URL {', '.join(peer_urls)}, and its etcd is set to listen only at "
+                f"{', '.join(listen_urls)}; correct listen-peer-urls in {setup.source}"
+            )
+            yield host, reason
+
+
+def _listens_elsewhere(peer_url: str, listen_urls: Sequence[str], *, is_running: bool) -> bool:
+    """Return whether the settings of a member explain why its peer URL is closed.
+
+    NAT can lead to another address or port, but not to loopback. So only loopback counts for a stopped etcd.
+    """
+    try:
+        advertised = urlsplit(peer_url)
+        hosts = [urlsplit(url).hostname or "::" for url in listen_urls if urlsplit(url).port == advertised.port]
+        if not hosts:
+            return is_running
+        if all(map(is_loopback, hosts)):
+            return not is_loopback(advertised.hostname or "")
+        address = ip_address(advertised.hostname or "")
+        return is_running and not any(bound.is_unspecified or bound == address for bound in map(ip_address, hosts))
+    except ValueError:  # a name can stand for any address
+        return False
 
 
 def check_agents(surveys: Mapping[str, Survey], unchecked: str) -> Iterator[RecoveryRisk]:

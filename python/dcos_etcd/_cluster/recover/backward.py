@@ -101,7 +101,7 @@ def _warn_about_watches(surveys: Mapping[str, Survey]) -> list[str]:
 
 
 def _warn_about_empty(surveys: Mapping[str, Survey]) -> list[str]:
-    empty = ", ".join(host for host, survey in surveys.items() if survey.before and survey.inode is None)
+    empty = ", ".join(host for host, survey in surveys.items() if survey.before and survey.is_empty)
     warning = f"etcd must stay stopped on {empty}: members without data can form an empty cluster with the old id"
     return [warning] if empty else []
 

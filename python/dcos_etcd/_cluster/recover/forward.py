@@ -13,6 +13,7 @@ from dcos_etcd._cluster.fleet.proof import Proof, prove_hash, wait_for_quorum
 from dcos_etcd._cluster.fleet.surveys import survey_hosts
 from dcos_etcd._cluster.recover import calls
 from dcos_etcd._cluster.recover.backward import add_warnings, discard, go_back
+from dcos_etcd._cluster.recover.risks import warn_about_v2_keys
 from dcos_etcd._cluster.recover.run import exchange_step, stop_steps
 from dcos_etcd._machine.journal import Staged
 from dcos_etcd._machine.platforms.registry import find_platform
@@ -181,6 +182,7 @@ def _fail_back(run: Run, cause: str) -> NoReturn:
 def _report(run: Run, cluster_id: str, key_space: HashKv) -> RecoveryReport:
     recovery = run.recovery
     warnings = warn_about_left_out(recovery, run.planned)
+    warnings += warn_about_v2_keys(run.planned)
     who = "every member that was not skipped" if run.absent else "every member"
     proof = f"{who} answers with the new cluster id and the hash of the chosen data"
     if key_space.revision != recovery.new_revision:

@@ -87,7 +87,7 @@ class LocalMember:
         if journal.state not in ("staging", "staged"):
             raise RecoveryError(f"new data can't be staged in the state {journal.state}")
         self._update(state="staging", staged=None)
-        if self._inode() is None:
+        if not self._has_data():
             # DC/OS takes a master with a data directory for one that has joined.
             find_platform(setup).forbid_new_cluster(setup)
         _core.discard_side(self._data_dir, journal.side_name)
@@ -202,7 +202,7 @@ class LocalMember:
             raise RecoveryError(f"{', '.join(users)} has opened the replaced database in {journal.side_dir}; stop it")
         if not journal.is_reversed:
             find_platform(journal.setup).describe_cluster(journal.setup, journal.recovery.initial_cluster)
-        elif journal.state == "undoing" and self._inode() is not None:
+        elif journal.state == "undoing" and self._has_data():
             start_files.put_back(journal.start_files)
 
     def start(self) -> None:
@@ -280,7 +280,13 @@ class LocalMember:
         start_files.put_back(journal.start_files)
 
     def _may_run(self, before: Before) -> bool:
-        return before.was_started and self._inode() is not None
+        return before.was_started and self._has_data()
+
+    def _has_data(self) -> bool:
+        data_dir = self.journal.setup.data_dir
+        # A member with a WAL is never unused, and reading the WAL would add to the downtime.
+        data = None if any(data_dir.glob("member/wal/*.wal")) else inspect(data_dir)
+        return self._inode() is not None and not (data and data.is_unused)
 
     def _inode(self) -> int | None:
         return _core.member_inode(self._data_dir)

@@ -259,7 +259,7 @@ class _Planner:
                 break
         else:
             raise InvalidArgumentError(f"{option('from_member', name)} is none of the hosts {', '.join(self._surveys)}")
-        if survey.inode is None:
+        if survey.is_empty:
             raise RecoveryError(f"{host} has no data in {survey.setup.data_dir}; choose another member, or a backup")
         members = {one.host: one for one in self._judge().members}
         if real := next((one.host for one in members.values() if copies.began_empty(members[host], one)), None):
@@ -400,7 +400,8 @@ class _Planner:
     def _find_risks(self, export: Export, verdict: Verdict, source: Evidence | None) -> list[RecoveryRisk]:
         """Return the risks, and add the other warnings."""
         request, surveys, warnings = self._request, self._surveys, self._warnings
-        warnings += dict.fromkeys(warning for survey in surveys.values() for warning in survey.setup.warnings)
+        warnings += risks.warn_about_settings(surveys)
+        warnings += risks.warn_about_v2_keys(surveys, request.path)
         warnings += risks.warn_about_members(surveys)
         own = risks.check_own_member(surveys, request.without, request.unit) if request.hosts is None else ()
         data = risks.check_survivor(source, verdict) if source else risks.check_source(export, surveys)

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._cluster.fleet import membership
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.recover import identity
+from dcos_etcd._machine.data_dir import inspect
+from dcos_etcd._machine.discovery.member import V2_WARNING
 from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.models import RecoveryRisk
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
+    from dcos_etcd._calls.arguments import StrPath
     from dcos_etcd._cluster.examine.survey import Survey
     from dcos_etcd._cluster.judge.evidence import Evidence
     from dcos_etcd._cluster.judge.verdict import Verdict
@@ -101,6 +105,28 @@ def check_loss(uncompared: Collection[str]) -> Iterator[RecoveryRisk]:
             code="loss-unknown",
             message=f"the logs of {', '.join(uncompared)} are lost, or could not be compared. They may have had "
             "acknowledged writes that no other member has",
+        )
+
+
+def warn_about_settings(surveys: Mapping[str, Survey]) -> list[str]:
+    """Return each warning about the settings once. `enable-v2` counts only if no member's data was searched."""
+    is_searched = any(survey.has_v2_keys is not None for survey in surveys.values())
+    warnings = dict.fromkeys(warning for survey in surveys.values() for warning in survey.setup.warnings)
+    return [warning for warning in warnings if not (is_searched and warning.endswith(V2_WARNING))]
+
+
+def warn_about_v2_keys(surveys: Mapping[str, Survey], source: StrPath | None = None) -> Iterator[str]:
+    """Name the members that have keys of the v2 API, and the source if it is a data directory with such keys."""
+    holders = [host for host, survey in surveys.items() if survey.has_v2_keys]
+    if source is not None:
+        path = Path(source)
+        data = inspect(path.parent if path.name == "member" else path)
+        if data and data.has_v2_keys:
+            holders.append(str(path))
+    if holders:
+        yield (
+            f"a recovery drops the keys of the v2 API, and the old data of {', '.join(holders)} has some. They do not "
+            "count as lost revisions. To read them, run etcd 3.5 or older with --enable-v2 on a copy of the old data"
         )
 
 

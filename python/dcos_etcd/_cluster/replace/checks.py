@@ -103,7 +103,8 @@ def _check_join(fleet: Fleet, scene: Scene) -> None:
     if outdated := scene.outdated:
         can_seed = scene.target.evidence and any(one.evidence for one in scene.others.values())
         # A snapshot lacks the keys of the v2 API.
-        if not can_seed or any(one.setup.peer and one.setup.peer.serves_v2 for one in scene.surveys.values()):
+        serves_v2 = any(survey.setup.peer and survey.setup.peer.serves_v2 for survey in scene.surveys.values())
+        if not can_seed or serves_v2 or any(survey.has_v2_keys for survey in scene.others.values()):
             raise RecoveryError(
                 f"{name} could not find the leader, because the initial-advertise-peer-urls of {', '.join(outdated)} "
                 "is not its peer URL in the member list; correct this setting there, and restart one member after the "
