@@ -1,6 +1,7 @@
 //! The Python functions for local files. They examine a data directory, exchange its data, and read and replace
 //! configuration files.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use pyo3::prelude::*;
@@ -26,6 +27,12 @@ pub(super) fn inspect_member_dir(data_dir: PathBuf, wal_dir: Option<PathBuf>, ch
     PyStartableTask::blocking(move |reporter| {
         crate::member::inspect_member_dir(&data_dir, wal_dir.as_deref(), check_pages, reporter)
     })
+}
+
+/// Returns the data directories above the absolute `path`, directly in it, and beside it.
+#[pyfunction]
+pub(super) fn find_nearby(py: Python<'_>, path: PathBuf) -> Vec<OsString> {
+    py.detach(|| crate::member::find_nearby(&path)).into_iter().map(PathBuf::into_os_string).collect()
 }
 
 #[pyfunction]

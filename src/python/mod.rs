@@ -64,8 +64,8 @@ mod _core {
     use super::drill::{add_drill_result, check_drill_source, find_backup, mark_corrupt, plan_drill};
     #[pymodule_export]
     use super::files::{
-        discard_side, find_lock_holder, find_users, inspect_member_dir, is_mount_point, member_inode, place_member,
-        read_small_file, replace_file,
+        discard_side, find_lock_holder, find_nearby, find_users, inspect_member_dir, is_mount_point, member_inode,
+        place_member, read_small_file, replace_file,
     };
     #[pymodule_export]
     use super::kubernetes::{

@@ -9,7 +9,7 @@ use super::options::{DEFAULT_WAL_DIR, OldDirPolicy, RestoreOptions};
 use crate::base::error::{Error, Result};
 use crate::base::option::{DATA_DIR, DISCARD_OLD, REPLACE, WAL_DIR};
 use crate::base::progress::NoProgress;
-use crate::member::{MemberInspection, check_unused, find_nearby, has_member, inspect_member_dir};
+use crate::member::{MemberInspection, check_unused, find_nearby, has_data, has_member, inspect_member_dir};
 use crate::repository::{SeenRevision, Source};
 use crate::snapshot::raft::derive_membership;
 use crate::storage::disk::{DirDestination, PinnedDir, is_in_temp_dir, list_content};
@@ -128,7 +128,7 @@ impl<'o> RestoreInputs<'o> {
         let inspect = || inspect_member_dir(&options.data_dir, None, false, &NoProgress).ok();
         let replaced_member = destination.data_dir.has_content().then(inspect).flatten();
         let local_revision = highest_local(destination.data_dir.absolute_path(), replaced_member.as_ref());
-        let misses_member = options.existing != OldDirPolicy::Refuse && !has_member(&options.data_dir);
+        let misses_member = options.existing != OldDirPolicy::Refuse && !has_data(&options.data_dir);
         let nearby_data = if misses_member { find_nearby(&canonical_path(&options.data_dir)) } else { Vec::new() };
         Ok(Self { source, destination, options, snapshot_in_old_dir, replaced_member, local_revision, nearby_data })
     }

@@ -12,6 +12,8 @@ use super::plan::RestorePlan;
 use crate::base::advice::shell_word;
 use crate::base::hex::hex_id;
 use crate::base::option::{BUMP_REVISION, DATA_DIR, INITIAL_CLUSTER, INITIAL_CLUSTER_TOKEN, MARK_COMPACTED, NAME};
+use crate::base::progress::NoProgress;
+use crate::member::{has_member, inspect_member_dir};
 use crate::snapshot::raft::{BootstrapConfig, derive_membership};
 use crate::snapshot::schema::{StoredMember, buckets};
 
@@ -24,6 +26,7 @@ pub(super) fn warn_about_members(plan: &RestorePlan<'_>, inputs: &RestoreInputs<
     let warnings = [
         read_warning,
         warn_about_place(inputs),
+        warn_about_v2_keys(inputs),
         warn_about_other_member(plan, inputs),
         warn_about_default_member(plan, &old_members),
         warn_about_client_urls(plan, &old_members),
@@ -78,6 +81,24 @@ fn warn_about_place(inputs: &RestoreInputs<'_>) -> Option<String> {
              will not see the restored data: restore with that path as {DATA_DIR}",
             shell_word(&inputs.options.data_dir),
             nearby.join(", ")
+        )
+    })
+}
+
+/// Returns a warning if the data directory that is read, or the one that is replaced, has keys of the v2 API.
+fn warn_about_v2_keys(inputs: &RestoreInputs<'_>) -> Option<String> {
+    let path = canonical_path(&inputs.source.path());
+    let is_inside = |dir: &Path| ["member", "member/snap", "member/snap/db"].iter().any(|end| dir.ends_with(end));
+    let data_dir = path.ancestors().find(|dir| !is_inside(dir)).filter(|dir| has_member(dir));
+    let source = data_dir.and_then(|dir| inspect_member_dir(dir, None, false, &NoProgress).ok());
+    let members = source.iter().chain(&inputs.replaced_member).filter(|member| member.has_v2_keys);
+    let mut dirs: Vec<_> = members.map(|member| shell_word(canonical_path(&member.data_dir))).collect();
+    dirs.dedup();
+    (!dirs.is_empty()).then(|| {
+        format!(
+            "a restore drops the keys of the v2 API, and the old data in {} has some. To read them, run etcd 3.5 or \
+             older with --enable-v2 on a copy of the old data",
+            dirs.join(" and ")
         )
     })
 }
