@@ -65,6 +65,7 @@ __all__ = [
     "clean_repository_path",
     "compare_key_spaces",
     "decode_text",
+    "default_quota",
     "diagnose_cluster",
     "discard_side",
     "export_file",
@@ -76,6 +77,7 @@ __all__ = [
     "find_lock_holder",
     "find_lock_pid",
     "find_nearby",
+    "find_saved_revision",
     "find_span",
     "find_times",
     "find_users",
@@ -95,6 +97,7 @@ __all__ = [
     "locate_source",
     "make_snapshot",
     "mark_corrupt",
+    "measure_live_keys",
     "member_inode",
     "name_arguments",
     "names_arguments",
@@ -128,6 +131,7 @@ __all__ = [
     "request_upkeep",
     "resolve_path",
     "restore_snapshot",
+    "reuses_defrag_file",
     "revision_before_deletion",
     "set_log_level",
     "set_pin",
@@ -442,10 +446,15 @@ def request_upkeep(
     kind: Literal["check-root", "compact", "defragment", "move-leader", "disarm"],
     value: int = 0,
     *,
+    member_id: int,
     access: ClusterAccess,
 ) -> StartableTask[tuple[()]]: ...
 def request_space(*, access: ClusterAccess) -> StartableTask[Data[Space]]: ...
 def find_largest_prefixes(count: int, *, access: ClusterAccess) -> StartableTask[list[tuple[str, int]]]: ...
+def measure_live_keys(*, access: ClusterAccess) -> StartableTask[int]: ...
+def find_saved_revision(path: str, *, access: ClusterAccess) -> StartableTask[int | None]: ...
+def default_quota() -> int: ...
+def reuses_defrag_file(version: str) -> bool: ...
 def can_defragment(version: str) -> bool: ...
 def read_stored_members(database: str) -> list[dict[str, Any]]: ...
 def verify_snapshot(

@@ -37,6 +37,12 @@ impl EtcdVersion {
         (self.major, self.minor) == (3, 5) && self.patch < 6
     }
 
+    /// Returns whether a defragmentation adds to the `db.tmp` that an interrupted one has left, which brings deleted keys
+    /// back (etcd pull request 11613).
+    pub fn reuses_defrag_file(self) -> bool {
+        (self.major, self.minor) == (3, 4) && self.patch < 4
+    }
+
     /// Returns whether the etcd release has the data loss bug of etcd 3.5.0, 3.5.1 and 3.5.2.
     ///
     /// With the bug, an etcd server that is killed under load can lose writes, or its data can differ from the other

@@ -62,7 +62,7 @@ impl EndpointConnector {
     }
 
     /// Returns the first endpoint, for requests that describe one member.
-    pub(super) fn first_endpoint(&self) -> Result<&EndpointUrl> {
+    pub(crate) fn first_endpoint(&self) -> Result<&EndpointUrl> {
         self.endpoints.first().ok_or_else(|| Error::invalid_argument("no endpoint given"))
     }
 

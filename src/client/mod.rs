@@ -12,6 +12,7 @@ mod failure;
 mod keys;
 pub(crate) mod kms;
 mod membership;
+mod metrics;
 mod peer;
 mod probe;
 mod requests;
@@ -33,7 +34,7 @@ pub use probe::{MemberProbe, probe_member};
 pub use requests::{ClusterMetadata, hash_kv, member_list};
 pub use snapshot_stream::{SnapshotOpenError, SnapshotStream};
 pub use transaction::{ClusterWriter, ConditionalWrite, TransactionOutcome, WriteAction};
-pub use upkeep::{Space, Upkeep, largest_prefixes, read_space, request_upkeep};
+pub use upkeep::{Space, Upkeep, largest_prefixes, live_size, read_space, request_upkeep};
 pub use watch::{KeySpaceWatch, ReceivedChange, ReceivedRevision, WatchMessage};
 
 pub(crate) use connect::all_failed;

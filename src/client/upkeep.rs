@@ -7,15 +7,17 @@ use serde::Serialize;
 
 use super::access::ClusterAccess;
 use super::connect::{Connection, EndpointConnector};
-use super::failure::RequestResult;
+use super::failure::{FailureKind, RequestFailure, RequestResult};
 use super::keys::ClusterKeyReader;
-use super::peer::{http_client, read_body};
+use super::metrics::Metrics;
 use crate::base::error::Result;
 use crate::base::facts::Alarm;
 use crate::base::hex::hex_id;
+use crate::base::option::ENDPOINTS;
 use crate::snapshot::schema::folder;
 
-const QUOTA_METRIC: &str = "etcd_server_quota_backend_bytes ";
+/// The bytes that a database stores with each key and its value: the revisions, the lease, and bbolt's header.
+const KEY_OVERHEAD: usize = 64;
 
 /// Number of prefixes that are counted. The keys of further ones count for the empty prefix.
 const MAX_PREFIXES: usize = 100_000;
@@ -35,7 +37,7 @@ pub enum Upkeep {
     Disarm(u64),
 }
 
-/// The sizes of a member's database in bytes.
+/// The sizes of a member's database in bytes, and what else decides whether it can be defragmented now.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Space {
     /// Id of the member in hex.
@@ -48,13 +50,25 @@ pub struct Space {
     pub quota: Option<i64>,
     /// The ids in all alarms `NOSPACE` of the cluster, in hex.
     pub alarmed: Vec<String>,
+    /// True while the member sends a snapshot. `None` if its metrics can't be read.
+    pub sends_snapshot: Option<bool>,
+    /// The ids of the members to which it is known to be connected, in hex.
+    pub peers: Vec<String>,
 }
 
-/// Sends a request, and waits for its end.
-pub async fn request_upkeep(access: &ClusterAccess, request: Upkeep) -> Result<()> {
+/// Sends a request to the member with this id, and waits for its end.
+pub async fn request_upkeep(access: &ClusterAccess, member_id: u64, request: Upkeep) -> Result<()> {
     let connector = EndpointConnector::new(access)?;
     let endpoint = connector.first_endpoint()?;
-    let request = async { send(&connector.connect(endpoint).await?, request).await };
+    let request = async {
+        let connection = connector.connect(endpoint).await?;
+        // A load balancer chooses a member for each connection, so only an answer on this connection shows the member.
+        if connection.status().await?.member_id != member_id {
+            let message = format!("this address leads to several members; give that of each member ({ENDPOINTS})");
+            return Err(RequestFailure::new(FailureKind::ServerError, message));
+        }
+        send(&connection, request).await
+    };
     Box::pin(request).await.map_err(|failure| failure.into_error(endpoint))
 }
 
@@ -94,39 +108,54 @@ pub async fn read_space(access: &ClusterAccess) -> Result<Space> {
     let endpoint = connector.first_endpoint()?;
     let request = async { connector.connect(endpoint).await?.status().await };
     let status = Box::pin(request).await.map_err(|failure| failure.into_error(endpoint))?;
+    let metrics = Metrics::read(access, endpoint.url()).await;
     let quota = match status.db_size_quota {
-        0 => read_quota(access, endpoint.url()).await,
+        0 => metrics.as_ref().and_then(Metrics::quota),
         quota => Some(quota),
     };
     let alarms = status.errors.iter().filter_map(|error| Alarm::from_status_error(error));
     let alarmed = alarms.filter(|alarm| alarm.name == "NOSPACE").map(|alarm| hex_id(alarm.member_id)).collect();
-    Ok(Space { member_id: hex_id(status.member_id), size: status.db_size, used: status.db_size_in_use, quota, alarmed })
+    Ok(Space {
+        member_id: hex_id(status.member_id),
+        size: status.db_size,
+        used: status.db_size_in_use,
+        quota,
+        alarmed,
+        sends_snapshot: metrics.as_ref().and_then(Metrics::sends_snapshot),
+        peers: metrics.iter().flat_map(Metrics::peers).map(hex_id).collect(),
+    })
 }
 
-#[expect(clippy::cast_possible_truncation, reason = "Prometheus prints whole numbers as floats")]
-async fn read_quota(access: &ClusterAccess, url: &str) -> Option<i64> {
-    let client = http_client(&access.tls.clone().unwrap_or_default(), access.command_timeout).ok()?;
-    let body = read_body(client.get(format!("{url}/metrics")).send().await.ok()?).await;
-    let quota =
-        String::from_utf8_lossy(&body).lines().find_map(|line| line.strip_prefix(QUOTA_METRIC)?.parse::<f64>().ok());
-    quota.map(|quota| quota as i64).filter(|quota| *quota != 0)
+/// Returns about how many bytes the live keys need in a database whose pages are full.
+pub async fn live_size(access: &ClusterAccess) -> Result<usize> {
+    let mut total = 0;
+    visit_keys(access, |_, size| total += size + KEY_OVERHEAD).await?;
+    Ok(total)
+}
+
+/// Calls `visit` with each live key, and the bytes of the key and its value.
+async fn visit_keys(access: &ClusterAccess, mut visit: impl FnMut(&[u8], usize)) -> Result<()> {
+    let mut reader = ClusterKeyReader::open(access, b"", None, None).await?;
+    loop {
+        let page = reader.next_page(None).await?;
+        if page.is_empty() {
+            return Ok(());
+        }
+        for entry in page {
+            visit(&entry.key, entry.key.len() + entry.value.len());
+        }
+    }
 }
 
 /// Returns the first two folders of the live keys, as escaped text, with the bytes of their keys and values. Only the
 /// `count` largest are returned, the largest first.
 pub async fn largest_prefixes(access: &ClusterAccess, count: usize) -> Result<Vec<(String, usize)>> {
-    let (mut reader, mut sizes) = (ClusterKeyReader::open(access, b"", None, None).await?, HashMap::<_, usize>::new());
-    loop {
-        let page = reader.next_page(None).await?;
-        if page.is_empty() {
-            break;
-        }
-        for entry in page {
-            let prefix =
-                Some(folder(&entry.key, 0, 2)).filter(|one| sizes.len() < MAX_PREFIXES || sizes.contains_key(*one));
-            *sizes.entry(prefix.unwrap_or_default().to_vec()).or_default() += entry.key.len() + entry.value.len();
-        }
-    }
+    let mut sizes = HashMap::<Vec<u8>, usize>::new();
+    visit_keys(access, |key, size| {
+        let prefix = Some(folder(key, 0, 2)).filter(|prefix| sizes.len() < MAX_PREFIXES || sizes.contains_key(*prefix));
+        *sizes.entry(prefix.unwrap_or_default().to_vec()).or_default() += size;
+    })
+    .await?;
     let mut sizes = Vec::from_iter(sizes);
     sizes.sort_by(|a, b| b.1.cmp(&a.1).then(a.0.cmp(&b.0)));
     Ok(sizes.into_iter().take(count).map(|(prefix, size)| (prefix.escape_ascii().to_string(), size)).collect())

@@ -6,6 +6,8 @@ pub mod check;
 #[cfg(feature = "client")]
 pub mod compare;
 #[cfg(feature = "client")]
+pub mod defrag;
+#[cfg(feature = "client")]
 pub mod diagnose;
 pub mod drill;
 #[cfg(feature = "client")]

@@ -52,7 +52,7 @@ mod _core {
     #[pymodule_export]
     use super::compare::compare_key_spaces;
     #[pymodule_export]
-    use super::defrag::{find_largest_prefixes, request_space, request_upkeep};
+    use super::defrag::{find_largest_prefixes, find_saved_revision, measure_live_keys, request_space, request_upkeep};
     #[pymodule_export]
     use super::diagnose::{diagnose_cluster, request_hash_kv, request_member_list, request_peer, request_status};
     #[pymodule_export]
@@ -100,8 +100,8 @@ mod _core {
     use super::revert::{PySpan, find_span};
     #[pymodule_export]
     use super::rules::{
-        can_defragment, check_json_size, format_age, format_size, kind_of_extension, name_arguments, names_arguments,
-        now_stamp, read_recipients, shell_word,
+        can_defragment, check_json_size, default_quota, format_age, format_size, kind_of_extension, name_arguments,
+        names_arguments, now_stamp, read_recipients, reuses_defrag_file, shell_word,
     };
     #[pymodule_export]
     use super::verify::{snapshot_status, verify_backups, verify_snapshot};

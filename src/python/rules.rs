@@ -7,6 +7,7 @@ use pyo3::prelude::*;
 use crate::base::budget::Budget;
 use crate::base::clock::{format_stamp, now_seconds};
 use crate::base::error::{Error, Result};
+use crate::base::version::EtcdVersion;
 use crate::snapshot::file::SnapshotFileFormat;
 use crate::storage::encryption::Recipients;
 
@@ -68,5 +69,17 @@ pub(super) fn names_arguments() -> bool {
 /// Returns whether a version of etcd is not known to lose data in a defragmentation.
 #[pyfunction]
 pub(super) fn can_defragment(version: &str) -> bool {
-    !crate::base::version::EtcdVersion::parse(version).is_some_and(crate::base::version::EtcdVersion::has_defrag_bug)
+    !EtcdVersion::parse(version).is_some_and(EtcdVersion::has_defrag_bug)
+}
+
+/// Returns whether a version of etcd must not be defragmented while its data directory has a `db.tmp`.
+#[pyfunction]
+pub(super) fn reuses_defrag_file(version: &str) -> bool {
+    EtcdVersion::parse(version).is_some_and(EtcdVersion::reuses_defrag_file)
+}
+
+/// Returns the quota of an etcd without `--quota-backend-bytes`.
+#[pyfunction]
+pub(super) fn default_quota() -> i64 {
+    crate::snapshot::schema::DEFAULT_QUOTA
 }

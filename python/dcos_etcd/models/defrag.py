@@ -15,12 +15,13 @@ class DefragMember:
     Attributes:
         name: The member's name.
         id: Its id in hexadecimal.
-        endpoint: The URL at which it was reached.
+        endpoint: The URL at which it was reached, or an empty text.
         is_leader: True if it was the leader at the start.
-        size: The size of the database at the start, or `None` for a learner that does not say it.
+        size: The size of the database at the start, or `None` if the member does not report it.
         used: The same without the free pages.
         quota: The size at which etcd rejects writes. `None` if it is unknown, and negative if there is none.
-        action: `defragment`, or why it is skipped: `little-gain`, or `learner`, for which etcd refuses it.
+        action: `defragment`, or why it is skipped: `little-gain`, `unreachable`, `not-chosen` if `member` names
+            another member, or `learner`, for which etcd refuses it.
         size_after: The size at the end, or `None` in a plan.
     """
 
@@ -31,7 +32,7 @@ class DefragMember:
     size: int | None
     used: int | None
     quota: int | None
-    action: Literal["defragment", "little-gain", "learner"]
+    action: Literal["defragment", "little-gain", "learner", "unreachable", "not-chosen"]
     size_after: int | None = None
 
 
@@ -45,7 +46,14 @@ class DefragProgress:
     """
 
     member: str | None
-    step: Literal["checking", "waiting for the recorder", "compacting", "passing on the lead", "defragmenting"]
+    step: Literal[
+        "checking",
+        "waiting for the recorder",
+        "compacting",
+        "passing on the lead",
+        "defragmenting",
+        "waiting for a snapshot",
+    ]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -102,5 +110,7 @@ class DefragReport(TabularReport):
             "defragment": "defragment" if self.dry_run else "defragmented",
             "little-gain": "skip: little to gain",
             "learner": "skip: a learner",
+            "unreachable": "skip: unreachable",
+            "not-chosen": "skip: not chosen",
         }[one.action]
         return (f"{one.name}{' (leader)' * one.is_leader}", *sizes, quota, action)

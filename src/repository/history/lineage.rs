@@ -151,14 +151,7 @@ impl Lineage {
 
     /// Returns the history of the cluster. With `is_encrypted`, the entry has no hashes of keys and values.
     pub fn decide(&self, live: &Live, is_encrypted: bool) -> Decision {
-        let agree = |stored: &ChangeHashes, found: &ChangeHashes| {
-            stored.iter().all(|(revision, hash)| found.get(revision).is_none_or(|found| found == hash))
-        };
-        let is_same = |current: &&History| {
-            self.hashes_of(current.name, live.revision).iter().all(|hashes| agree(hashes, &live.changes))
-                && self.entries_of(current.name).all(|entry| agree(&entry.counters, &live.counters))
-        };
-        let continued = self.fitting(live).filter(is_same);
+        let continued = self.continued(live);
         let is_newest = continued.is_some_and(|current| current.number == self.newest);
         let number = self.newest + u64::from(!is_newest);
         let history = continued.map_or_else(
@@ -181,6 +174,28 @@ impl Lineage {
             needs_file: !is_newest || self.filed != Some(history.name),
             entry: HistoryEntry { history, revision: live.revision, raft_index: live.index_before, changes, counters },
         }
+    }
+
+    /// Returns the last stored revision of the cluster's history, or 0 if the repository does not have this history.
+    /// `None` if no recording names its history, as with a recorder before release 0.3.0.
+    pub fn last_saved(&self, live: &Live) -> Option<i64> {
+        let last = self.continued(live).and_then(|current| {
+            let files = self.recordings_of(current.name).filter_map(|files| files.last());
+            self.entries_of(current.name).map(|entry| entry.revision).chain(files.map(|file| file.last_revision)).max()
+        });
+        (!self.recordings.is_empty()).then_some(last.unwrap_or(0))
+    }
+
+    /// Returns the current history, if the cluster continues it.
+    fn continued(&self, live: &Live) -> Option<&History> {
+        let agree = |stored: &ChangeHashes, found: &ChangeHashes| {
+            stored.iter().all(|(revision, hash)| found.get(revision).is_none_or(|found| found == hash))
+        };
+        let is_same = |current: &&History| {
+            self.hashes_of(current.name, live.revision).iter().all(|hashes| agree(hashes, &live.changes))
+                && self.entries_of(current.name).all(|entry| agree(&entry.counters, &live.counters))
+        };
+        self.fitting(live).filter(is_same)
     }
 
     /// Returns the current history, if the revision and the raft index of the cluster fit it.

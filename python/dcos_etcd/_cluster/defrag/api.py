@@ -48,6 +48,7 @@ def defrag(
     compact: bool = False,
     repository: StrPath | None = None,
     min_gain: int | str = 0,
+    member: str | None = None,
     timeout: Duration = TIMEOUT,
     dry_run: bool = False,
     progress: ProgressArgument = None,
@@ -55,7 +56,8 @@ def defrag(
     """Free the unused space of each member while the cluster serves, and clear the alarm `NOSPACE` if there is room.
 
     One member at a time does not answer. The leader is the last, and first passes on its role. The work goes on only
-    while all voting members serve. After an error or an interruption, call the function again.
+    while all voting members serve, or a quorum during the alarm. After an error or an interruption, call
+    the function again.
 
     Args:
         endpoints: Any member. The others are found through its list.
@@ -66,17 +68,20 @@ def defrag(
         compact: First drop the old versions of all keys. Later backups then have no earlier change for `log`.
         repository: With `compact`, first wait until the recorder of this repository has saved all changes.
         min_gain: Skip a member with fewer free bytes, unless the alarm is active. Also text such as `"100 MiB"`.
-        timeout: The timeout for each long step of a member, and for the recorder.
+        member: The name or id of the only member to defragment. The others need no reachable client URL.
+        timeout: The timeout for each long step of a member, for a running backup, and for the recorder.
         dry_run: Return the plan, and change nothing.
         progress: `True` draws a line in a terminal. A function is called with each `DefragProgress`.
 
     Raises:
-        DefragError: The cluster is not healthy, a disk on this machine is too full, or etcd is 3.5.0 to 3.5.5.
+        DefragError: The cluster is not healthy, a disk on this machine is too full, or this etcd could corrupt data.
     """
     from dcos_etcd._cluster.defrag.plan import Request  # noqa: PLC0415 - slow, and `aio` imports this module
 
     gain = parse_argument("min_gain", parse_size, min_gain) if isinstance(min_gain, str) else min_gain
-    request = Request(compact=bool(compact), repository=repository, min_gain=check_integer("min_gain", gain))
+    request = Request(
+        compact=bool(compact), repository=repository, min_gain=check_integer("min_gain", gain), member=member
+    )
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     work = partial(_run, access, request, to_seconds("timeout", timeout), dry_run=dry_run)
     return Job(with_flags(access.to_flags(), work), _open_progress(progress))

@@ -7,15 +7,19 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.commands import PROGRAM, Command, Need
+from dcos_etcd._calls.arguments import core_path
 from dcos_etcd._calls.job import CancelledError
 from dcos_etcd._calls.tasks import run_quietly, run_raw
 from dcos_etcd._cluster.examine.survey import Status
-from dcos_etcd.exceptions import DefragError
+from dcos_etcd.exceptions import DefragError, NoEndpointAvailableError
 
 if TYPE_CHECKING:
-    from dcos_etcd._calls.arguments import ClusterAccess
+    from dcos_etcd._calls.arguments import ClusterAccess, StrPath
     from dcos_etcd._calls.job import Caller
     from dcos_etcd.models import DefragMember
+
+DIAGNOSE = Command(PROGRAM, "diagnostic", Need.CLUSTER)
 
 _SHOWN_PREFIXES = 5
 
@@ -29,6 +33,8 @@ class Space:
     used: int
     quota: int | None
     alarmed: tuple[str, ...]
+    sends_snapshot: bool | None
+    peers: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +45,16 @@ class Cluster:
     timeout: float
     caller: Caller
 
-    def read_status(self, member: DefragMember) -> Status:
-        return run_quietly(Status, _core.request_status(access=self._reach(member.endpoint)))
+    def read_status(self, endpoint: str) -> Status:
+        return run_quietly(Status, _core.request_status(access=self._reach(endpoint)))
+
+    def measure_keys(self, member: DefragMember) -> int:
+        """Read all live keys, and return the bytes that they need in full pages."""
+        return run_raw(_core.measure_live_keys(access=self._reach(member.endpoint, self.timeout)))
+
+    def find_saved(self, member: DefragMember, repository: StrPath) -> int | None:
+        """Return the last saved revision of the cluster's timeline, or `None` if the recorder stores no timelines."""
+        return run_raw(_core.find_saved_revision(core_path(repository), access=self._reach(member.endpoint)))
 
     def read_space(self, endpoint: str, member_id: str) -> Space:
         space = run_quietly(Space, _core.request_space(access=self._reach(endpoint)))
@@ -52,12 +66,17 @@ class Cluster:
         task = _core.find_largest_prefixes(_SHOWN_PREFIXES, access=self._reach(member.endpoint, self.timeout))
         return tuple(run_raw(task))
 
-    def ask(self, endpoint: str, kind: Literal["check-root", "move-leader", "disarm"], member_id: str = "0") -> None:
-        run_raw(_core.request_upkeep(kind, int(member_id, 16), access=self._reach(endpoint)))
+    def ask(
+        self, member: DefragMember, kind: Literal["check-root", "move-leader", "disarm"], target: str = "0"
+    ) -> None:
+        """Send a short request. `target` is the id of the new leader, or the id in the alarm."""
+        access = self._reach(member.endpoint)
+        run_raw(_core.request_upkeep(kind, int(target, 16), member_id=int(member.id, 16), access=access))
 
     def run(self, member: DefragMember, kind: Literal["compact", "defragment"], revision: int = 0) -> None:
         """Wait for a long request. After a cancellation, the member still carries it out."""
-        task = _core.request_upkeep(kind, revision, access=self._reach(member.endpoint, self.timeout))
+        access = self._reach(member.endpoint, self.timeout)
+        task = _core.request_upkeep(kind, revision, member_id=int(member.id, 16), access=access)
         task.start(pauses=True)
         try:
             while task.is_running():
@@ -66,7 +85,11 @@ class Cluster:
         except CancelledError:
             task.shut_down()
             raise
-        task.wait()
+        try:
+            task.wait()
+        except NoEndpointAvailableError as error:
+            error.message += f'; {member.name} has stopped answering, so check its log, and run "{DIAGNOSE}"'
+            raise
 
     def _reach(self, endpoint: str, timeout: float | None = None) -> ClusterAccess:
         access = copy.copy(self.access)

@@ -4,29 +4,33 @@ from __future__ import annotations
 
 import shutil
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import PROGRAM, Command, Need
+from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import option
+from dcos_etcd._cluster.defrag.cluster import DIAGNOSE
+from dcos_etcd._cluster.defrag.members import find_data_dirs, find_quota, list_members
 from dcos_etcd._cluster.examine.answers import ask_cluster
 from dcos_etcd._machine.data_dir import WAL_SEGMENT
-from dcos_etcd._machine.discovery.container import find_data_dir
-from dcos_etcd.exceptions import AccessDeniedError, DefragError, NoEndpointAvailableError
+from dcos_etcd.exceptions import AccessDeniedError, DefragError, InvalidArgumentError, NoEndpointAvailableError
 from dcos_etcd.models import DefragMember, DefragReport
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
     from pathlib import Path
 
     from dcos_etcd._calls.arguments import StrPath
-    from dcos_etcd._cluster.defrag.cluster import Cluster
-    from dcos_etcd.models import Diagnosis, EndpointFacts
+    from dcos_etcd._cluster.defrag.cluster import Cluster, Space
+    from dcos_etcd.models import Diagnosis, Finding
 
 _REPAIRED = ("alarm-nospace", "database-near-quota")
 """The critical findings that are no reason to refuse."""
+
+_SILENT = ("member-unreachable", "member-unstarted", "endpoint-unreachable", "name-unresolved")
+"""The critical findings about a member that does not answer here, while the others may serve."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -36,89 +40,142 @@ class Request:
     compact: bool
     repository: StrPath | None
     min_gain: int
+    member: str | None
+
+    def includes(self, member: DefragMember) -> bool:
+        return self.member in (None, member.name, member.id)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Plan:
     """What the work needs beyond its report.
 
+    etcd counts the pages that a compaction has freed only after more writes, which an idle or full member never gets.
+    So after a compaction, the live keys are measured before a member is skipped or refused for its used size.
+
     Attributes:
         alarmed: The ids in the alarms `NOSPACE`. A member that was removed can have left one.
         data_dirs: The data directories on this machine, by the ids of their members.
+        versions: The versions of etcd, by the same ids.
     """
 
     request: Request
     report: DefragReport
     alarmed: tuple[str, ...]
     data_dirs: dict[str, Path]
+    versions: dict[str, str]
 
-    def is_worthwhile(self, size: int, used: int) -> bool:
-        return bool(self.alarmed) or size - used >= self.request.min_gain
+    def is_worthwhile(self, cluster: Cluster, member: DefragMember, space: Space) -> bool:
+        if self.alarmed or space.size - space.used >= self.request.min_gain:
+            return True
+        return self.request.compact and space.size - cluster.measure_keys(member) >= self.request.min_gain
 
-    def check_disk(self, member: DefragMember, used: int) -> None:
+    def check_files(self, cluster: Cluster, member: DefragMember, used: int) -> None:
+        """Refuse a defragmentation that could fill the disk, or reuse an old file."""
+        if used and self.request.compact and self._find_shortage(member, used):
+            # The pages of a new database are at least about half full.
+            used = min(used, 2 * cluster.measure_keys(member))
+        if reason := self._find_leftover(member) or self._find_shortage(member, used):
+            raise DefragError(reason)
+
+    def _find_shortage(self, member: DefragMember, used: int) -> str | None:
         """Etcd writes a second database, and older releases crash if the disk gets full."""
         with suppress(KeyError, OSError):
             free, needed = shutil.disk_usage(self.data_dirs[member.id]).free, used + WAL_SEGMENT
             if free < needed:
-                raise DefragError(
+                return (
                     f"the disk of {member.name} has {format_size(free)} free, and a defragmentation needs "
                     f"{format_size(needed)}; free some space next to {self.data_dirs[member.id]}, or enlarge the volume"
                 )
+        return None
+
+    def _find_leftover(self, member: DefragMember) -> str | None:
+        """A release that reuses `db.tmp` is safe only if its directory is seen to have no such file."""
+        version = self.versions[member.id]
+        if not _core.reuses_defrag_file(version):
+            return None
+        danger = (
+            f"{member.name} has etcd {version}, which reuses the file db.tmp of an interrupted defragmentation, so "
+            "that deleted keys come back"
+        )
+        with suppress(KeyError, OSError):
+            leftover = self.data_dirs[member.id] / "member/snap/db.tmp"
+            if leftover not in leftover.parent.iterdir():
+                return None
+            return (
+                f'{danger}; unless a defragmentation is running, run "{Command("rm", str(leftover))}", and repeat this'
+            )
+        return (
+            f"{danger}, and its files can't be checked from here; run this as root on the machine of each member, as "
+            f"with {option('member', member.name)} on that of {member.name}, or upgrade to the newest 3.4 release"
+        )
+
+
+def list_voters(members: Iterable[DefragMember]) -> list[DefragMember]:
+    """Return the voting members that answer."""
+    return [member for member in members if member.action not in ("learner", "unreachable")]
 
 
 def make_plan(cluster: Cluster, request: Request) -> Plan:
     # The hashes delay the clients. Only a compaction drops versions that the repair of a member may need.
     diagnosis = ask_cluster(cluster.access, compares_keys=request.compact).diagnosis
     _check_health(diagnosis)
-    reached = {one.member_id: one for one in diagnosis.endpoints if one.reachable and not one.is_proxy}
-    voter = next(one for one in reached.values() if not one.is_learner)
-    _check_root(cluster, voter.endpoint)
-    alarmed = cluster.read_space(voter.endpoint, voter.member_id or "").alarmed
-    gain = 0 if alarmed or request.compact else request.min_gain
-    members = [_describe(cluster, one, gain) for one in reached.values()]
-    members.sort(key=lambda one: (one.is_leader, one.name))
-    revision = max(one.revision or 0 for one in reached.values())
-    found = {one.id: find_data_dir(one.peer_urls) for one in diagnosis.members}
-    data_dirs = {member_id: path for member_id, path in found.items() if path}
+    members = list_members(cluster, diagnosis)
+    voters = list_voters(members)
+    if not voters:
+        raise DefragError(f"no voting member answers; give the address of one ({option('endpoints')})")
+    _check_root(cluster, voters[0])
+    _check_choice(request, voters)
+    spaces = {member.id: cluster.read_space(member.endpoint, member.id) for member in voters}
+    alarmed = spaces[voters[0].id].alarmed
+    # A full cluster already rejects writes, so a pause without a quorum is the smaller harm.
+    if not alarmed:
+        _check_silent(diagnosis, request, members, spaces[voters[0].id].peers)
+    data_dirs = find_data_dirs(diagnosis, voters)
+    reached = [facts for facts in diagnosis.endpoints if facts.reachable and not facts.is_proxy]
+    members = [
+        _choose(member, request, spaces[member.id], data_dirs.get(member.id)) if member in voters else member
+        for member in members
+    ]
     report = DefragReport(
         members=tuple(members),
-        compact_revision=revision if request.compact else None,
+        compact_revision=max(facts.revision or 0 for facts in reached) if request.compact else None,
         alarm="active" if alarmed else "none",
         dry_run=True,
-        warnings=tuple(_warn(members, request, data_dirs)),
+        warnings=(*_warn_of_pauses(members, spaces), *_warn(members, request, data_dirs)),
     )
-    plan = Plan(request=request, report=report, alarmed=alarmed, data_dirs=data_dirs)
-    # What a compaction leaves is known only after it.
-    for one in members:
-        if one.action == "defragment":
-            plan.check_disk(one, 0 if request.compact else one.used or 0)
+    versions = {facts.member_id or "": facts.version or "" for facts in reached}
+    plan = Plan(request=request, report=report, alarmed=alarmed, data_dirs=data_dirs, versions=versions)
+    for member in members:
+        if member.action == "defragment":
+            # What a compaction leaves is known only after it.
+            plan.check_files(cluster, member, 0 if request.compact else spaces[member.id].used)
     return plan
 
 
-def _check_root(cluster: Cluster, endpoint: str) -> None:
+def _check_root(cluster: Cluster, member: DefragMember) -> None:
     try:
-        cluster.ask(endpoint, "check-root")
+        cluster.ask(member, "check-root")
     except AccessDeniedError as error:
         message = f"a defragmentation needs a user with the role root ({option('user')}): {error.message}"
-        raise AccessDeniedError(message, endpoint=endpoint) from None
+        raise AccessDeniedError(message, endpoint=member.endpoint) from None
 
 
 def _check_health(diagnosis: Diagnosis) -> None:
-    fault = next((one for one in diagnosis.findings if one.severity == "critical" and one.id not in _REPAIRED), None)
+    fault = _find_fault(diagnosis, ignored=_REPAIRED + _SILENT)
     if fault and fault.id == "cluster-unreachable":
-        reasons = tuple((one.endpoint, one.error or "") for one in diagnosis.endpoints)
+        reasons = tuple((member.endpoint, member.error or "") for member in diagnosis.endpoints)
         raise NoEndpointAvailableError(f"{fault.message}: {fault.evidence}", tried=reasons)
     if fault and fault.id == "access-denied":
         raise AccessDeniedError(f"{fault.message}: {fault.evidence}. {fault.advice}", endpoint=fault.endpoint)
     if fault:
-        raise DefragError(
-            f"the cluster is not healthy: {fault.message}. If a member is still being defragmented, wait for it. "
-            f'Otherwise repair this first, as "{Command(PROGRAM, "diagnostic", Need.CLUSTER)}" advises'
-        )
+        raise _unhealthy(fault.message)
     if not diagnosis.members:
         raise DefragError(f"no endpoint lists the members; give the address of a voting member ({option('endpoints')})")
     if old := [
-        f"{one.name} has {one.version}" for one in diagnosis.endpoints if not _core.can_defragment(one.version or "")
+        f"{facts.name} has {facts.version}"
+        for facts in diagnosis.endpoints
+        if not _core.can_defragment(facts.version or "")
     ]:
         raise DefragError(
             f"etcd 3.5.0 to 3.5.5 can corrupt its data if it crashes in a defragmentation, and {', '.join(old)}; "
@@ -126,38 +183,83 @@ def _check_health(diagnosis: Diagnosis) -> None:
         )
 
 
-def _describe(cluster: Cluster, facts: EndpointFacts, min_gain: int) -> DefragMember:
-    member_id = facts.member_id or ""
-    size, used, quota = facts.db_size, facts.db_size_in_use, facts.db_size_quota or None
-    if size is not None and quota is None and not facts.is_learner:
-        quota = cluster.read_space(facts.endpoint, member_id).quota
-    return DefragMember(
-        name=facts.name or member_id,
-        id=member_id,
-        endpoint=facts.endpoint,
-        is_leader=facts.leader == member_id,
-        size=size,
-        used=used,
-        quota=quota,
-        action="learner"
-        if facts.is_learner
-        else "little-gain"
-        if (size or 0) - (used or 0) < min_gain
-        else "defragment",
+def _find_fault(diagnosis: Diagnosis, ignored: tuple[str, ...]) -> Finding | None:
+    critical = (finding for finding in diagnosis.findings if finding.severity == "critical")
+    return next((finding for finding in critical if finding.id not in ignored), None)
+
+
+def _unhealthy(reason: str) -> DefragError:
+    return DefragError(
+        f"the cluster is not healthy: {reason}. If a member is still being defragmented, wait for it. "
+        f'Otherwise repair this first, as "{DIAGNOSE}" advises'
     )
 
 
+def _check_choice(request: Request, voters: list[DefragMember]) -> None:
+    if not any(map(request.includes, voters)):
+        names = ", ".join(member.name for member in voters)
+        raise InvalidArgumentError(
+            f"{option('member')}: {request.member!r} is not among the voting members that answer here: {names}"
+        )
+
+
+def _check_silent(diagnosis: Diagnosis, request: Request, members: list[DefragMember], peers: tuple[str, ...]) -> None:
+    """A member that is among the connected `peers` votes, even if it accepts only the clients of its own machine."""
+    silent = [member for member in members if member.action == "unreachable"]
+    if down := [member.name for member in silent if member.id not in peers]:
+        raise _unhealthy(f"member {down[0]} can't be reached")
+    if request.member is not None:
+        return
+    if silent:
+        raise DefragError(
+            f"member {silent[0].name} is connected to the cluster, but does not answer here. If it is still being "
+            f"defragmented, wait for it. Otherwise give the address of each member ({option('endpoints')}), or run "
+            f"this on one machine after the other, here with {option('member', list_voters(members)[0].name)}"
+        )
+    if fault := _find_fault(diagnosis, ignored=_REPAIRED):
+        raise _unhealthy(fault.message)
+
+
+def _choose(member: DefragMember, request: Request, space: Space, data_dir: Path | None) -> DefragMember:
+    """Return a voter with its quota and its action."""
+    member = replace(member, quota=space.quota or find_quota(data_dir))
+    if not request.includes(member):
+        return replace(member, action="not-chosen")
+    if not space.alarmed and not request.compact and space.size - space.used < request.min_gain:
+        return replace(member, action="little-gain")
+    return member
+
+
+def _warn_of_pauses(members: list[DefragMember], spaces: dict[str, Space]) -> Iterator[str]:
+    chosen = [member for member in members if member.action == "defragment"]
+    if not chosen:
+        return
+    voters = {member.id for member in members if member.action != "learner"}
+    running = voters & {*spaces, *spaces[chosen[0].id].peers}
+    if len(voters) == 1:
+        yield "the cluster has one voting member, so it does not answer while this one is defragmented"
+    elif any(member.is_leader for member in chosen):
+        yield "the transfer of leadership resets every lease to its full TTL, so keys with a lease expire later"
+    if running != voters and len(running) - 1 <= len(voters) // 2:
+        yield f"only {len(running)} of {len(voters)} voting members run, so the whole cluster can pause with each"
+    if unseen := [member.name for member in chosen if spaces[member.id].sends_snapshot is None]:
+        yield (
+            f"the metrics of {', '.join(unseen)} can't be read, so make sure that no backup is running: a member "
+            "would not answer until its backup ends"
+        )
+
+
 def _warn(members: list[DefragMember], request: Request, data_dirs: dict[str, Path]) -> Iterator[str]:
-    chosen = [one for one in members if one.action == "defragment"]
+    chosen = [member for member in members if member.action == "defragment"]
     if request.compact:
         yield (
             "compaction discards the history of all keys for good: only a backup from before it still has the old "
             "versions that 'log' and 'revert' need. Clients that watch old revisions must read all keys again"
         )
-    if chosen and sum(one.action != "learner" for one in members) == 1:
-        yield "the cluster has one voting member, so it does not answer while this one is defragmented"
-    for one in members:
-        if one.action == "learner":
-            yield f"etcd defragments no learner; promote {one.name} first, or remove it"
-    if unseen := [one.name for one in chosen if one.id not in data_dirs]:
+    for member in members:
+        if member.action == "learner":
+            yield f"etcd defragments no learner; promote {member.name} first, or remove it"
+        if member.action == "unreachable" and request.member is None:
+            yield f"{member.name} can't be reached; until it is defragmented too, it can raise the alarm again"
+    if unseen := [member.name for member in chosen if member.id not in data_dirs]:
         yield f"the free disk space of {', '.join(unseen)} is unknown here; each needs room for a copy of its used size"

@@ -13,8 +13,8 @@ from dcos_etcd.models import DefragProgress
 
 if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import StrPath
-    from dcos_etcd._calls.job import Caller
-    from dcos_etcd.models import BackupList
+    from dcos_etcd._cluster.defrag.cluster import Cluster
+    from dcos_etcd.models import BackupList, DefragMember
 
 _MAX_SILENCE = timedelta(minutes=10)
 """A recorder that runs confirms its position every minute."""
@@ -22,27 +22,33 @@ _MAX_SILENCE = timedelta(minutes=10)
 _PAUSE = 1.0
 
 
-def wait_for_recorder(repository: StrPath, revision: int, timeout: float, caller: Caller) -> str | None:
+def wait_for_recorder(cluster: Cluster, member: DefragMember, repository: StrPath, revision: int) -> str | None:
     """Wait until the repository has a revision. Return a warning if no recorder runs."""
-    deadline = time.monotonic() + timeout
-    while (saved := _find_saved(listing := list_backups(repository))) < revision:
+    deadline = time.monotonic() + cluster.timeout
+    while True:
+        listing = list_backups(repository)
         until = listing.changes_saved_until
         if until is None:
             return None
+        saved = cluster.find_saved(member, repository)
+        if saved is None:
+            saved = _guess_saved(listing)
+        if saved >= revision:
+            return None
+        progress = f"only revision {saved} of {revision}" if saved else "nothing of this cluster's timeline"
         if datetime.now(timezone.utc) - until > _MAX_SILENCE:
-            return f"the recorder of {repository} has stopped at revision {saved}, and will have a gap"
+            return f"the recorder of {repository} has stopped, and will have a gap: it has saved {progress}"
         if time.monotonic() > deadline:
             raise DefragError(
-                f"the recorder of {repository} has saved only revision {saved} of {revision}, and a compaction would "
+                f"the recorder of {repository} has saved {progress}, and a compaction would "
                 f"leave a gap; repair the recorder, or accept the gap with {option('repository', '')}"
             )
-        caller.report(DefragProgress(member=None, step="waiting for the recorder"))
+        cluster.caller.report(DefragProgress(member=None, step="waiting for the recorder"))
         time.sleep(_PAUSE)
-    return None
 
 
-def _find_saved(listing: BackupList) -> int:
-    """Only the newest files count, because older ones can have higher revisions from before a restore."""
-    span, backup = listing.spans[-1:], listing.snapshots[-1:]
-    later = [one.revision for one in backup if all(one.created_at >= it.started_at for it in span)]
-    return max((*(one.last_revision for one in span), *later), default=0)
+def _guess_saved(listing: BackupList) -> int:
+    """Without timelines, only the newest file counts: older files can have higher revisions from before a restore."""
+    ends = [(span.ended_at, span.last_revision) for span in listing.spans[-1:]]
+    ends += [(backup.created_at, backup.revision) for backup in listing.snapshots[-1:]]
+    return max(ends)[1] if ends else 0

@@ -6,9 +6,11 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from dcos_etcd._base.output.commands import PROGRAM, Command, Need
+from dcos_etcd._base.output.commands import Command, Need
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import option
+from dcos_etcd._cluster.defrag.cluster import DIAGNOSE
+from dcos_etcd._cluster.defrag.plan import list_voters
 from dcos_etcd._cluster.defrag.recorder import wait_for_recorder
 from dcos_etcd.exceptions import DefragError
 from dcos_etcd.models import DefragProgress
@@ -25,6 +27,8 @@ _ROOM = 0.9
 _SETTLE_TIME, _PAUSE = 30.0, 0.2
 """The seconds in which a member must serve again, and those between two looks."""
 
+_SNAPSHOT_PAUSE = 1.0
+
 _AGAIN = "repeat the command to go on"
 
 
@@ -33,7 +37,7 @@ class Run:
 
     def __init__(self, cluster: Cluster, plan: Plan) -> None:
         self._cluster, self._plan, self._caller = cluster, plan, cluster.caller
-        self._voters = [one for one in plan.report.members if one.action != "learner"]
+        self._voters = list_voters(plan.report.members)
         self._done: list[str] = []
         self._warnings = list(plan.report.warnings)
 
@@ -47,25 +51,27 @@ class Run:
         return self._clear_alarm(report) if self._plan.alarmed else report
 
     def _compact(self, revision: int) -> None:
-        repository, timeout = self._plan.request.repository, self._cluster.timeout
-        if repository:
-            self._warnings += filter(None, [wait_for_recorder(repository, revision, timeout, self._caller)])
+        if repository := self._plan.request.repository:
+            self._warnings += filter(None, [wait_for_recorder(self._cluster, self._voters[0], repository, revision)])
         self._caller.report(DefragProgress(member=None, step="compacting"))
         self._caller.note = f"the old versions may be dropped; {_AGAIN}"
         # Each member compacts by itself, and a defragmentation would copy what it has not dropped yet.
-        for one in self._voters:
-            self._cluster.run(one, "compact", revision)
+        for member in self._voters:
+            self._cluster.run(member, "compact", revision)
 
     def _shrink(self, member: DefragMember) -> DefragMember:
         if member.action != "defragment":
             return replace(member, size_after=member.size)
-        states = self._wait_for_health()
+        self._wait_for_health()
+        self._wait_for_snapshots(member)
         space = self._cluster.read_space(member.endpoint, member.id)
-        if not self._plan.is_worthwhile(space.size, space.used):
+        if not self._plan.is_worthwhile(self._cluster, member, space):
             return replace(member, action="little-gain", size_after=space.size)
-        self._plan.check_disk(member, space.used)
-        if states[member.id].is_leader and len(self._voters) > 1:
-            self._pass_on(member, states)
+        self._plan.check_files(self._cluster, member, space.used)
+        self._step_down(member)
+        # A backup can have begun since, and the cluster can change during each wait.
+        while self._wait_for_snapshots(member):
+            self._step_down(member)
         self._caller.report(DefragProgress(member=member.name, step="defragmenting"))
         self._caller.note = f"{member.name} may still be defragmenting; when it answers, {_AGAIN}"
         self._cluster.run(member, "defragment")
@@ -73,47 +79,87 @@ class Run:
         self._caller.note = f"the members up to {member.name} are defragmented; {_AGAIN}"
         return replace(member, size_after=self._cluster.read_space(member.endpoint, member.id).size)
 
-    def _pass_on(self, leader: DefragMember, states: dict[str, Status]) -> None:
-        others = (one for one in self._voters if one is not leader)
-        heir = max(others, key=lambda one: (one.id in self._done, states[one.id].applied_index or 0))
-        self._caller.report(DefragProgress(member=leader.name, step="passing on the lead"))
-        self._cluster.ask(leader.endpoint, "move-leader", heir.id)
-        self._wait_for_health()
+    def _wait_for_snapshots(self, member: DefragMember) -> bool:
+        """Wait until the member sends no snapshot, and return whether it has sent one.
+
+        A defragmentation takes etcd's locks first, and then waits for the snapshot, so all requests would hang.
+        """
+        deadline, has_waited = time.monotonic() + self._cluster.timeout, False
+        while self._cluster.read_space(member.endpoint, member.id).sends_snapshot:
+            if time.monotonic() > deadline:
+                raise DefragError(
+                    f"{member.name} is still sending a snapshot, and would not answer until that ends; let the backup "
+                    f"finish, or wait longer ({option('timeout')})"
+                )
+            self._caller.report(DefragProgress(member=member.name, step="waiting for a snapshot"))
+            time.sleep(_SNAPSHOT_PAUSE)
+            has_waited = True
+        return has_waited
+
+    def _step_down(self, leader: DefragMember) -> None:
+        """Wait for a healthy cluster, in which this member is a follower if there is another voter."""
+        states = self._wait_for_health()
+        if not states[leader.id].is_leader:
+            return
+        others = [member for member in self._voters if member is not leader]
+        others.sort(key=lambda member: (member.id in self._done, states[member.id].applied_index or 0), reverse=True)
+        if heirs := others or self._find_hidden():
+            self._caller.report(DefragProgress(member=leader.name, step="passing on the lead"))
+            self._cluster.ask(leader, "move-leader", heirs[0].id)
+            self._wait_for_health()
+
+    def _find_hidden(self) -> list[DefragMember]:
+        """Return the voters that are connected to the cluster, but do not answer here."""
+        peers = self._cluster.read_space(self._voters[0].endpoint, self._voters[0].id).peers
+        return [member for member in self._plan.report.members if member.action == "unreachable" and member.id in peers]
 
     def _wait_for_health(self) -> dict[str, Status]:
         """Wait until each voter answers a linearizable read, for which it must have applied all earlier writes."""
         deadline = time.monotonic() + min(_SETTLE_TIME, self._cluster.timeout)
         while True:
             self._caller.check()
-            states = {one.id: self._cluster.read_status(one) for one in self._voters}
-            failing = [one for one in self._voters if not states[one.id].has_quorum]
+            states = {member.id: self._cluster.read_status(member.endpoint) for member in self._voters}
+            failing = [member for member in self._voters if not states[member.id].has_quorum]
             if not failing:
                 return states
             if time.monotonic() > deadline:
-                diagnose = Command(PROGRAM, "diagnostic", Need.CLUSTER)
-                raise DefragError(f'{failing[0].name} does not serve: {states[failing[0].id].error}. Run "{diagnose}"')
+                raise DefragError(f'{failing[0].name} does not serve: {states[failing[0].id].error}. Run "{DIAGNOSE}"')
             time.sleep(_PAUSE)
 
     def _clear_alarm(self, report: DefragReport) -> DefragReport:
-        full = next((one for one in report.members if not self._has_room(one)), None)
-        if full is None:
-            for member_id in self._plan.alarmed:
-                self._cluster.ask(self._voters[0].endpoint, "disarm", member_id)
-            return replace(report, alarm="cleared")
+        # etcd has an alarm for each member. That of a member which is down must go too, or no write succeeds.
+        reached = [member for member in report.members if member.action != "unreachable"]
+        crowded = [member for member in reached if not self._has_room(member)]
+        if full := next((member for member in crowded if member.action != "not-chosen"), None):
+            return self._explain_alarm(report, full)
+        pending = crowded + [member for member in self._find_hidden() if member.id in self._plan.alarmed]
+        if not crowded:
+            for member_id in sorted(set(self._plan.alarmed) - {member.id for member in pending}):
+                self._cluster.ask(self._voters[0], "disarm", member_id)
+        if pending:
+            name = pending[0].name
+            return replace(
+                report, advice=f"{name} is still full: repeat this on its machine with {option('member', name)}"
+            )
+        return replace(report, alarm="cleared")
+
+    def _explain_alarm(self, report: DefragReport, full: DefragMember) -> DefragReport:
         quota = "an unknown quota" if full.quota is None else f"a quota of {format_size(full.quota)}"
         advice = "delete keys and repeat this, or start every member with a larger --quota-backend-bytes"
         if full.action == "learner":
             advice = "remove this learner, and repeat this"
         elif report.compact_revision is None:
             advice = f"old versions may need the space, so repeat this with {option('compact', value=True)}"
-        elif full.quota is None:
+        if full.quota is None and full.action != "learner":
             disarm = Command("etcdctl", "alarm", "disarm", Need.ENDPOINTS, Need.LOGIN)
-            advice += f'. If it has room, run "{disarm}"'
+            advice = f'if that is well below its --quota-backend-bytes, run "{disarm}". Otherwise {advice}'
         advice = f"{full.name} has {format_size(full.size_after or 0)} and {quota}: {advice}"
         return replace(report, largest_prefixes=self._cluster.find_largest(self._voters[0]), advice=advice)
 
     def _has_room(self, member: DefragMember) -> bool:
-        if member.quota is not None and member.size_after is not None:
-            return member.quota < 0 or member.size_after <= _ROOM * member.quota
+        # The members usually have the same quota. If this member's is smaller, it only raises the alarm again.
+        quota = member.quota or next((voter.quota for voter in self._voters if voter.quota), None)
+        if quota is not None and member.size_after is not None:
+            return quota < 0 or member.size_after <= _ROOM * quota
         # A member raises the alarm at its quota, so its size before is a lower limit for that.
         return member.id not in self._plan.alarmed or 0 < (member.size_after or 0) <= _ROOM * (member.size or 0)

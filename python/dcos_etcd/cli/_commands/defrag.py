@@ -32,8 +32,9 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         default=0,
         help="skip a member with less free space, such as 100MiB, unless the database is full",
     )
+    add("--member", metavar="NAME", help="defragment only this member; the others need no reachable client URL")
     shared.add_duration_flag(parser, "--timeout", "timeout for each long step (default 10m)", default=TIMEOUT)
-    # All members are always defragmented, like with `etcdctl defrag --cluster`.
+    # All members are defragmented by default, like with `etcdctl defrag --cluster`.
     accept_always_on(parser, "--cluster")
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
@@ -43,7 +44,7 @@ def _run(flags: argparse.Namespace) -> int:
     connection = complete_connection(read_connection(flags, os.environ))
     if flags.repository is None and os.environ.get(defaults.REPOSITORY, "").strip():
         flags.repository = defaults.default_repository(os.environ)
-    options = {name: getattr(flags, name) for name in ("compact", "repository", "min_gain", "timeout")}
+    options = {name: getattr(flags, name) for name in ("compact", "repository", "min_gain", "member", "timeout")}
     shown: set[DefragProgress] = set()
 
     def show(event: DefragProgress) -> None:

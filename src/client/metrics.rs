@@ -1,0 +1,51 @@
+//! Reads the facts about a member that only its Prometheus metrics have.
+
+use super::access::ClusterAccess;
+use super::peer::{http_client, read_body};
+
+/// The text of a member's page `/metrics`.
+pub(super) struct Metrics(String);
+
+impl Metrics {
+    /// Returns `None` if the client URL does not serve the page, as on k3s.
+    pub(super) async fn read(access: &ClusterAccess, url: &str) -> Option<Self> {
+        let client = http_client(&access.tls.clone().unwrap_or_default(), access.command_timeout).ok()?;
+        let response = client.get(format!("{url}/metrics")).send().await.ok()?.error_for_status().ok()?;
+        Some(Self(String::from_utf8_lossy(&read_body(response).await).into_owned()))
+    }
+
+    pub(super) fn quota(&self) -> Option<i64> {
+        self.samples("etcd_server_quota_backend_bytes").map(|(_, quota)| quota).find(|quota| *quota != 0)
+    }
+
+    /// Returns whether a client or another member is getting a snapshot. `None` if the server counts no requests.
+    pub(super) fn sends_snapshot(&self) -> Option<bool> {
+        self.samples("grpc_server_started_total").next()?;
+        let count = |name| {
+            let calls = self.samples(name).filter(|(labels, _)| label(labels, "grpc_method") == Some("Snapshot"));
+            calls.map(|(_, count)| count).fold(0, i64::saturating_add)
+        };
+        let to_member = self.samples("etcd_network_snapshot_send_inflights_total").any(|(_, count)| count > 0);
+        Some(to_member || count("grpc_server_started_total") > count("grpc_server_handled_total"))
+    }
+
+    /// Returns the ids of the members to which this member is connected.
+    pub(super) fn peers(&self) -> impl Iterator<Item = u64> {
+        let active = self.samples("etcd_network_active_peers").filter(|(_, count)| *count > 0);
+        active.filter_map(|(labels, _)| u64::from_str_radix(label(labels, "Remote")?, 16).ok())
+    }
+
+    /// Returns the labels and the value of each sample of a metric.
+    #[expect(clippy::cast_possible_truncation, reason = "Prometheus prints whole numbers as floats")]
+    fn samples(&self, name: &'static str) -> impl Iterator<Item = (&str, i64)> {
+        self.0.lines().filter_map(move |line| {
+            let rest = line.strip_prefix(name).filter(|rest| rest.starts_with(['{', ' ']))?;
+            let (labels, value) = rest.rsplit_once(' ')?;
+            Some((labels, value.parse::<f64>().ok()? as i64))
+        })
+    }
+}
+
+fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
+    labels.split(['{', ',', '}']).find_map(|pair| pair.strip_prefix(name)?.strip_prefix("=\"")?.strip_suffix('"'))
+}
