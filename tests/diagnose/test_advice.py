@@ -394,6 +394,12 @@ NEAR_QUOTA = {"/large": [LARGE] * 5}
 """Versions of a key that need 83 % of the quota."""
 
 
+def carry_out_plan(tester: AdviceTester, finding: str, part: str) -> None:
+    [command] = list_commands(tester.wait_for_advice(finding, part))
+    assert "--yes" not in command
+    tester.run_command(f"{command} --yes")
+
+
 @follows_advice_of("alarm-nospace")
 def free_space_in_a_full_database(tester: AdviceTester) -> None:
     cluster = tester.start_single_member(QUOTA, keys=NEAR_QUOTA)
@@ -401,7 +407,7 @@ def free_space_in_a_full_database(tester: AdviceTester) -> None:
         with suppress(CommandFailedError):  # etcd raises the alarm when it rejects a write
             cluster.etcdctl("put", "/large", stdin=LARGE)
 
-    tester.follow_advice("alarm-nospace", "dcos-etcdctl defrag --compact")
+    carry_out_plan(tester, "alarm-nospace", "dcos-etcdctl defrag --compact")
     cluster.etcdctl("put", "/large", stdin=LARGE)
 
 
@@ -414,7 +420,7 @@ def free_space_after_a_compaction(tester: AdviceTester) -> None:
             cluster.etcdctl("put", "/large", stdin=LARGE)
     connect(cluster).compact(connect(cluster).read_revision())
 
-    tester.follow_advice("alarm-nospace", "dcos-etcdctl defrag")
+    carry_out_plan(tester, "alarm-nospace", "dcos-etcdctl defrag")
 
 
 @follows_advice_of("alarm-nospace")
@@ -445,7 +451,7 @@ def shrink_a_database_near_its_quota(tester: AdviceTester) -> None:
     """etcd before 3.6 does not report its quota."""
     tester.start_single_member(QUOTA, keys=NEAR_QUOTA, binaries=find_etcd("3.6"))
 
-    tester.follow_advice("database-near-quota", "dcos-etcdctl defrag --compact")
+    carry_out_plan(tester, "database-near-quota", "dcos-etcdctl defrag --compact")
 
 
 @follows_advice_of("database-fragmented", "serializable-read-failed")
@@ -472,7 +478,7 @@ def defragment_a_database(tester: AdviceTester) -> None:
     client.compact(client.read_revision())
     repeat_until(write_and_read_advice, lambda advice: "database-fragmented" in advice)
 
-    tester.follow_advice("database-fragmented", "dcos-etcdctl defrag --yes")
+    carry_out_plan(tester, "database-fragmented", "dcos-etcdctl defrag")
 
 
 # Versions

@@ -51,7 +51,7 @@ pub(super) fn check_alarms(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
                 "alarm-nospace",
                 format!("the database of member {name} reached its quota: the cluster rejects writes"),
                 steps![
-                    shrink_steps(endpoints, true),
+                    shrink_steps(endpoints, needs_compaction(endpoints)),
                     "\nIf that frees too little, defrag names the largest prefixes: delete keys, or raise \
                      --quota-backend-bytes. --auto-compaction-retention keeps old versions from piling up again."
                 ],
@@ -190,10 +190,26 @@ fn quota_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, database_by
             format_size(quota)
         ),
         steps![
-            shrink_steps(endpoints, true),
+            shrink_steps(endpoints, needs_compaction(endpoints)),
             "\nIf this is not enough, delete keys, or start every member with a larger --quota-backend-bytes."
         ],
     ))
+}
+
+fn is_full(endpoints: &[EndpointFacts]) -> bool {
+    endpoints.iter().flat_map(|entry| &entry.cluster_alarms).any(|alarm| alarm.name == "NOSPACE")
+}
+
+/// Returns whether a database would still be near its quota without its free pages.
+fn needs_compaction(endpoints: &[EndpointFacts]) -> bool {
+    let known_quota = |entry: &EndpointFacts| entry.db_size_quota.filter(|quota| *quota != 0);
+    // The members usually have the same quota, and the largest database of a full cluster has about that size.
+    let largest = endpoints.iter().filter_map(|entry| entry.db_size).max().filter(|_| is_full(endpoints));
+    let assumed = endpoints.iter().find_map(known_quota).or(largest).unwrap_or(DEFAULT_QUOTA);
+    endpoints.iter().any(|entry| {
+        let used = entry.db_size_in_use.or(entry.db_size).unwrap_or(0);
+        percent_of(used, known_quota(entry).unwrap_or(assumed)) >= NEAR_QUOTA_PERCENT
+    })
 }
 
 /// Returns steps that free space in the databases of a cluster. Current values are not deleted.
@@ -211,15 +227,15 @@ fn shrink_steps(endpoints: &[EndpointFacts], compacts: bool) -> Steps {
     let (what, arguments) = if compacts {
         (
             "Take a backup. Then discard the history of all keys for good, and free its space",
-            &["defrag", "--compact", "--yes"][..],
+            &["defrag", "--compact"][..],
         )
     } else {
-        ("Free the space", &["defrag", "--yes"][..])
+        ("Free the space", &["defrag"][..])
     };
     steps![
-        if endpoints.iter().all(|entry| entry.reachable) { "" } else { repair },
+        if is_full(endpoints) || endpoints.iter().all(|entry| entry.reachable) { "" } else { repair },
         if versions.any(EtcdVersion::has_defrag_bug) { upgrade } else { "" },
-        format!("{what}. Each member pauses in turn. For a preview, leave out --yes:\n  "),
+        format!("{what}. Each member pauses in turn. This only prints its plan until you add --yes:\n  "),
         Command::own(arguments, &[Need::Cluster])
     ]
 }
