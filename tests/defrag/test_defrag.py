@@ -2,23 +2,31 @@
 
 import asyncio
 import json
+import shutil
 import signal
+import socket
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 import dcos_etcd
-from dcos_etcd import aio
+from dcos_etcd import _core, aio
 from dcos_etcd._cluster.defrag.cluster import Cluster
+from dcos_etcd._machine.data_dir import WAL_SEGMENT
 from dcos_etcd.testing import CommandFailedError
 from support.command_line import call_main, cluster_flags
 from support.etcd.background_writer import BackgroundWriter
 from support.etcd.diagnosing import ALLOW_EARLY_RECONFIG, LONG_TIMEOUT_FLAGS
 from support.etcd.flags import QUICK_START, STABLE_LEADER
-from support.etcd.gateway import connect, hash_members, wait_until_writes_are_applied
+from support.etcd.gateway import connect, hash_members, open_connection, wait_until_writes_are_applied
 from support.etcd.recording import record
 from support.etcd.releases import LINES, prefer
+from support.faults.faulty_servers import LoadBalancer
 from support.faults.small_disk import mount_tmpfs
 from support.processes import pause_process
 from support.waiting import wait_until
@@ -212,3 +220,178 @@ def test_a_compaction_waits_for_the_recorder(start, tmp_path):
 
     assert (refused.returncode, "has saved only revision 2 of 4" in refused.stderr) == (1, True), refused.stderr
     assert (done.returncode, dcos_etcd.Repository(repository).list().gaps) == (0, ())
+
+
+def test_revisions_from_before_a_restore_do_not_count_as_saved(start, tmp_path):
+    cluster, repository = start(), tmp_path / "repo"
+    early = dcos_etcd.backup(tmp_path / "early.db", **cluster.access).path
+    with record(repository, cluster.endpoints) as recorder:
+        recorder.wait_for(write_versions(cluster, 3))
+    cluster.stop()
+    shutil.rmtree(cluster.members[0].data_dir)
+    cluster.restore(early)
+    cluster.start()
+    cluster.put("/app/new", "unsaved")
+
+    with pytest.raises(dcos_etcd.DefragError, match="has saved nothing of this cluster's timeline"):
+        dcos_etcd.defrag(compact=True, repository=repository, timeout=0.01, **cluster.access | PATIENT)
+    dcos_etcd.Repository(repository).backup(**cluster.access)
+
+    assert dcos_etcd.defrag(compact=True, repository=repository, **cluster.access | PATIENT).ok
+
+
+def test_early_3_4_never_gets_an_old_temporary_file(start, monkeypatch):
+    assert list(map(_core.reuses_defrag_file, ("3.4.0", "3.4.3", "3.4.4", "3.6.0"))) == [True, True, False, False]
+    monkeypatch.setattr(_core, "reuses_defrag_file", lambda _: True)
+    cluster = start()
+    leftover = cluster.members[0].data_dir / "member/snap/db.tmp"
+    leftover.touch()
+
+    refused = defrag(cluster, "--compact", "--yes")
+    leftover.unlink()
+    done = defrag(cluster, "--yes")
+    monkeypatch.setattr("dcos_etcd._cluster.defrag.members.find_data_dir", lambda _: None)
+    remote = defrag(cluster, "--yes")
+
+    assert [refused.returncode, done.returncode, remote.returncode] == [1, 0, 1]
+    assert f'"rm {leftover}", and repeat this; nothing was changed' in refused.stderr
+    assert "--member m1" in remote.stderr
+
+
+@pytest.mark.parametrize("version", LINES)
+def test_the_gain_of_a_compaction_counts_on_an_idle_member(version, start, monkeypatch):
+    cluster = start(1, version)
+    write_versions(cluster, 10)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=WAL_SEGMENT + 3_000_000))
+
+    first, second = (dcos_etcd.defrag(compact=True, min_gain="7 MB", **cluster.access | PATIENT) for _ in range(2))
+
+    assert (first.members[0].size_after < 2_000_000, second.members[0].action) == (True, "little-gain")
+
+
+def open_snapshot(cluster):
+    """Starts a snapshot that is too large for the buffers on its way, and does not read it."""
+    write_versions(cluster, 30)
+    connection = open_connection(cluster.endpoints[0])
+    connection.request("POST", "/v3/maintenance/snapshot", "{}")
+    assert connection.getresponse().status == 200
+    return closing(connection)
+
+
+@pytest.mark.parametrize("version", LINES)
+def test_it_waits_for_a_running_snapshot(version, start):
+    cluster, steps = start(1, version), []
+
+    def end_snapshot(event):
+        steps.append(event.step)
+        if event.member:
+            snapshot.close()
+
+    with open_snapshot(cluster) as snapshot:
+        refused = defrag(cluster, "--yes", "--timeout=1ms")
+        dcos_etcd.defrag(progress=end_snapshot, **cluster.access | PATIENT)
+
+    assert "m1 is still sending a snapshot" in refused.stderr
+    assert list(dict.fromkeys(steps)) == ["checking", "waiting for a snapshot", "defragmenting"]
+
+
+@pytest.fixture
+def no_metrics(monkeypatch):
+    read = Cluster.read_space
+    monkeypatch.setattr(Cluster, "read_space", lambda *args: replace(read(*args), quota=None, sends_snapshot=None))
+
+
+@pytest.mark.usefixtures("no_metrics")
+def test_a_member_that_dies_is_not_taken_for_a_wrong_port(start):
+    cluster = start()
+    [member] = cluster.members
+
+    with ThreadPoolExecutor() as pool, open_snapshot(cluster):
+        work = pool.submit(dcos_etcd.defrag, **cluster.access | PATIENT)
+        wait_until(lambda: any((member.data_dir / "member/snap").glob("db.tmp*")))
+        member.kill()
+
+    message = str(work.exception())
+    assert ("m1 has stopped answering" in message, "peer port" in message) == (True, False), message
+
+
+@pytest.mark.usefixtures("no_metrics")
+@pytest.mark.parametrize(("setting", "quota"), [(QUOTA, QUOTA), (None, 2 << 30)])
+def test_without_metrics_the_settings_give_the_quota(setting, quota, start, monkeypatch):
+    cluster = start()
+    [member] = cluster.members
+    connect(cluster).raise_alarm("NOSPACE")
+    setup = SimpleNamespace(data_dir=member.data_dir, peer_urls=(member.peer_url,), quota=setting)
+    monkeypatch.setattr("dcos_etcd._cluster.defrag.members.discover_member", lambda: setup)
+
+    report = dcos_etcd.defrag(**cluster.access | PATIENT)
+
+    assert (report.members[0].quota, report.alarm) == (quota, "cleared")
+    assert any("no backup is running" in warning for warning in report.warnings)
+
+
+def test_a_load_balancer_only_finds_the_members(start):
+    cluster = start(3)
+
+    with LoadBalancer(cluster.endpoints) as balancer:
+        report = dcos_etcd.defrag(balancer.url, **PATIENT)
+    single = dcos_etcd.defrag(member="m2", dry_run=True, **cluster.access | PATIENT)
+
+    assert {member.endpoint: member.action for member in report.members} == dict.fromkeys(
+        cluster.endpoints, "defragment"
+    )
+    assert any("lease" in warning for warning in report.warnings)
+    assert [member.name for member in single.members if member.action != "not-chosen"] == ["m2"]
+
+
+def test_members_that_serve_only_their_own_machines_go_one_by_one(start):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        cluster = start(3, None, f"--advertise-client-urls=http://127.0.0.1:{closed.getsockname()[1]}")
+        leader = cluster.leader()
+        other = next(member for member in cluster.members if member is not leader)
+
+        def run_on(member):
+            return dcos_etcd.defrag(member.client_url, member=member.name, **PATIENT)
+
+        with pytest.raises(dcos_etcd.DefragError, match=f"one machine after the other.*{leader.name}"):
+            dcos_etcd.defrag(leader.client_url, **PATIENT)
+        with pytest.raises(dcos_etcd.InvalidArgumentError, match=f"answer here: {leader.name}"):
+            dcos_etcd.defrag(leader.client_url, member=other.name, **PATIENT)
+        assert [member.action for member in run_on(leader).members] == ["unreachable", "unreachable", "defragment"]
+        assert cluster.leader() is not leader
+
+        connect(cluster, other.client_url).raise_alarm("NOSPACE")
+        assert f"{other.name} is still full" in run_on(leader).advice
+        assert run_on(other).alarm == "cleared"
+
+
+def test_a_full_cluster_is_repaired_without_its_lost_member(etcd_cluster):
+    cluster = start_full(etcd_cluster, 3, None, VERSIONS)
+    leader = cluster.leader()
+    lost = next(member for member in cluster.members if member is not leader)
+    connect(cluster, lost.client_url).raise_alarm("NOSPACE")
+    lost.kill()
+
+    report = dcos_etcd.defrag(compact=True, **cluster.access | PATIENT)
+
+    assert [member.name for member in report.members if member.action != "defragment"] == [lost.name]
+    assert report.alarm == "cleared"
+    connect(cluster, leader.client_url).put(b"/app/new", b"value")
+    with pytest.raises(dcos_etcd.DefragError, match=f"member {lost.name} can't be reached"):
+        dcos_etcd.defrag(member=leader.name, **cluster.access | PATIENT)
+
+
+@pytest.mark.parametrize("version", ["3.5", "3.6"])
+def test_a_diagnosis_advises_a_compaction_only_if_it_is_needed(version, etcd_cluster):
+    spare = [f"/spare/{number}" for number in range(50)]
+    cluster = start_full(etcd_cluster, 1, version, VERSIONS | dict.fromkeys(spare, ""))
+
+    def advises_compaction():
+        cluster.etcdctl("del", spare.pop())  # etcd counts freed pages at its next commits
+        return "defrag --compact" in dcos_etcd.diagnose(**cluster.access | PATIENT).findings[0].advice
+
+    assert advises_compaction()
+    connect(cluster).compact(connect(cluster).read_revision())
+    wait_until(lambda: not advises_compaction())
+    assert dcos_etcd.defrag(**cluster.access | PATIENT).alarm == "cleared"

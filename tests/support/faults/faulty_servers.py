@@ -84,7 +84,7 @@ class TcpProxy:
                 client = self._listener.accept()[0]
                 self._sockets.append(client)
                 try:
-                    server = socket.create_connection(self._server)
+                    server = self._connect()
                 except ConnectionRefusedError:
                     with suppress(OSError):  # the client has closed the connection too
                         client.shutdown(socket.SHUT_RDWR)
@@ -93,6 +93,9 @@ class TcpProxy:
                 for source, target in ((client, server), (server, client)):
                     self._threads.append(threading.Thread(target=self._forward, args=(client, source, target)))
                     self._threads[-1].start()
+
+    def _connect(self) -> socket.socket:
+        return socket.create_connection(self._server)
 
     def _forward(self, client: socket.socket, source: socket.socket, target: socket.socket) -> None:
         with suppress(OSError):
@@ -106,6 +109,18 @@ class TcpProxy:
     def is_lost(self, client: socket.socket, target: socket.socket, data: bytes) -> bool:  # noqa: ARG002 - for subclasses
         """Returns whether the proxy loses this data, which a client sent or gets."""
         return False
+
+
+class LoadBalancer(TcpProxy):
+    """Sends each connection to the next server."""
+
+    def __init__(self, servers: list[str]) -> None:
+        super().__init__(servers[0])
+        self._servers = itertools.cycle(map(urlsplit, servers))
+
+    def _connect(self) -> socket.socket:
+        server = next(self._servers)
+        return socket.create_connection((server.hostname, server.port))
 
 
 class CountingProxy(TcpProxy):
