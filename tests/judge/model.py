@@ -36,6 +36,8 @@ STATES = {
     "forced": {"is_running": True},
     "full disk": {"is_full": True},
     "cut off": {"is_running": True, "is_cut": True},
+    "fails": {"mystery": "exits"},
+    "does not join": {"mystery": "hangs"},
     "off": {"power": "off"},
     "gone": {"power": "gone"},
 }
@@ -75,6 +77,8 @@ class Machine:
     is_learner: bool = False
     has_older_program: bool = False
     denies: bool = False
+    mystery: str | None = None
+    """What its etcd does because of a fault that no examination finds."""
     keys: int = 0
     """Machines with different numbers have different values after the same writes."""
 
@@ -131,6 +135,21 @@ class World:
         is_whole = is_whole and not any(one.is_learner or one.denies or one.keys != alive[0].keys for one in alive)
         return is_whole and all(one.log == alive[0].log and len(one.listed) == len(alive) for one in alive)
 
+    def is_usable(self, machine, source):
+        """True if a machine could go on with its own data in the cluster of `source`."""
+        has_data = machine.power != "gone" and not machine.damage and bool(machine.writes & OLD_WRITES)
+        is_member = source.lists(machine) and len(machine.listed) >= min(len(source.listed), 2)
+        has_no_fork = machine.writes & self.acknowledged <= source.writes and machine.keys == source.keys
+        return has_data and is_member and has_no_fork
+
+    def can_go_on(self):
+        """True if a majority of all machines could serve all stored writes, without any data being replaced."""
+        for source in self.machines:
+            team = [one for one in self.machines if self.is_usable(one, source)]
+            if source in team and self.stored <= source.writes and 2 * len(team) > len(self.machines):
+                return True
+        return False
+
     # What etcd does
 
     def settle(self):
@@ -165,7 +184,20 @@ class World:
     def start(self, machine):
         assert (bool(machine.log), machine.damage, machine.is_full) == (True, None, False), "etcd can't start here"
         assert not machine.is_moved, "nobody reaches it"
-        machine.is_running = True
+        machine.is_running, machine.mystery = True, None  # the step says to correct what the log names
+
+    def investigate(self, _machine):
+        assert any(one.mystery for one in self.machines), "there is nothing to find"
+        for one in self.machines:
+            if one.mystery == "hangs":
+                self.start(one)
+
+    def repair(self, machine):
+        machine.is_full = False
+
+    def reconnect(self, _machine):
+        for one in self.machines:
+            one.is_cut = False
 
     def wait(self, machine):
         assert machine.is_starting, "waiting changes nothing"
@@ -188,6 +220,7 @@ class World:
 
     def stop(self, machine):
         machine.is_running = machine.is_serving = machine.is_starting = False
+        machine.mystery = None
         if machine.damage == "deleted":
             machine.log, machine.damage = (), None
 
@@ -245,7 +278,7 @@ class World:
         if machine.power != "on" or (asking and machine is not asking and (machine.is_cut or asking.is_cut)):
             return replace(found, answer="times-out", is_gone=asking is None and machine.name in self.without)
         if not machine.is_running:
-            return replace(found, answer="refuses")
+            return replace(found, answer="hangs" if machine.mystery == "hangs" else "refuses")
         if machine.denies:
             return replace(found, answer="denies", process="running")
         answer = "follows" if machine.is_learner else "serves"
@@ -276,9 +309,10 @@ class World:
 
     def _examine(self, machine):
         cut = [one.name for one in self.machines if one is not machine and (machine.is_cut or one.is_cut)]
+        process = "running" if machine.is_running else "starting" if machine.is_starting else "stopped"
         found = replace(
             self._ask(machine, machine),
-            process="running" if machine.is_running else "starting" if machine.is_starting else "stopped",
+            process={"exits": "failed", "hangs": "running"}.get(machine.mystery, process),
             version=(3, 3, 27) if machine.has_older_program else self.version,
             settings=Settings(faults=(FULL_DISK,) if machine.is_full else (), is_moved=machine.is_moved),
             unreached=tuple(cut),

@@ -48,11 +48,9 @@ def take(world, verdict, step):
             for one in map(world.find, step.unknown):
                 world.without |= {one.name} if one.power == "gone" else set()
                 one.power = "on" if one.power == "off" else one.power
-        case "repair":
-            machine.is_full = False
-        case "reconnect":
-            for one in world.machines:
-                one.is_cut = False
+        case "bring-back":
+            for one in map(world.find, step.unknown):
+                one.is_moved = False
         case "add":
             world.replace(next(one for one in world.machines if not helper.lists(one)), helper)
         case "remove" | "replace" | "update" | "promote":

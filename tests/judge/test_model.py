@@ -40,12 +40,22 @@ def repair(world, kind=None):
         assert len(steps) <= 3 * len(world.machines) + 2, steps
         if kind:
             check_wording(verdict, step, kind)
+        check_proof(world, verdict)
         is_named = take(world, verdict, step)
         assert is_named or stored <= world.stored, steps
         named |= stored - world.stored
     assert world.is_healthy, steps
     assert {step.action for step in judge(world.see_all()).steps} <= {"gather"}
     return steps, named
+
+
+def check_proof(world, verdict):
+    """No step replaces data with which etcd could go on."""
+    for step in verdict.steps:
+        if step.action in ("replace", "remove"):
+            assert not world.is_usable(world.find(step.member), world.find(verdict.serving[0])), step.action
+        elif step.action in ("recover", "salvage", "restore"):
+            assert not world.can_go_on(), f"a needless {step.action}"
 
 
 def check_wording(verdict, step, kind):
@@ -61,6 +71,7 @@ def check_local_steps(world, steps):
         verdict = judge(world.see_from(machine))
         if not verdict.steps or verdict.steps[0].action == "gather":
             continue
+        check_proof(world, verdict)
         step = verdict.steps[0]
         if step.action == "replace":  # `replace-member` has all evidence, and refuses to drop writes
             members = world.see_all()
@@ -127,6 +138,7 @@ def test_each_action_is_worded_and_leads_to_a_healthy_cluster(kind):
     cases += [("running", "running", state) for state in STATES | RARE_STATES]
     cases += [("running", "running", "running", state, "no data") for state in (*RARE_STATES, "no data")]
     cases += [("running", "other keys", "other keys"), ("began anew", "stopped", "stopped"), ("stopped", "no data")]
+    cases.append(("stopped", "moved", "moved"))
 
     taken = {action for states in cases for action, _ in repair(World.create(states, STRICT), kind)[0]}
 

@@ -1,5 +1,7 @@
 """The cause of a failed unit, from lines that etcd 3.4 to 3.7 and systemd 252 have logged."""
 
+import json
+
 import pytest
 
 from dcos_etcd._machine import server_log
@@ -37,3 +39,26 @@ def test_the_last_failure_counts_and_only_a_panic_about_the_data_is_a_crash(line
     found = server_log.find_unit_cause("etcd.service", 0)
 
     assert (found, server_log.is_crash(found)) == (cause, is_crash)
+
+
+@pytest.mark.parametrize(
+    ("line", "is_crash"),
+    [
+        ("panic: freepages: failed to get all reachable pages (page 3: multiple references)", True),
+        ("panic: 8e9e05c52164694d state.commit 9 is out of range [0, 3]", True),
+        ("discovery failed: 8e9e05c52164694d found data inconsistency with peers", True),
+        ("panic: illegal v2store content: detected disallowed custom content in v2store", False),
+        ("panic: runtime error: index out of range [0] with length 0", False),
+        ("panic: unrecognized level: loud", False),
+    ],
+)
+def test_only_known_errors_of_storage_and_raft_count_against_the_data(line, is_crash):
+    assert server_log.is_crash(line) == is_crash
+
+
+def test_the_log_of_a_pod_under_docker_is_read(tmp_path, monkeypatch):
+    log = tmp_path / "0.log"
+    log.write_text(json.dumps({"log": f"{OUT_OF_RANGE}\n", "stream": "stderr"}) + "\n")
+    monkeypatch.setattr(server_log, "list_pod_logs", lambda _: [log])
+
+    assert server_log.find_pod_cause(0) == OUT_OF_RANGE

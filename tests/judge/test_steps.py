@@ -273,12 +273,12 @@ def test_members_that_apply_no_write_ask_for_a_silent_one():
     assert list_steps([*stuck, replace(off, is_gone=True)]) == []
 
 
-def test_a_member_that_runs_without_an_answer_gets_time_and_is_then_replaced():
+def test_a_member_that_runs_without_an_answer_gets_time_and_keeps_its_data():
     *others, stopped = see("running", "running", "stopped")
     hanging = replace(stopped, answer="hangs", process="running")
 
     assert list_steps([*others, replace(hanging, process="starting")]) == [("wait", "m3")]
-    assert list_steps([*others, hanging]) == [("replace", "m3")]
+    assert list_steps([*others, hanging]) == [("investigate", "m3")]
 
 
 @pytest.mark.parametrize(("missed", "is_named"), [(0, False), (1, True)])
@@ -339,3 +339,15 @@ def test_a_member_that_answers_but_shows_nothing_is_not_restored(hidden):
 
     assert list_cases([first]) == [("as-shown", ["reconnect"])]
     assert list_cases([first, *silent]) == [("intact", ["reconnect"])]
+
+
+@pytest.mark.parametrize(
+    ("states", "started"),
+    [
+        (("stopped", "stopped", "stopped"), ["m1", "m2", "m3"]),
+        (("behind", "stopped", "stopped"), ["m2", "m3", "m1"]),
+        (("behind", "behind", "stopped"), ["m3", "m1"]),
+    ],
+)
+def test_members_start_together_unless_those_that_lack_writes_would_be_a_majority(states, started):
+    assert list_steps(see(*states)) == [("start", name) for name in started]

@@ -23,10 +23,22 @@ _MANAGER_LINE = re.compile(r"process exited|timed out|OOM killer|oom-kill|Depend
 """A line of systemd that says why a unit has ended."""
 _START_LINE = "starting (local )?member"
 """etcd logs `restarting` if it has a WAL, and else `starting`."""
-_NOT_DATA = re.compile(
-    r"no space|permission denied|read-only|too many open|cannot allocate|input/output|downgrade|not supported|schema",
-    re.IGNORECASE,
+_DATA_ERRORS = re.compile(
+    # raft
+    r"out of range \[(lastIndex|\d+, \d+\])|out of range \[(committed|prevApplied)|conflict with committed entry|"
+    r"missing log entry|need non-empty snapshot|unexpected committed entry index|should <= appliedi|"
+    r"unexpected leader snapshot|should > appliedi|removed all voters|"
+    # The WAL and the snapshots
+    r"crc mismatch|wal: (file not found|snapshot|slice bounds|max entry size|conflicting)|"
+    r"failed to (find database snapshot|recover v3 backend)|recovering backend from snapshot|database file .* missing|"
+    # bbolt
+    r"freepages: |page \d+ already freed|invalid (page type|freelist page|database)|[Pp]age expected to be|"
+    r"unexpected type/flags|checksum error|"
+    # The keys
+    r"unexpected smaller revision|(failed to|cannot) unmarshal (mvccpb|event|lease)|failed to find revision pair|"
+    r"range cannot find rev|store\.keyindex: |found data inconsistency"
 )
+"""The errors that only bad data causes. etcd also panics about settings, versions and the machine."""
 _TEXT_LINE = re.compile(r"\S+ \S+ ([CEW]) \| (.*)")
 """A line of etcd 3.4."""
 _FATAL_LINE = re.compile(
@@ -69,8 +81,8 @@ def has_begun_anew(unit: str, member_id: str, since: float) -> bool:
 
 
 def is_crash(line: str | None) -> bool:
-    """Return whether a line is a panic that the machine has not caused, so that it comes from the data."""
-    return line is not None and line.startswith("panic: ") and not _NOT_DATA.search(line)
+    """Return whether a line is a known error of etcd's storage or of raft."""
+    return line is not None and bool(_DATA_ERRORS.search(line))
 
 
 def list_pod_logs(since: float) -> list[Path]:
@@ -83,13 +95,20 @@ def list_pod_logs(since: float) -> list[Path]:
 
 
 def _read_pod(since: float) -> list[str]:
-    """Return the last lines of the two newest containers. A line is `TIME STREAM TAG TEXT`."""
+    """Return the last lines of the two newest containers."""
     lines: list[str] = []
     for path in list_pod_logs(since)[-2:]:
         with suppress(OSError), path.open("rb") as file:
             file.seek(max(os.fstat(file.fileno()).st_size - _MAX_BYTES, 0))
-            lines += [line.split(" ", 3)[-1] for line in file.read().decode(errors="replace").splitlines()]
+            lines += map(_unwrap, file.read().decode(errors="replace").splitlines())
     return lines[-_MAX_LINES:]
+
+
+def _unwrap(line: str) -> str:
+    """A runtime writes `TIME STREAM TAG TEXT`, except Docker, which writes JSON."""
+    with suppress(ValueError, RecursionError, TypeError, KeyError):
+        return str(json.loads(line)["log"]).rstrip("\n")
+    return line.split(" ", 3)[-1]
 
 
 def _parse_entry(priority: int | None, line: str) -> tuple[int, str]:

@@ -46,10 +46,12 @@ class Adviser(Situation):
             "restore": self._restore,
             "choose": self._choose,
             "add": self._add,
+            "bring-back": self._bring_back,
         }
         for_member: dict[Action, Callable[[Step, Evidence], Advice]] = {
             "log-in": self._log_in,
             "wait": self._wait,
+            "investigate": self._investigate,
             "repair": self._repair,
             "reconnect": self._reconnect,
             "upgrade": self._upgrade,
@@ -95,6 +97,16 @@ class Adviser(Situation):
     def _wait(self, _: Step, member: Evidence) -> Advice:
         return Advice(f"etcd on {label([member])} is starting or joining. Wait half a minute. {AGAIN}")
 
+    def _investigate(self, _: Step, member: Evidence) -> Advice:
+        text = f"{_describe_checks(member)}, and the cause is unknown. Do not replace or restore the data."
+        if member.refusals:
+            text += " Check the network and the firewall for the connections that fail."
+        if member.answer == "hangs":
+            text += f" etcd runs, but was not reached. {self.platform.reach()}"
+        text += " Check what has changed in its settings, its certificates or its version, and read its log"
+        log = self.controls_of(member).log
+        return Advice(f"{text}{f' ({log})' if log else ''}. {AGAIN}", member)
+
     # Steps on one machine
 
     def _repair(self, step: Step, member: Evidence) -> Advice:
@@ -136,18 +148,18 @@ class Adviser(Situation):
         # Without a manager that can be asked, a crash looks like a regular stop.
         is_state_unknown = member in self.controls and not controls.start
         has_failed = member.process != "stopped"
-        if is_state_unknown:
-            note = f"No corruption was found in its data. {note}"
         if has_failed:
-            note += f"Correct what its log names{f' ({controls.log} shows more)' if controls.log else ''}. "
+            note += (
+                f"{_describe_checks(member)}, so do not replace or restore it. The cause is unknown. Correct what its "
+                f"log names{f' ({controls.log} shows more)' if controls.log else ''}. "
+            )
+        elif is_state_unknown:
+            note = f"No corruption was found in its data. {note}"
         if member in self.controls and controls.start:
             text = f"{note}Start it:\n  {controls.start}"
         else:
             where = "there again" if member.name else "there with --initial-cluster-state existing"
             text = note + self.platform.start(controls, "again" if member is self.here else where)
-        if step.fallback and (has_failed or is_state_unknown):
-            steps = self._choose_means().replace(member, None)
-            text += f"\nOnly if it fails again, and its log names no other way, replace it. {steps}"
         is_last = bool(self.verdict.serving) or len(self.verdict.members) == 1
         return Advice(text if is_last else f"{text}\n{AGAIN}", member)
 
@@ -179,6 +191,15 @@ class Adviser(Situation):
             command += f" && {start}"
         return Advice(f"Correct the list. The member keeps its data:\n  {command}", place)
 
+    def _bring_back(self, step: Step) -> str:
+        text = "The data needs no repair, but etcd can't change its member list without a quorum."
+        for member in step.unknown:
+            if member.is_moved and (problem := self.verdict.problem_of(member)):
+                text += f" Give {label([member])} its listed address back: {problem.evidence}."
+            else:
+                text += f" Start the new member at {', '.join(member.peer_urls)}, which has never run."
+        return f"{text} {AGAIN}{self._word_fallback(step, 'the listed addresses are wrong, or gone for good')}"
+
     def _promote(self, _: Step, member: Evidence) -> Advice:
         if manager := self.platform.manager:
             return Advice(f"{manager} promotes {label([member])} when it has caught up. Wait five minutes. {AGAIN}")
@@ -206,9 +227,6 @@ class Adviser(Situation):
         text = f"Give {'this member' if member is self.here else member.name} the data of the others."
         if member.is_gone:
             text = f"Set up etcd on a new machine NEW_HOST, and give it the place of {member.name}."
-        elif not step.problem.needs_data:
-            wait = "If a partition has just ended, first wait a minute, and run this diagnosis again."
-            text = f"It runs, but does not join the others. {wait} {text}"
         if isinstance(step.loss, Gap):
             text = f"The cluster lacks writes of {member.name}: {step.loss.evidence}. {text}"
         steps = self._carry_out(lambda means: means.replace(member, step.loss))
@@ -254,6 +272,9 @@ class Adviser(Situation):
 
     # Parts of commands
 
+    def _word_fallback(self, step: Step, condition: str) -> str:
+        return f"\nOnly if {condition}: {self._word(step.fallback).text}" if step.fallback else ""
+
     def _choose_means(self) -> Means:
         return WithAgents(self) if self.platform.is_driven and not self.verdict.assumed else ByHand(self)
 
@@ -285,6 +306,10 @@ class Adviser(Situation):
         login = _login(self.controls[place]) if place is not None else user.login
         with using(user._replace(endpoints=",".join(other.endpoint for other in staying), login=login)):
             return str(etcdctl("member", verb, listed.id if listed else "ID", *flags)), place
+
+
+def _describe_checks(member: Evidence) -> str:
+    return "Its data has passed its checks" if member.database == "whole" else "No corruption was found in its data"
 
 
 def _login(controls: Controls) -> dict[str, str | bool]:

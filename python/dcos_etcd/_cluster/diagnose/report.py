@@ -93,7 +93,10 @@ class Report:
         for pair in self._core:
             if pair[0].id == problem.id and (pair[1] in (None, member_id) or member_id is None):
                 self._core.remove(pair)
-                return replace(pair[0], severity="critical", advice=pair[0].advice if problem.id != "no-leader" else "")
+                # The examination of a member without a leader shows more than its answer.
+                if problem.id != "no-leader":
+                    return replace(pair[0], severity="critical")
+                break
         is_here = member is self._adviser.here and self._adviser.is_local
         name = "this member" if is_here else f"member {member.name or member.host}" if member else ""
         message = FINDINGS[problem.id].message.format(name)

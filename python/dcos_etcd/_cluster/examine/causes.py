@@ -17,7 +17,7 @@ from dcos_etcd._cluster.examine import peers
 from dcos_etcd._cluster.examine.sources import parse_version
 from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd._machine import system
-from dcos_etcd._machine.data_dir import WAL_SEGMENT, WAL_SPACE, is_paused, nearest_dir
+from dcos_etcd._machine.data_dir import WAL_SEGMENT, WAL_SPACE, is_paused, nearest_dir, read_age
 from dcos_etcd._machine.discovery.process import find_holder
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import EtcdError
@@ -35,6 +35,7 @@ _NEWER_DATA = re.compile(
     r"invalid downgrade|cannot be downgraded|unsupported storage schema|is not supported by etcd|"
     r"version \S+ is not supported"
 )
+_V2_DATA = re.compile(r"illegal v2store content|disallowed (custom content|v2)|[vV]2 ?(store )?(request|entr)")
 
 
 def check_cut_write(data: DataDirInspection) -> Finding | None:
@@ -107,8 +108,10 @@ def read_version(setup: MemberSetup) -> tuple[int, ...] | Unknown:
 
 
 def read_log(setup: MemberSetup) -> str | None:
-    """Return the gravest line that etcd has logged lately."""
-    return find_platform(setup).read_log(setup, time.time() - _LOG_AGE)
+    """Return the gravest line that etcd has logged lately. If etcd runs, the end of an earlier run is no cause."""
+    pid = find_holder(setup.data_dir)
+    age = read_age(pid) if pid else None
+    return find_platform(setup).read_log(setup, time.time() - (_LOG_AGE if age is None else max(age - 1, 0)))
 
 
 def check_machine(
@@ -123,6 +126,15 @@ def check_machine(
             message="etcd is set up for an address that this machine does not have",
             evidence=fault,
             advice=f"Give the machine its address back, or write the new one into all URLs in {setup.source}.",
+        )
+    if line and _V2_DATA.search(line) and not (isinstance(version, tuple) and version < (3, 6)):
+        yield Finding(
+            id="data-has-v2-keys",
+            severity="critical",
+            message="the data has keys of the v2 API, with which etcd 3.6 and later don't start",
+            evidence=f"its log says: {line}",
+            advice="The data is not corrupt, and a recovery would drop these keys. Install etcd 3.5 again. Before the "
+            "next upgrade, move the keys to the v3 API and delete them; 'etcdutl check v2store' shows if any are left.",
         )
     stored = parse_version(data.storage_version if data else None)
     # etcd 3.5 stores no version. The log still has the line after the newer program is back.

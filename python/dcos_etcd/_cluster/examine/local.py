@@ -234,6 +234,8 @@ class Examiner:
         )
         own = replace(own, settings=settings, unreached=neighbours.unreached(), refusals=neighbours.refusals())
         own = self.member.add_process(own, is_alone=not others)
+        if self._is_here and own.is_running and listed is not None:
+            self._findings += filter(None, [restart.check_listening(setup, listed)])
         # Equal keys in a cluster that does not list this member say nothing about its writes.
         serving = copies.choose_serving(others)
         endpoints = [other.endpoint for other in serving if isinstance(other.ids, Ids) and own.find_in(other.ids)]

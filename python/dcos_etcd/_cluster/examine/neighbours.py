@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from dcos_etcd.models import MemberSetup
 
 _ANSWERS: dict[str, Answer] = {"closed": "refuses", "unreachable": "times-out", "silent": "hangs"}
+_FAILED = ("unreachable", "closed", "rejected")
 
 
 class Neighbours:
@@ -40,7 +41,7 @@ class Neighbours:
         return tuple(url for url, probe in self._probes.items() if probe.reach in ("unreachable", "rejected"))
 
     def refusals(self) -> tuple[str, ...]:
-        return tuple(f"{url}: {probe.error}" for url, probe in self._probes.items() if probe.reach == "rejected")
+        return tuple(f"{url}: {probe.error}" for url, probe in self._probes.items() if probe.reach in _FAILED)
 
     def add_unlisted(self) -> None:
         """Count the members that only the platform shows as configured."""

@@ -13,6 +13,7 @@ from dcos_etcd._cluster.examine.causes import check_space
 from dcos_etcd._machine.discovery.access import leads_here
 from dcos_etcd._machine.platforms.base import KEEP_RUNNING, Platform, describe_expiry
 from dcos_etcd._machine.platforms.registry import find_platform
+from dcos_etcd._machine.system import is_remote
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Finding
 
@@ -35,7 +36,7 @@ def check(setup: MemberSetup, diagnosis: Diagnosis) -> Iterator[Finding]:
     yield from check_certificates(setup)
     yield from filter(None, [check_space(setup, (facts and facts.db_size) or 1), _check_sync(setup)])
     yield from check_forcing(setup, is_alone=len(diagnosis.members) == 1)
-    if own is not None:
+    if own is not None and not _is_unreached(setup, own):
         yield from _check_peers(setup, diagnosis, own)
 
 
@@ -107,19 +108,31 @@ def _ask(setup: MemberSetup, member: Member) -> peers.Probe:
     return peers.ask(setup.peer, member.peer_urls)
 
 
+def check_listening(setup: MemberSetup, own: Member) -> Finding | None:
+    """Report a running member that does not listen at the peer URL under which it is listed."""
+    peer = setup.peer
+    if peer is None or not _is_unreached(setup, own) or is_moved(setup, own):
+        return None
+    listening = f"; etcd listens at {', '.join(peer.listen_urls)}" if peer.listen_urls else ""
+    return Finding(
+        id="peer-url-unused",
+        severity="critical",
+        message=f"nothing listens at the peer URL of {own.name}",
+        evidence=f"the member list has {', '.join(own.peer_urls)}, which refuses connections{listening}",
+        advice=f"No other member can connect to it. Add this URL to listen-peer-urls in {setup.source}, check how "
+        "that setting is spelled, and restart etcd. Or write the right URL into initial-advertise-peer-urls.",
+    )
+
+
+def _is_unreached(setup: MemberSetup, own: Member) -> bool:
+    # The loopback address of a member with a network of its own is not that of this process.
+    if setup.peer is None or not (setup.peer.listen_urls or any(map(is_remote, own.peer_urls))):
+        return False
+    return not leads_here(own.peer_urls, setup.peer) and _ask(setup, own).reach == "closed"
+
+
 def _check_peers(setup: MemberSetup, diagnosis: Diagnosis, own: Member) -> Iterator[Finding]:
     """Connect to the members that answer clients. Other findings are about those that don't."""
-    if setup.peer and not leads_here(own.peer_urls, setup.peer) and _ask(setup, own).reach == "closed":
-        if not is_moved(setup, own):
-            yield Finding(
-                id="peer-url-unused",
-                severity="critical",
-                message=f"nothing listens at the peer URL of {own.name}",
-                evidence=f"the member list has {', '.join(own.peer_urls)}, which refuses connections",
-                advice=f"No other member can connect to it. Add this URL to listen-peer-urls in {setup.source}, and "
-                "restart etcd. Or write the right one into initial-advertise-peer-urls, and run this diagnosis again.",
-            )
-        return
     answering = {one.member_id for one in diagnosis.endpoints if one.reachable} - {own.id}
     cluster_id = next(one.cluster_id for one in diagnosis.endpoints if one.member_id == own.id)
     others = [

@@ -135,9 +135,9 @@ class Evidence:
         revision: The revision that etcd reports, or else an upper limit from its data.
         applied: The raft index that its database has.
         is_held: True if the members that serve were found to have its last writes.
-        has_crashed: True if etcd has ended with a panic about its data.
+        has_crashed: True if etcd has ended with a known error of its storage or of raft.
         unreached: The peer URLs at which its connections time out or are rejected.
-        refusals: What these connections have ended with.
+        refusals: The error of each connection to a peer URL that has failed.
         is_gone: True if the operator says that the machine will not come back.
         damage: The defects of its data, as text.
         state: What its manager and its log say, as text.

@@ -98,7 +98,14 @@ def _check_process(member: Evidence, members: Sequence[Evidence], cluster: Ids |
         return "partition", partition
     if not member.is_examined:
         return _check_unexamined(member, cluster)
-    return ("no-leader" if member.answer == "no-quorum" else "local-etcd-silent"), member.state
+    return ("no-leader" if member.answer == "no-quorum" else "local-etcd-silent"), _describe_silence(member)
+
+
+def _describe_silence(member: Evidence) -> str:
+    """The connections of a member matter only while its etcd runs."""
+    if member.is_running and member.refusals:
+        return f"{member.state}; it can't connect to {'; '.join(member.refusals)}"
+    return member.state
 
 
 def _describe_move(member: Evidence, cluster: Ids | None) -> str:

@@ -3,6 +3,8 @@
 1. No step overwrites or drops a committed write that only one copy has, unless `Step.loss` names it.
 2. No member is started on data that is missing or corrupt, and a majority that etcd would accept is started.
 3. If a step depends on a part that is unknown, the step is to get this part.
+4. Data is replaced only with proof: a failed check of the files, a known error of storage or raft, a fork, or a machine
+   that the operator has given up. Without proof the cause is unknown, and the step is to `investigate`.
 
 So the steps for the evidence of one machine are safe, whatever the other machines hold. For an operator who can't get
 the unknown part, the same rules are applied to each value that it can have. Nothing else chooses a repair.

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 Action = Literal[
     "gather", "log-in", "wait", "repair", "reconnect", "upgrade", "stop", "start", "update", "promote", "remove",
-    "replace", "back-up", "recover", "salvage", "restore", "choose", "add",
+    "replace", "back-up", "recover", "salvage", "restore", "choose", "add", "investigate", "bring-back",
 ]  # fmt: skip
 
 Assumption = Literal["as-shown", "intact", "new", "lost", "mistake", "wal-lost"]
@@ -41,9 +41,9 @@ class Step:
         fault: What `repair` is about.
         starts: True if the member is started after `repair` or `update`.
         loss: The writes that the cluster will lack, or may lack. They stay in a copy.
-        unknown: The members whose evidence is missing.
+        unknown: The members whose evidence is missing, or that `bring-back` is about.
         cases: What an operator who can't `gather` this evidence does instead. Only one of them applies.
-        fallback: The step to take if a `start` fails, and the log of etcd names no cause that can be removed.
+        fallback: The step for an operator who gives up what this step would keep.
     """
 
     action: Action

@@ -72,14 +72,11 @@ def _choose_for_examined(verdict: Verdict, problem: Problem, member: Evidence) -
     if not member.is_running:
         # A start can lose the same writes as a replacement, because the leader overwrites the log.
         may_lose_writes = replacement.loss is not None
-        # Another broken member could make the replacement stop halfway.
-        can_be_replaced = not verdict.assumed and len(verdict.problems) == 1
-        start = replace(replacement, action="start", fallback=replacement if can_be_replaced else None)
-        return comparison if may_lose_writes and can_learn_more else start
+        return comparison if may_lose_writes and can_learn_more else replace(replacement, action="start")
     # Nobody has tried the connections of an assumed member, so they are the first suspect, and not its data.
     if problem.id == "partition" or member in verdict.assumed:
         return Step("reconnect", problem, member)
-    return Step("wait", problem, member) if member.process == "starting" else replacement
+    return Step("wait" if member.process == "starting" else "investigate", problem, member)
 
 
 def plan_replacement(problem: Problem, member: Evidence, serving: Sequence[Evidence]) -> Step:

@@ -13,6 +13,8 @@ from dcos_etcd._cluster.judge.verdict import Action, Step, Verdict
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+_DIVERGED = ("key-space-mismatch", "cluster-split")
+
 
 def list_steps(verdict: Verdict) -> list[Step]:
     """Return the steps that are safe now. Members are started if they can be, because that replaces no data."""
@@ -37,9 +39,32 @@ def list_steps(verdict: Verdict) -> list[Step]:
         shows_data = isinstance(member.ids, Ids) and bool(member.ids.members) and isinstance(member.revision, int)
         if member.answers_clients and not shows_data:
             return [Step("reconnect", problem, member)]
-    if survivor is not None and not writing and (steps := _start_majority(verdict, survivor, problem)):
-        return steps
-    return _rebuild(verdict, writing, problem)
+    if writing:
+        is_proven = problem.id in _DIVERGED or any(found.needs_data for found in verdict.problems)
+        return _rebuild(verdict, writing, problem) if is_proven else [Step("investigate", problem, writing[0])]
+    return _revive(verdict, survivor, problem) if survivor else [Step("restore", problem)]
+
+
+def _revive(verdict: Verdict, best: Evidence, problem: Problem) -> list[Step]:
+    """Return the steps for a cluster without a leader. It is rebuilt only if its data can't give a majority."""
+    members = verdict.members
+    intact = [member for member in members if _has_fit_data(member, verdict.problem_of(member), best)]
+    intact.sort(key=lambda member: member.log_end, reverse=True)
+    voters = best.ids.voters if isinstance(best.ids, Ids) else ()
+    quorum = len(voters) // 2 + 1
+
+    def can_elect(team: Sequence[Evidence]) -> bool:
+        return len(team) >= quorum and not any(gap.is_committed for gap in copies.find_ahead(team[0], members).values())
+
+    # The only member needs no address.
+    moved = [member for member in intact if member.is_moved and len(voters) > 1]
+    if can_elect(fit := [member for member in intact if member not in moved]):
+        return _start_majority(verdict, fit, quorum, problem)
+    rebuild = _rebuild(verdict, (), problem)
+    unstarted = [member for member in members if not (member.name or member.is_gone or member.is_examined)]
+    if intact and can_elect([*intact, *unstarted]):
+        return [Step("bring-back", problem, unknown=(*moved, *unstarted), fallback=rebuild[0])]
+    return rebuild
 
 
 def _rebuild(verdict: Verdict, writing: Sequence[Evidence], problem: Problem) -> list[Step]:
@@ -70,30 +95,17 @@ def _rebuild(verdict: Verdict, writing: Sequence[Evidence], problem: Problem) ->
     return [Step("salvage" if survivor.is_damaged else "recover", problem, survivor, loss=loss)]
 
 
-def _start_majority(verdict: Verdict, best: Evidence, problem: Problem) -> list[Step]:
-    """Return the steps with which a bare majority elects a leader that has all committed writes, if there is one.
-
-    The leader needs each of their votes, so the longest log among them wins. With more members, two that were set back
-    could outvote it.
-    """
+def _start_majority(verdict: Verdict, fit: Sequence[Evidence], quorum: int, problem: Problem) -> list[Step]:
+    """Return the steps with which the `fit` members elect a leader that has the writes of the first of them."""
     members = verdict.members
-    fit = [member for member in members if _is_fit(member, verdict.problem_of(member), best)]
-    fit.sort(key=lambda member: member.log_end, reverse=True)
-    quorum = len(best.ids.voters) // 2 + 1 if isinstance(best.ids, Ids) else 1
-    if len(fit) < quorum or any(gap.is_committed for gap in copies.find_ahead(fit[0], members).values()):
-        return []
 
     def step_for(action: Action, member: Evidence, loss: Unknown | None = None) -> Step:
         return Step(action, verdict.problem_of(member) or problem, member, loss=loss)
 
     if voters := [member for member in members if member not in fit and _could_sway_election(member)]:
         return [step_for("stop", member) for member in voters]
-
-    team = [member for member in fit if member is fit[0] or member.may_vote]
-    for member in fit:
-        # Only the operator can see which of the assumed members really have their data.
-        if member not in team and (len(team) < quorum or verdict.assumed):
-            team.append(member)
+    # Only the operator can see which of the assumed members really have their data.
+    team = fit if verdict.assumed else _choose_team(fit, quorum)
     if stopped := [member for member in team if not member.is_running]:
         unseen = ", ".join(member.name for member in members if member.is_gone or member in verdict.assumed)
         loss = Unknown(f"{unseen} was not examined") if unseen else None
@@ -101,10 +113,23 @@ def _start_majority(verdict: Verdict, best: Evidence, problem: Problem) -> list[
     for found in verdict.problems:
         if found.id == "partition":
             return [Step("reconnect", found, found.member)]
-    # A majority runs with its data, and nobody has tried its connections. That is no reason for a recovery.
+    # Nobody has tried the connections of assumed members.
     if verdict.assumed:
         return [Step("reconnect", problem, team[0])]
-    return [step_for("wait", member) for member in team if member.process == "starting"][:1]
+    waits = [step_for("wait", member) for member in team if member.process == "starting"]
+    return waits[:1] or [step_for("investigate", member) for member in team]
+
+
+def _choose_team(fit: Sequence[Evidence], quorum: int) -> list[Evidence]:
+    """Return the members that can start together, in any order. The first of `fit` has the longest log.
+
+    Members that lack its writes must stay a minority, or they could elect one of their own.
+    """
+    best = fit[0]
+    behind = [member for member in fit if member.log_end < best.log_end and copies.find_gap(best, member) is not None]
+    stopped = [member for member in behind if not member.may_vote]
+    free_seats = max(quorum - 1 - (len(behind) - len(stopped)), 0)
+    return [member for member in fit if member not in stopped[free_seats:]]
 
 
 def _could_sway_election(unfit: Evidence) -> bool:
@@ -114,15 +139,14 @@ def _could_sway_election(unfit: Evidence) -> bool:
     return unfit.may_vote and unfit.is_examined and not is_harmless
 
 
-def _is_fit(member: Evidence, problem: Problem | None, best: Evidence) -> bool:
+def _has_fit_data(member: Evidence, problem: Problem | None, best: Evidence) -> bool:
     """Return whether a member can vote in the cluster of the best copy, with the data that it has."""
     if not (isinstance(member.ids, Ids) and isinstance(best.ids, Ids)):
         return False
     if member.find_in(best.ids) not in best.ids.voters:
         return False
-    # After `force-new-cluster`, a member lists nobody else, and would serve alone. The only member needs no address.
-    is_cut_off = len(member.ids.members) <= 1 or member.is_moved
-    if is_cut_off and len(best.ids.voters) > 1:
+    # After `force-new-cluster`, a member lists nobody else, and would serve alone.
+    if len(member.ids.members) <= 1 < len(best.ids.voters):
         return False
     # A member that was wiped and started again has whole files, but has forgotten what it had acknowledged.
     has_ever_run = bool(member.name)
