@@ -9,7 +9,7 @@ from __future__ import annotations
 import itertools
 from dataclasses import dataclass, field, replace
 
-from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Keys, Log, Run, Settings, Unknown
+from dcos_etcd._cluster.judge.evidence import Elsewhere, Evidence, Ids, Keys, Log, Run, Settings, Unknown
 from dcos_etcd.models import Finding, Member
 
 FULL_DISK = Finding(id="disk-full", severity="critical", message="", evidence="", advice="")
@@ -36,6 +36,7 @@ STATES = {
     "forced": {"is_running": True},
     "full disk": {"is_full": True},
     "cut off": {"is_running": True, "is_cut": True},
+    "other directory": {"is_misplaced": True},
     "fails": {"mystery": "exits"},
     "does not join": {"mystery": "hangs"},
     "off": {"power": "off"},
@@ -74,6 +75,7 @@ class Machine:
     is_cut: bool = False
     is_starting: bool = False
     is_moved: bool = False
+    is_misplaced: bool = False
     is_learner: bool = False
     has_older_program: bool = False
     denies: bool = False
@@ -183,6 +185,7 @@ class World:
 
     def start(self, machine):
         assert (bool(machine.log), machine.damage, machine.is_full) == (True, None, False), "etcd can't start here"
+        assert not machine.is_misplaced, "it would start without its data"
         assert not machine.is_moved, "nobody reaches it"
         machine.is_running, machine.mystery = True, None  # the step says to correct what the log names
 
@@ -198,6 +201,9 @@ class World:
     def reconnect(self, _machine):
         for one in self.machines:
             one.is_cut = False
+
+    def relocate(self, machine):
+        machine.is_misplaced = False
 
     def wait(self, machine):
         assert machine.is_starting, "waiting changes nothing"
@@ -317,6 +323,9 @@ class World:
             settings=Settings(faults=(FULL_DISK,) if machine.is_full else (), is_moved=machine.is_moved),
             unreached=tuple(cut),
         )
+        if machine.is_misplaced:
+            data = Elsewhere(path="/old", member=machine.id, is_in_place=True)
+            return replace(found, database="none", log=Log(), elsewhere=(data,))
         if not machine.log:
             return replace(found, database="none", log=Log())
         if machine.damage == "deleted":

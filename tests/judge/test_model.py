@@ -109,7 +109,9 @@ def test_each_state_ends_healthy_without_a_loss_that_is_not_named(size):
     assert not failures, "\n".join([f"{len(failures)} states fail", *failures[:25]])
 
 
-@pytest.mark.parametrize("state", [state for state in STATES if state not in ("off", "gone", "forced")])
+@pytest.mark.parametrize(
+    "state", [state for state in STATES if state not in ("off", "gone", "forced", "other directory")]
+)
 def test_one_broken_member_of_three_takes_one_step_from_its_own_machine(state):
     world = World.create(["running", "running", state], STRICT)
     verdict = judge(world.see_from(world.machines[2]))

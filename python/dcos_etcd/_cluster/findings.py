@@ -43,6 +43,7 @@ FINDINGS = {
     "data-dir-damaged": Traits(
         "the etcd data of {} is corrupt", caution="Do not start etcd with this data.", needs_data=True
     ),
+    "data-dir-elsewhere": Traits("the data of {} is not in the directory that its settings name", needs_data=True),
     "data-dir-missing": Traits(
         "{} has no etcd data",
         caution="If its volume is not mounted, mount it, and run this diagnosis again. Do not start etcd there: "

@@ -23,6 +23,8 @@ _MANAGER_LINE = re.compile(r"process exited|timed out|OOM killer|oom-kill|Depend
 """A line of systemd that says why a unit has ended."""
 _START_LINE = "starting (local )?member"
 """etcd logs `restarting` if it has a WAL, and else `starting`."""
+_DIRECTORY = re.compile(r'(?:"(?:data|wal)-dir": ?"|(?:data|WAL) dir = )(/[^"]*)')
+"""etcd logs its directories when it starts, and since 3.5 also when it stops."""
 _DATA_ERRORS = re.compile(
     # raft
     r"out of range \[(lastIndex|\d+, \d+\])|out of range \[(committed|prevApplied)|conflict with committed entry|"
@@ -78,6 +80,21 @@ def has_begun_anew(unit: str, member_id: str, since: float) -> bool:
     """Return whether etcd has created the data of a member that had run before. A replaced member has a new id."""
     starts = [line for _, line in read_unit_log(unit, since, _MAX_LINES, _START_LINE) if member_id in line]
     return any("restarting" not in line for line in starts[1:])
+
+
+def list_unit_directories(unit: str) -> list[Path]:
+    """Return the data and WAL directories that the etcd of a unit has logged, the last one first."""
+    # A member that is restarted again and again logs its new directory each time.
+    return _find_directories([line for _, line in read_unit_log(unit, 0, 100 * _MAX_LINES, _DIRECTORY.pattern)])
+
+
+def list_pod_directories() -> list[Path]:
+    """Do the same for the static pod of etcd. kubeadm mounts a directory at the path that it has on the host."""
+    return _find_directories(_read_pod(0))
+
+
+def _find_directories(lines: list[str]) -> list[Path]:
+    return [*map(Path, dict.fromkeys(path for line in reversed(lines) for path in _DIRECTORY.findall(line)))]
 
 
 def is_crash(line: str | None) -> bool:

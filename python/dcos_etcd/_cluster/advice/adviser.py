@@ -53,6 +53,7 @@ class Adviser(Situation):
             "wait": self._wait,
             "investigate": self._investigate,
             "repair": self._repair,
+            "relocate": self._relocate,
             "reconnect": self._reconnect,
             "upgrade": self._upgrade,
             "stop": self._stop,
@@ -118,6 +119,17 @@ class Adviser(Situation):
         if text.endswith(f"  {start}"):
             return Advice(text, member)
         return Advice(f"{text} && {start}" if "\n  " in text else f"{text} Then start etcd:\n  {start}", member)
+
+    def _relocate(self, step: Step, member: Evidence) -> Advice:
+        data = member.elsewhere[0]
+        stop = "Stop etcd, and keep its new directory, which has any writes since. " if member.may_vote else ""
+        text = (
+            f"A changed setting or mount can cause this, so do not restore a backup yet. {stop}Set {data.setting} "
+            f"to {data.path}, or move that data to the path in the settings. {AGAIN}"
+        )
+        if step.fallback is None:
+            text += f" If you have given up that data on purpose, rename {data.path} instead."
+        return Advice(text + self._word_fallback(step, "that data is an old copy, or you have set it aside"), member)
 
     def _reconnect(self, _: Step, member: Evidence) -> Advice:
         first = "Its data needs no repair."
@@ -262,9 +274,15 @@ class Adviser(Situation):
         return Advice(f"{text} {steps}", self._place_by_hand(survivor))
 
     def _restore(self, _: Step) -> str:
-        text = "No member has data. A cluster that has never run is started by hand. For any other, restore a BACKUP"
+        text = (
+            "No member has data in its data directory, or near it. Has the data-dir setting changed, or is a volume not "
+            "mounted? Then correct that instead. A cluster that has never run is started by hand. For any other, restore "
+            "a BACKUP"
+        )
+        if self.verdict.assumed:
+            text = "Unless the data-dir setting has changed or a volume is not mounted, restore a BACKUP"
         steps = self._carry_out(lambda means: means.restore("BACKUP"))
-        return f"{'Restore a BACKUP' if self.verdict.assumed else text}; the writes after it are lost. {steps}"
+        return f"{text}; the writes after it are lost. {steps}"
 
     def _choose(self, _: Step) -> str:
         steps = self._carry_out(lambda means: means.choose())

@@ -70,7 +70,8 @@ def check_new_start(setup: MemberSetup, own: Evidence) -> Finding | None:
         message="etcd has started without its data, although this member had run before",
         evidence=evidence,
         advice=f"{first}Unless other members had the keys, all writes from before are lost. Only if keys are missing, "
-        f"stop the clients, and mount the old volume or restore a BACKUP. {restore}",
+        f"stop the clients. If the data-dir setting has changed or a volume is not mounted, correct that. Otherwise "
+        f"restore a BACKUP. {restore}",
     )
 
 

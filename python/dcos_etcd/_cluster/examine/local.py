@@ -11,14 +11,14 @@ from dcos_etcd import _core
 from dcos_etcd._base.output.commands import DIAGNOSE, USER_FLAGS, UserFlags, using
 from dcos_etcd._calls.arguments import ClusterAccess, to_seconds
 from dcos_etcd._calls.tasks import run_raw
-from dcos_etcd._cluster.examine import causes, restart, sources
+from dcos_etcd._cluster.examine import causes, restart, search, sources
 from dcos_etcd._cluster.examine.answers import ask_cluster
 from dcos_etcd._cluster.examine.member import MemberExaminer
 from dcos_etcd._cluster.examine.neighbours import Neighbours
 from dcos_etcd._cluster.examine.sources import Answers
 from dcos_etcd._cluster.findings import traits_of
 from dcos_etcd._cluster.judge import copies
-from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Settings
+from dcos_etcd._cluster.judge.evidence import Elsewhere, Evidence, Ids, Settings
 from dcos_etcd._machine import data_dir, system
 from dcos_etcd._machine.discovery.process import find_holder
 from dcos_etcd._machine.platforms.base import Condition, Controls, read_login
@@ -111,7 +111,7 @@ class Examiner:
             answers = self._ask_patiently(own, answers)
             own = self._add_data(self._find_own(answers))
             others = self._neighbours.list_others(own, answers, expected)
-        own = self._add_machine(own, others)
+        own = self._add_search(self._add_machine(own, others))
         if self._is_joining(own, others):
             own = replace(own, process="starting")
         faults = [finding for finding in self._findings if traits_of(finding.id).is_fault]
@@ -242,6 +242,26 @@ class Examiner:
         own = self.member.add_keys(own, endpoints, {**self._connection, "tls": setup.tls})
         self._findings += self.member.findings
         return own
+
+    def _add_search(self, own: Evidence) -> Evidence:
+        """Look for data that the member lacks, before anybody calls it lost."""
+        data = self.member.data
+        if not self._is_here or own.database == "deleted":
+            return own
+        warning = next((finding for finding in self._findings if finding.id == "started-empty"), None)
+        found: tuple[Elsewhere, ...] = ()
+        if data and any(defect.code in ("wal-missing", "wal-behind-database") for defect in data.defects):
+            found = tuple(search.find_wal(self._setup))
+        # With a separate WAL, a new data directory looks like a lost or an outdated database.
+        is_split = self._setup.wal_dir is not None and (own.is_damaged or own.has_crashed)
+        if not found and (warning or is_split or (own.is_blank and own.answer != "serves")):
+            found = search.find_data(self._setup, newer_than=1 if is_split else max(own.known_revision, 1))
+        if warning and found:
+            self._findings.remove(warning)
+            if own.answer == "serves" and not found[0].is_in_place:  # the operator may have wanted a new start
+                self._findings.append(replace(warning, evidence=f"{warning.evidence}; {found[0]}"))
+                return own
+        return replace(own, elsewhere=found)
 
     def _read_controls(self, own: Evidence) -> Controls:
         setup = self._setup

@@ -11,11 +11,11 @@ from dcos_etcd._machine.system import url_hosts
 from dcos_etcd.models import Diagnosis, Member
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from dcos_etcd._cluster.judge.evidence import Answer, Database
     from dcos_etcd._machine.journal import Recovery
-    from dcos_etcd.models import DataDirInspection, EndpointFacts, MemberSetup
+    from dcos_etcd.models import DataDefect, DataDirInspection, EndpointFacts, MemberSetup
 
 _MAX_RUNS = 10_000
 
@@ -129,9 +129,9 @@ def add_data(one: Evidence, data: DataDirInspection | Unknown, origin: Recovery 
     database: Database = "whole" if data.total_key is not None else "unchecked"
     if is_answering and (data.database_size is None or "wal-missing" in codes):
         database = "deleted"
-    elif data.database_size is None and not data.runs:
+    elif data.is_unused or (data.database_size is None and not data.runs):
         database = "none"
-    elif any(not code.startswith(("wal-", "snap-")) for code in codes):
+    elif data.database_size is None or any(not code.startswith(("wal-", "snap-")) for code in codes):
         database = "damaged"
     ids = one.ids
     if not (isinstance(ids, Ids) and ids.members):
@@ -145,9 +145,16 @@ def add_data(one: Evidence, data: DataDirInspection | Unknown, origin: Recovery 
         log=Unknown("its WAL was deleted") if database == "deleted" else _to_log(data, codes, database),
         revision=one.revision if is_current else stored,
         applied=one.applied if is_current or data.applied_index is None else data.applied_index,
-        damage="; ".join(f"{defect.code}: {defect}" for defect in defects[:3])
-        or (f"{data.data_dir}: no such directory" if not data.exists else ""),
+        damage=_describe_damage(data, defects),
     )
+
+
+def _describe_damage(data: DataDirInspection, defects: Sequence[DataDefect]) -> str:
+    if data.is_unused:
+        return f"{data.data_dir} has only the remains of a first start that failed"
+    if not data.exists:
+        return f"{data.data_dir}: no such directory"
+    return "; ".join(f"{defect.code}: {defect}" for defect in defects[:3])
 
 
 def _to_log(data: DataDirInspection, defects: set[str], database: Database) -> Log:

@@ -125,6 +125,29 @@ class Keys:
     is_ahead: bool = False
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Elsewhere:
+    """Data of a member that is not where its settings say.
+
+    Attributes:
+        setting: The setting that would have to name `path`.
+        member: The member id in it, if that can be read, like `revision`.
+        written: The time of its last write, as text.
+        is_in_place: True if etcd has used it at this path. Otherwise it may be a copy, or was set aside on purpose.
+    """
+
+    path: str
+    setting: Literal["data-dir", "wal-dir"] = "data-dir"
+    member: str | None = None
+    revision: int | None = None
+    written: str = ""
+    is_in_place: bool = False
+
+    def __str__(self) -> str:
+        revision = "an unknown revision" if self.revision is None else f"revision {self.revision}"
+        return f"{self.path} has {'its WAL' if self.setting == 'wal-dir' else revision}, last written {self.written}"
+
+
 @dataclass(frozen=True, kw_only=True, slots=True, eq=False)
 class Evidence:
     """One machine of the cluster.
@@ -141,6 +164,7 @@ class Evidence:
         is_gone: True if the operator says that the machine will not come back.
         damage: The defects of its data, as text.
         state: What its manager and its log say, as text.
+        elsewhere: What a search has found of the data that its directory lacks, the likeliest first.
     """
 
     host: str
@@ -164,6 +188,7 @@ class Evidence:
     is_gone: bool = False
     damage: str = ""
     state: str = ""
+    elsewhere: tuple[Elsewhere, ...] = ()
 
     @property
     def is_running(self) -> bool:

@@ -31,7 +31,7 @@ class Problem:
 
 def find_problem(member: Evidence, members: Sequence[Evidence], serving: Sequence[Evidence]) -> Problem | None:
     cluster = serving[0].ids if serving else None
-    found = _check_data(member, serving)
+    found = _check_place(member, serving) or _check_data(member, serving)
     if found is None and isinstance(cluster, Ids) and member not in serving:
         is_unlisted = isinstance(member.ids, Unknown) and member.find_in(cluster) is None and not member.is_examined
         if is_unlisted and is_majority(serving, members):
@@ -39,6 +39,17 @@ def find_problem(member: Evidence, members: Sequence[Evidence], serving: Sequenc
         found = _check_membership(member, serving, cluster)
     found = found or _check_process(member, members, cluster if isinstance(cluster, Ids) else None)
     return Problem(found[0], member, found[1]) if found else None
+
+
+def _check_place(member: Evidence, serving: Sequence[Evidence]) -> tuple[str, str] | None:
+    """A copy in another directory counts, unless the other members have gone on without its id."""
+    cluster = next((other.ids for other in serving if other is not member and not other.elsewhere), None)
+    is_obsolete = isinstance(cluster, Ids) and {data.member for data in member.elsewhere}.isdisjoint(
+        listed.id for listed in cluster.members
+    )
+    if not member.elsewhere or (is_obsolete and not member.elsewhere[0].is_in_place):
+        return None
+    return "data-dir-elsewhere", "; ".join(filter(None, (*map(str, member.elsewhere), member.state)))
 
 
 def _check_data(member: Evidence, serving: Sequence[Evidence]) -> tuple[str, str] | None:

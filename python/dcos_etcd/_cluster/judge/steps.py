@@ -45,8 +45,7 @@ def judge(members: Sequence[Evidence], *, replacing: Evidence | None = None) -> 
         replacement = with_quorum.plan_replacement(Problem("replacement", replacing, ""), replacing, serving)
         return replace(verdict, steps=with_quorum.prepare(verdict, replacement))
     verdict = _decide(members)
-    steps = [_add_cases(verdict, step) if step.action == "gather" else step for step in verdict.steps]
-    return replace(verdict, steps=steps)
+    return replace(verdict, steps=[_complete(verdict, step) for step in verdict.steps])
 
 
 def can_replace(members: Sequence[Evidence], member: Evidence) -> bool:
@@ -79,7 +78,18 @@ def _decide(members: Sequence[Evidence], assumed: Sequence[Evidence] = ()) -> Ve
     elif not (steps := with_quorum.list_steps(verdict)) and _has_false_quorum(verdict):
         verdict = _assess(members, [], assumed)
         steps = without_quorum.list_steps(verdict)
-    return replace(verdict, steps=list(_repair(verdict, steps)) or steps or _compare_stuck(verdict))
+    steps = list(_repair(verdict, steps)) or steps or _compare_stuck(verdict)
+    return replace(verdict, steps=steps if assumed else _relocate(verdict, steps) or steps)
+
+
+def _relocate(verdict: Verdict, later: Sequence[Step]) -> list[Step]:
+    """Data that a search has found comes before each step that takes it for lost."""
+    steps = [Step("relocate", found, found.member) for found in verdict.problems if found.id == "data-dir-elsewhere"]
+    if certain := [step for step in steps if step.member and step.member.elsewhere[0].is_in_place]:
+        return certain
+    if later and later[0].action in (*_MOVE_DATA, "remove", "gather"):
+        return [replace(step, fallback=later[0]) for step in steps[:1]]
+    return []
 
 
 def _is_split_open(verdict: Verdict) -> bool:
@@ -89,6 +99,12 @@ def _is_split_open(verdict: Verdict) -> bool:
     # The removal of a copy by its id would remove the original too.
     has_twins = len(set(ids)) < len(ids)
     return len(groups) > 1 and (has_twins or not copies.is_majority(verdict.serving, verdict.members))
+
+
+def _complete(verdict: Verdict, step: Step) -> Step:
+    if step.fallback is not None:
+        return replace(step, fallback=_complete(verdict, step.fallback))
+    return _add_cases(verdict, step) if step.action == "gather" else step
 
 
 def _add_cases(verdict: Verdict, gather: Step) -> Step:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 Action = Literal[
     "gather", "log-in", "wait", "repair", "reconnect", "upgrade", "stop", "start", "update", "promote", "remove",
-    "replace", "back-up", "recover", "salvage", "restore", "choose", "add", "investigate", "bring-back",
+    "replace", "back-up", "recover", "salvage", "restore", "choose", "add", "investigate", "bring-back", "relocate",
 ]  # fmt: skip
 
 Assumption = Literal["as-shown", "intact", "new", "lost", "mistake", "wal-lost"]

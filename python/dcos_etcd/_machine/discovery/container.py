@@ -74,11 +74,13 @@ def find_data_dir(peer_urls: Collection[str]) -> Path | None:
 
 def _check_directory(directory: Path) -> None:
     """A wrong path would look like a member that has lost its data."""
-    meant = [path.parents[1] for path in directory.glob("*/member/wal")] if not (directory / "member").exists() else []
-    meant += [directory.absolute().parent] if (directory / "snap").is_dir() and directory.name == "member" else []
-    if meant:
-        raise InvalidArgumentError(f"{directory} is not the data directory; the data is in {meant[0]}")
-    is_on_volume = directory.absolute().parent != Path("/") and directory.absolute().parent.is_mount()
+    path = directory.absolute()
+    if not (path / "member").exists():
+        # Data beside it can be that of another member, which the examination finds out.
+        nearby = map(Path, _core.find_nearby(str(path)))
+        if meant := next((place for place in nearby if place in path.parents or path in place.parents), None):
+            raise InvalidArgumentError(f"{directory} is not the data directory; the data is in {meant}")
+    is_on_volume = path.parent != Path("/") and path.parent.is_mount()
     if directory.is_file() or not (directory.exists() or is_on_volume):
         raise InvalidArgumentError(f"{directory} is no directory; mount the volume, and give its data directory")
 

@@ -129,6 +129,9 @@ class Platform:
     manager = ""
     """The program that adds and promotes the members by itself, if there is one."""
 
+    default_dirs: tuple[str, ...] = ("/var/lib/etcd",)
+    """Where its data usually is, at most one level further down."""
+
     restarts_kubelet = False
     """True if a start of etcd through `service` also restarts the kubelet of the machine."""
 
@@ -145,6 +148,10 @@ class Platform:
     def read_log(self, setup: MemberSetup, since: float) -> str | None:
         """Return the gravest line that etcd has logged since a Unix time."""
         return None
+
+    def list_logged_dirs(self, setup: MemberSetup) -> list[Path]:
+        """Return the data and WAL directories that etcd has logged, the last one first."""
+        return []
 
     def wait_for_manager(self, setup: MemberSetup) -> bool:
         """Wait while the manager is about to start or end etcd. Return whether this was needed."""

@@ -31,6 +31,7 @@ class Container(Platform):
 
     is_found_by_variables = True
     ssh = "none"
+    default_dirs = ("/var/lib/etcd", "/bitnami/etcd", "/etcd", "/etcd-data", "/var/run/etcd")
 
     def uses_data_dir(self, setup: MemberSetup) -> bool:
         # The process of another container is not visible, so the files must do as a sign.

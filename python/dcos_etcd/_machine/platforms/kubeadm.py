@@ -55,6 +55,9 @@ class Kubeadm(Platform):
     def read_log(self, setup: MemberSetup, since: float) -> str | None:
         return server_log.find_pod_cause(since)
 
+    def list_logged_dirs(self, setup: MemberSetup) -> list[Path]:
+        return server_log.list_pod_directories()
+
     def wait_for_manager(self, setup: MemberSetup) -> bool:
         return kubelet.wait_for_etcd(_manifest(setup), is_started=self.service(setup).is_started())
 

@@ -45,6 +45,9 @@ class Systemd(Platform):
     def read_log(self, setup: MemberSetup, since: float) -> str | None:
         return server_log.find_unit_cause(self.unit(setup), since)
 
+    def list_logged_dirs(self, setup: MemberSetup) -> list[Path]:
+        return server_log.list_unit_directories(self.unit(setup))
+
     def find_empty_start(self, setup: MemberSetup, member_id: str, since: float, *, is_new_single: bool) -> str | None:
         if server_log.has_begun_anew(self.unit(setup), member_id, since):
             return f"the log of {self.unit(setup)} shows that the member {member_id} was created again"
