@@ -351,3 +351,22 @@ def test_a_member_that_answers_but_shows_nothing_is_not_restored(hidden):
 )
 def test_members_start_together_unless_those_that_lack_writes_would_be_a_majority(states, started):
     assert list_steps(see(*states)) == [("start", name) for name in started]
+
+
+@pytest.mark.parametrize(("process", "action"), [("running", "stop"), ("stopped", "replace")])
+def test_a_clone_is_stopped_and_then_replaced_under_its_own_entry(process, action):
+    first, second, third = see("running", "running", "stopped")
+    clone = replace(third, ids=first.ids, process=process)
+
+    verdict = judge([first, second, clone])
+
+    assert [(step.action, step.problem.id) for step in verdict.steps] == [(action, "member-cloned")]
+    assert clone.find_in(verdict.cluster).name == "m3"
+
+
+def test_swapped_disks_are_no_clones():
+    first, second, third = see("stopped", "stopped", "stopped")
+
+    assert list_steps([first, replace(second, ids=third.ids), replace(third, ids=second.ids)]) == [
+        ("investigate", "m2")
+    ]

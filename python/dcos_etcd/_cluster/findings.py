@@ -55,6 +55,7 @@ FINDINGS = {
     "data-dir-wrong-owner": Traits(),
     "data-has-v2-keys": Traits(),
     "data-of-newer-etcd": Traits(),
+    "data-of-other-member": Traits("{} has the data of another member"),
     "database-deleted": Traits(
         "the database of {} was deleted, and is lost when etcd stops", caution="Do not restart etcd.", needs_data=True
     ),
@@ -80,6 +81,11 @@ FINDINGS = {
     "masters-split": Traits(),
     "masters-unclear": Traits(),
     "masters-unknown": Traits(),
+    "member-cloned": Traits(
+        "{} has a copy of another member's data",
+        caution="Two servers with one id corrupt the cluster, so never run etcd with this copy.",
+        needs_data=True,
+    ),
     "member-is-learner": Traits("{} is a learner and has no vote"),
     "member-list-mismatch": Traits(),
     "member-not-examined": Traits(),
@@ -94,6 +100,7 @@ FINDINGS = {
     "name-unresolved": Traits(),
     "no-leader": Traits("{} has no leader"),
     "not-a-master": Traits(),
+    "other-etcd-answers": Traits(),
     "own-cluster": Traits("{} serves a cluster of its own", caution="Its clients see other keys.", needs_data=True),
     "own-writes": Traits(
         "{} has writes that the others lack",

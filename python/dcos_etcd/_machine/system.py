@@ -138,10 +138,12 @@ def list_callers(port: int) -> list[str]:
 
 
 def is_loopback(host: str) -> bool:
+    """Return whether a connection to a host stays on the machine that makes it, as that to a wildcard address does."""
     try:
-        return ipaddress.ip_address(host).is_loopback
+        address = ipaddress.ip_address(host)
     except ValueError:
         return host == "localhost"
+    return address.is_loopback or address.is_unspecified
 
 
 def find_user(root: Path, user: str) -> tuple[int, int] | None:

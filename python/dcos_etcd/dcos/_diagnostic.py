@@ -22,7 +22,7 @@ from dcos_etcd._cluster.diagnose.member import advise_here
 from dcos_etcd._cluster.diagnose.report import Report
 from dcos_etcd._cluster.examine.answers import ask_cluster
 from dcos_etcd._cluster.examine.local import Examiner, to_flags
-from dcos_etcd._cluster.examine.sources import Answers
+from dcos_etcd._cluster.examine.sources import NO_ANSWERS, Answers
 from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd._machine.dcos import local_master, master_lists
 from dcos_etcd._machine.discovery.systemd import describe_master
@@ -164,9 +164,7 @@ def _ask_masters(access: ClusterAccess, masters: tuple[str, ...], findings: list
         return ask_cluster(access, masters, option("masters"))
     except OSError as error:
         findings.append(_tls_finding(error))
-        return Answers(
-            Diagnosis(header=None, members=(), endpoints=(), findings=(), healthy=False, keys_compared=False), (), ()
-        )
+        return NO_ANSWERS
     except InvalidArgumentError as error:
         # If another argument than the masters is invalid, this raises the error again.
         answers = ask_cluster(access)

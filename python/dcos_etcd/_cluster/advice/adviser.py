@@ -98,7 +98,10 @@ class Adviser(Situation):
     def _wait(self, _: Step, member: Evidence) -> Advice:
         return Advice(f"etcd on {label([member])} is starting or joining. Wait half a minute. {AGAIN}")
 
-    def _investigate(self, _: Step, member: Evidence) -> Advice:
+    def _investigate(self, step: Step, member: Evidence) -> Advice:
+        if step.problem.id == "data-of-other-member":
+            text = "No other machine has this id, so keep the data. Stop etcd, and give each member its own disk back"
+            return Advice(f"{text}, or its own name and URLs. {AGAIN}", member)
         text = f"{_describe_checks(member)}, and the cause is unknown. Do not replace or restore the data."
         if member.refusals:
             text += " Check the network and the firewall for the connections that fail."
@@ -150,6 +153,8 @@ class Adviser(Situation):
             return Advice(
                 "Otherwise stop its etcd, and run this diagnosis again. It then prints the command that removes it."
             )
+        if step.problem.id == "member-cloned" and not member.may_vote:
+            return Advice("Keep it stopped. The cluster does not need this copy.", member)
         reason = "the data of the cluster must not change now"
         if step.problem.member is member and len(self.verdict.members) > 1:
             reason = "it must not take part in an election"

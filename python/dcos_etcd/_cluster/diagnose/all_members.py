@@ -232,6 +232,8 @@ class _Cluster:
             not set(own.peer_urls).isdisjoint(other.peer_urls)
             or (
                 isinstance(own.ids, Ids)
+                # A member that has moved is still listed at its old address. If an etcd runs there, this is a clone.
+                and not (own.has_foreign_data or (other.is_running and not other.endpoint))
                 and any(one.id == own.ids.member and one.peer_urls == other.peer_urls for one in own.ids.members)
             )
             or own.name == other.name

@@ -64,7 +64,7 @@ def diagnose_member(
     if setup and data_dir:
         raise InvalidArgumentError("setup and data_dir can't be combined; pass one of them")
     connection = {"user": user, "dial_timeout": dial_timeout, "command_timeout": command_timeout}
-    return BlockingTask(lambda: examine(setup or find_member(data_dir), connection))
+    return BlockingTask(lambda: examine(setup or find_member(data_dir), connection, is_named=bool(data_dir)))
 
 
 def find_member(data_dir: StrPath | None) -> MemberSetup:
@@ -83,25 +83,36 @@ def advise_here(found: Examination, again: tuple[str, ...] = ()) -> Adviser:
 
 
 def examine(
-    setup: MemberSetup, connection: Mapping[str, Any], endpoints: Iterable[str] = (), expected: Sequence[str] = ()
+    setup: MemberSetup,
+    connection: Mapping[str, Any],
+    endpoints: Iterable[str] = (),
+    expected: Sequence[str] = (),
+    *,
+    is_named: bool = False,
 ) -> Diagnosis:
-    """Do the work of `diagnose_member`. `endpoints` are those of other members, and `expected` is from `--expect`."""
+    """Do the work of `diagnose_member`. `endpoints` are those of other members, and `expected` is from `--expect`.
+
+    `is_named` is true if the user has named the data directory.
+    """
     flags = USER_FLAGS.get()
     if _core.names_arguments():  # the command line has set the flags of its user
         flags = to_flags(setup, ClusterAccess(setup.client_url, setup.tls, **connection).user)
     with using(flags):
         examiner = Examiner(setup, connection, wanted=expected)
         answers = examiner.ask(endpoints)
+        if find_platform(setup).is_found_by_variables:
+            answers = examiner.identify(answers)
         if reason := _check_examinable(setup, answers):
+            # The question was about this directory, so the health of some etcd is no answer.
+            reason = replace(reason, severity="critical") if is_named else reason
             return add_recovery_finding(add_finding(add_repairs(answers), reason))
         found = examiner.run(answers)
         return add_recovery_finding(Report(advise_here(found), found.answers).build(found.findings))
 
 
 def add_finding(diagnosis: Diagnosis, finding: Finding) -> Diagnosis:
-    """Add a finding that is not critical."""
     findings = sorted((*diagnosis.findings, finding), key=lambda found: SEVERITIES.index(found.severity))
-    return replace(diagnosis, findings=tuple(findings))
+    return replace(diagnosis, findings=tuple(findings), healthy=diagnosis.healthy and finding.severity != "critical")
 
 
 def describe_unexamined(reason: str, advice: str) -> Finding:

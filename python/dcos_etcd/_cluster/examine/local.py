@@ -11,11 +11,11 @@ from dcos_etcd import _core
 from dcos_etcd._base.output.commands import DIAGNOSE, USER_FLAGS, UserFlags, using
 from dcos_etcd._calls.arguments import ClusterAccess, to_seconds
 from dcos_etcd._calls.tasks import run_raw
-from dcos_etcd._cluster.examine import causes, restart, search, sources
+from dcos_etcd._cluster.examine import causes, identity, restart, search, sources
 from dcos_etcd._cluster.examine.answers import ask_cluster
 from dcos_etcd._cluster.examine.member import MemberExaminer
 from dcos_etcd._cluster.examine.neighbours import Neighbours
-from dcos_etcd._cluster.examine.sources import Answers
+from dcos_etcd._cluster.examine.sources import NO_ANSWERS, Answers
 from dcos_etcd._cluster.findings import traits_of
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Elsewhere, Evidence, Ids, Settings
@@ -80,14 +80,35 @@ class Examiner:
         self.member = MemberExaminer(setup, root)
         self._is_here = self.member.is_here
         self._findings: list[Finding] = []
+        self._strangers: set[str] = set()
 
     def ask(self, endpoints: Iterable[str] = ()) -> Answers:
         """Diagnose the cluster through this member, and through these endpoints."""
-        urls = list(dict.fromkeys((self._setup.client_url, *endpoints)))
+        urls = [url for url in dict.fromkeys((self._setup.client_url, *endpoints)) if url not in self._strangers]
+        if not urls:
+            return NO_ANSWERS
         arguments = (self._connection[name] for name in ("user", "dial_timeout", "command_timeout"))
         access, user = ClusterAccess(urls, self._setup.tls, *arguments), USER_FLAGS.get()
         with using(user._replace(endpoints=",".join(urls[1:]) or user.endpoints)):
             return ask_cluster(access, self._wanted, "--expect", quota=self._setup.quota)
+
+    def identify(self, answers: Answers) -> Answers:
+        """Find the member of a volume among the answers by its ids, and leave out unrelated servers.
+
+        The URLs in its settings and its data can lead elsewhere from this container, or nowhere.
+        """
+        setup = self._setup
+        data = data_dir.inspect(setup.data_dir, setup.wal_dir)
+        if data is None or (data.database_size is None and data.member_id is None):
+            return answers
+        given = [facts.endpoint for facts in answers.diagnosis.endpoints if facts.given]
+        own_url, strangers = identity.sort_answers(setup, data, answers)
+        self._findings += [identity.describe_stranger(setup, url) for url in strangers if url in given]
+        self._strangers.update(strangers)
+        if own_url and own_url != setup.client_url:
+            self._strangers.add(setup.client_url)
+            self._setup = replace(setup, client_url=own_url)
+        return self.ask(given) if self._strangers else answers
 
     def run(self, answers: Answers, expected: Sequence[Member] = ()) -> Examination:
         """`expected` are the members that the platform wants, whatever the lists say."""

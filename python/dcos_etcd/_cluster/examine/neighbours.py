@@ -94,19 +94,35 @@ class Neighbours:
         return is_ours or any(_is_at(one, own) for one in probe.members)
 
     def _is_own(self, member: Member, own: Evidence) -> bool:
-        is_same = isinstance(own.ids, Ids) and member.id == own.ids.member
+        is_same = isinstance(own.ids, Ids) and member.id == own.ids.member and not own.has_foreign_data
         return is_same or _is_at(member, own) or (member.name == own.name and not own.is_running)
 
     def list_others(self, own: Evidence, answers: Answers, expected: Sequence[Member]) -> tuple[Evidence, ...]:
-        live = [one for one in sources.from_answers(answers) if one.is_running and one.endpoint != own.endpoint]
-        rest = [
-            self._add_probe(sources.from_list(member), member)
-            for member in self._list_members(own, answers, expected)
-            if not any(
-                _is_at(member, one) or (isinstance(one.ids, Ids) and one.ids.member == member.id) for one in live
-            )
+        answering = [
+            other for other in sources.from_answers(answers) if other.is_running and other.endpoint != own.endpoint
         ]
-        return (*live, *rest)
+        # With passwords and no quorum, an endpoint shows no id. It belongs to a listed member, and is no further one.
+        anonymous = [other for other in answering if not other.peer_urls and not isinstance(other.ids, Ids)]
+        live = [other for other in answering if other not in anonymous]
+        rest = []
+        for member in self._list_members(own, answers, expected):
+            if any(
+                _is_at(member, other) or (isinstance(other.ids, Ids) and other.ids.member == member.id)
+                for other in live
+            ):
+                continue
+            found = self._add_probe(sources.from_list(member), member)
+            if answer := next((other for other in anonymous if self._has_endpoint(member, other.endpoint)), None):
+                found = replace(found, endpoint=answer.endpoint, answer=answer.answer, process="running")
+            rest.append(found)
+        is_denial_placed = any(other.answer == "denies" for other in (own, *live, *rest))
+        return (*live, *rest, *(other for other in anonymous if other.answer == "denies" and not is_denial_placed))
+
+    def _has_endpoint(self, member: Member, endpoint: str) -> bool:
+        if is_remote(endpoint) and system.url_hosts([endpoint]) == system.url_hosts(member.peer_urls[:1]):
+            return True
+        entries = (listed for probe in self._probes.values() for listed in probe.members if listed.id == member.id)
+        return any(endpoint in listed.client_urls for listed in entries)
 
     def _add_probe(self, one: Evidence, member: Member) -> Evidence:
         probe = next(iter(self._probe(one.peer_urls[:1]).values()), None)

@@ -41,6 +41,11 @@ class Answers:
     subjects: tuple[str | None, ...]
 
 
+NO_ANSWERS = Answers(
+    Diagnosis(header=None, members=(), endpoints=(), findings=(), healthy=False, keys_compared=False), (), ()
+)
+
+
 def from_answers(answers: Answers) -> list[Evidence]:
     """Return a value for each server that answers, and for each other member that one of them lists."""
     listed = {member.id: member for details in reversed(answers.details) for member in details.members}

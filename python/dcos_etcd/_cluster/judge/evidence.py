@@ -249,9 +249,25 @@ class Evidence:
         """True if it is known to have never stored a key."""
         return self.database == "none" or (isinstance(self.revision, int) and not self.has_keys)
 
+    @property
+    def has_foreign_data(self) -> bool:
+        """True if its own data lists its name and address under the id of another member."""
+        listed = self.find_at(self.ids) if isinstance(self.ids, Ids) else None
+        return (
+            isinstance(self.ids, Ids)
+            and listed is not None
+            and listed.name == self.name
+            and listed.id != self.ids.member
+        )
+
+    def has_ids_of(self, other: Evidence) -> bool:
+        if not (isinstance(self.ids, Ids) and isinstance(other.ids, Ids)):
+            return False
+        return (self.ids.cluster, self.ids.member) == (other.ids.cluster, other.ids.member)
+
     def find_in(self, ids: Ids) -> Member | None:
         """Return this member in the list of another. Without ids of its own, the address counts."""
-        if isinstance(self.ids, Ids):
+        if isinstance(self.ids, Ids) and not self.has_foreign_data:
             return next(
                 (member for member in ids.members if member.id == self.ids.member and ids.lists(self.ids)), None
             )

@@ -31,7 +31,7 @@ class Problem:
 
 def find_problem(member: Evidence, members: Sequence[Evidence], serving: Sequence[Evidence]) -> Problem | None:
     cluster = serving[0].ids if serving else None
-    found = _check_place(member, serving) or _check_data(member, serving)
+    found = _check_place(member, serving) or _check_data(member, serving) or _check_identity(member, members)
     if found is None and isinstance(cluster, Ids) and member not in serving:
         is_unlisted = isinstance(member.ids, Unknown) and member.find_in(cluster) is None and not member.is_examined
         if is_unlisted and is_majority(serving, members):
@@ -63,6 +63,26 @@ def _check_data(member: Evidence, serving: Sequence[Evidence]) -> tuple[str, str
     if member.has_crashed:
         return "data-dir-damaged", f"etcd has crashed on it; {member.state}"
     return None
+
+
+def _check_identity(member: Evidence, members: Sequence[Evidence]) -> tuple[str, str] | None:
+    if not (member.is_examined and isinstance(member.ids, Ids)):
+        return None
+    for other in members:
+        if other is member or not member.has_ids_of(other):
+            continue
+        # Of two machines with one id, the original is at the listed address. If both claim it, the one that runs is.
+        is_idle_copy = other.is_running and not member.is_running
+        if _is_in_place(other) and (is_idle_copy or not _is_in_place(member)):
+            return "member-cloned", f"its data has the id {member.ids.member}, and so has {other.name} at {other.host}"
+    if member.has_foreign_data:
+        owner = next((listed.name for listed in member.ids.members if listed.id == member.ids.member), "another member")
+        return "data-of-other-member", f"its data has the id {member.ids.member} of {owner}; {member.state}"
+    return None
+
+
+def _is_in_place(member: Evidence) -> bool:
+    return not (member.is_moved or member.has_foreign_data)
 
 
 def _check_membership(member: Evidence, serving: Sequence[Evidence], cluster: Ids) -> tuple[str, str] | None:

@@ -68,18 +68,33 @@ def _decide(members: Sequence[Evidence], assumed: Sequence[Evidence] = ()) -> Ve
     verdict = _assess(members, copies.choose_serving(members), assumed)
     if not members:
         return verdict
-    # A member that denies access looks like one without a quorum, but may be healthy.
-    if denying := next((member for member in members if member.answer == "denies"), None):
-        steps = [Step("log-in", Problem("access-denied", denying, ""), denying)]
-    elif assumed and _is_split_open(verdict):
-        steps = [Step("choose", without_quorum.describe_cluster(verdict))]
-    elif not verdict.serving:
+    steps = _clear_doubts(verdict)
+    if not steps and not verdict.serving:
         steps = without_quorum.list_steps(verdict)
-    elif not (steps := with_quorum.list_steps(verdict)) and _has_false_quorum(verdict):
+    elif not steps and not (steps := with_quorum.list_steps(verdict)) and _has_false_quorum(verdict):
         verdict = _assess(members, [], assumed)
         steps = without_quorum.list_steps(verdict)
     steps = list(_repair(verdict, steps)) or steps or _compare_stuck(verdict)
     return replace(verdict, steps=steps if assumed else _relocate(verdict, steps) or steps)
+
+
+def _clear_doubts(verdict: Verdict) -> list[Step]:
+    """Return the step without which it is unknown who serves, or who is who."""
+    # A member that denies access looks like one without a quorum, but may be healthy.
+    if denying := next((member for member in verdict.members if member.answer == "denies"), None):
+        return [Step("log-in", Problem("access-denied", denying, ""), denying)]
+    for problem in verdict.problems:
+        member = problem.member
+        # A clone votes and acknowledges in the name of the original. Only a listed machine gets other data afterwards.
+        if member and problem.id == "member-cloned" and (member.may_vote or not member.has_foreign_data):
+            return [Step("stop", problem, member)]
+        if member and problem.id == "data-of-other-member":
+            # If no other machine has this id, disks or settings were swapped, and this may be the only copy.
+            unknown = list_unexamined(verdict.members)
+            return [Step("gather", problem, unknown=unknown) if unknown else Step("investigate", problem, member)]
+    if verdict.assumed and _is_split_open(verdict):
+        return [Step("choose", without_quorum.describe_cluster(verdict))]
+    return []
 
 
 def _relocate(verdict: Verdict, later: Sequence[Step]) -> list[Step]:

@@ -97,7 +97,8 @@ def _diagnose_here(flags: argparse.Namespace, connection: dict[str, Any]) -> Dia
             from dcos_etcd._cluster.diagnose.member import examine  # noqa: PLC0415 - slow
 
             access = {name: completed[name] for name in ("user", "dial_timeout", "command_timeout")}
-            return examine(found, access, connection.get("endpoints", ()), to_list(",".join(flags.expect)))
+            endpoints, expected = connection.get("endpoints", ()), to_list(",".join(flags.expect))
+            return examine(found, access, endpoints, expected, is_named=bool(flags.data_dir))
         diagnosis = api.diagnose(expected_members=",".join(flags.expect), **completed)
     if found is None:
         return diagnosis
