@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -31,7 +30,6 @@ class Operator:
     messages: list[str] = field(default_factory=list)
     """The stderr of each pasted command. In `log`, the JSON repeats these warnings and errors."""
     has_named_loss: bool = False
-    has_ended_partition: bool = False
     patience: float = TIMEOUT
     """Seconds for a step."""
 
@@ -49,11 +47,6 @@ class Operator:
     def diagnose_all(self, member):
         """Return the first finding on a member, or that of the command which it advises."""
         finding = self.diagnose(member)
-        if _asks_to_wait(finding) and self.has_ended_partition:
-            self.has_ended_partition = False
-            end = time.monotonic() + 60
-            while _asks_to_wait(finding) and time.monotonic() < end:
-                finding = self.diagnose(member)
         commands = list_unconditional(finding["advice"]) if finding else []
         is_open = commands and "--all-members" in commands[0]
         return self.diagnose(member, commands[0]) if is_open and not self._use_hands(finding) else finding
@@ -89,7 +82,8 @@ class Operator:
 
     def choose(self, finding):
         """Return the commands to run."""
-        return list_unconditional(finding["advice"])
+        # No test can give a machine its old address back.
+        return list_unconditional(finding["advice"].rpartition("Only if the listed addresses are wrong")[2])
 
     def _use_hands(self, finding):
         """Switch the machines on, and repair the network, if the advice says so."""
@@ -101,7 +95,6 @@ class Operator:
         cut = [one for one in self.site.members if one.machine.run_checked("ip", "route", "show", "type", "blackhole")]
         for member in cut:
             member.machine.run_checked("ip", "route", "flush", "type", "blackhole")
-        self.has_ended_partition |= bool(cut)
         self.steps += [(finding["id"], "by hand")] if off or cut else []
         return bool(off or cut)
 
@@ -153,10 +146,6 @@ def names_loss(output, stderr):
     lost_revisions = output.get("report", {}).get("lost_revisions", 0)
     is_in_message = re.search("stay in its old data|; the cluster has lost ", stderr)
     return lost_revisions is None or lost_revisions > 0 or bool(is_in_message)
-
-
-def _asks_to_wait(finding):
-    return bool(finding) and "If a partition has just ended, first wait a minute" in finding["advice"]
 
 
 def list_unconditional(advice):

@@ -24,6 +24,8 @@ from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.models.cluster import EndpointFacts, EndpointHealth, Member, MemberListHeader
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from matplotlib.axes import Axes
 
 
@@ -113,17 +115,17 @@ class Diagnosis(TabularReport):
 
 def _verdict(diagnosis: Diagnosis) -> tuple[str, Highlight]:
     """Return the first line of the report, which scripts may read, and its color."""
-    gap = _missing_checks(diagnosis)
     if diagnosis.healthy:
+        gap = _missing_checks(diagnosis)
         return (f"healthy, but {gap}", "warning") if gap else ("healthy", "good")
     cause = diagnosis.findings[0]
-    return f"unhealthy: {cause.message} [{cause.id}]{f'; {gap}' if gap else ''}", cause.severity
+    return f"unhealthy: {cause.message} [{cause.id}]", cause.severity
 
 
 def _conclusion(diagnosis: Diagnosis) -> FieldList:
     """Repeat the verdict, with the first step of the advice. A later command can be a last resort, and is left out."""
     verdict, highlight = _verdict(diagnosis)
-    first_step = [] if diagnosis.healthy else _advice_fields(diagnosis.findings[0])[:2]
+    first_step = [] if diagnosis.healthy else _advice_fields(diagnosis.findings[:1])[:2]
     steps: list[tuple[str, str]]
     if commands := [(label, text) for label, text in first_step if isinstance(text, ShellLine)]:
         # The advice can have conditions, warnings and further steps, so the command must not seem to be all of it.
@@ -139,7 +141,7 @@ def _finding_blocks(diagnosis: Diagnosis) -> list[FieldList]:
     """Show the verdict, each problem once with its advice, and then a line for each consequence."""
     groups: dict[object, list[Finding]] = {}
     for finding in diagnosis.findings:
-        groups.setdefault((finding.id, finding.severity, finding.advice, finding.host), []).append(finding)
+        groups.setdefault((finding.id, finding.severity, finding.advice), []).append(finding)
     verdict, highlight = _verdict(diagnosis)
     blocks = [FieldList((), verdict, highlight)] if diagnosis.healthy else []
     consequences: list[tuple[str, str]] = []
@@ -184,10 +186,10 @@ def _summarize(diagnosis: Diagnosis, group: list[Finding]) -> list[str]:
 
 
 def _missing_checks(diagnosis: Diagnosis) -> str | None:
-    """Return what the verdict does not cover. If no endpoint answers, the verdict says that already."""
+    """Return what the verdict does not cover."""
     if any(one.id == "started-empty" for one in diagnosis.findings):
         return "a member has started without its data"
-    if not diagnosis.keys_compared and any(one.reachable for one in diagnosis.endpoints):
+    if not diagnosis.keys_compared:
         return "the keys of the members were not compared"
     if any(one.id == "members-missing" for one in diagnosis.findings):
         return "this member is alone, and its settings list others"
@@ -198,10 +200,18 @@ def _missing_checks(diagnosis: Diagnosis) -> str | None:
     return None
 
 
-def _advice_fields(finding: Finding) -> list[tuple[str, str]]:
-    label, command = (f"run on {finding.host}", RemoteShellLine) if finding.host else ("run", ShellLine)
-    lines = finding.advice.split("\n")
-    return [(label, command(line.strip())) if line.startswith("  ") else ("advice", Prose(line)) for line in lines]
+def _advice_fields(group: Sequence[Finding]) -> list[tuple[str, str]]:
+    """Show the advice that findings share once, with each command for each of their machines."""
+    fields: list[tuple[str, str]] = []
+    for line in group[0].advice.split("\n"):
+        if not line.startswith("  "):
+            fields.append(("advice", Prose(line)))
+            continue
+        command, hosts = line.strip(), dict.fromkeys(finding.host for finding in group)
+        fields += [
+            (f"run on {host}", RemoteShellLine(command)) if host else ("run", ShellLine(command)) for host in hosts
+        ]
+    return fields
 
 
 def _finding_fields(diagnosis: Diagnosis, group: list[Finding], heading: str) -> FieldList:
@@ -217,7 +227,7 @@ def _finding_fields(diagnosis: Diagnosis, group: list[Finding], heading: str) ->
             fields.append(("also", f"{other.message}: {other.evidence}"))
     if equal_members:
         fields.insert(1 if first.endpoint else 0, ("also on", ", ".join(equal_members)))
-    return FieldList([*fields, *_advice_fields(first)], heading, first.severity)
+    return FieldList([*fields, *_advice_fields(group)], heading, first.severity)
 
 
 def _tables(diagnosis: Diagnosis, *, is_brief: bool) -> list[ReportTable]:

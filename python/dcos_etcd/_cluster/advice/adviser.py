@@ -280,9 +280,9 @@ class Adviser(Situation):
 
     def _restore(self, _: Step) -> str:
         text = (
-            "No member has data in its data directory, or near it. Has the data-dir setting changed, or is a volume not "
-            "mounted? Then correct that instead. A cluster that has never run is started by hand. For any other, restore "
-            "a BACKUP"
+            "No member has data in its data directory, or near it. Has the data-dir setting changed, or is a volume "
+            "not mounted? Then correct that instead. A cluster that has never run is started by hand. For any other, "
+            "restore a BACKUP"
         )
         if self.verdict.assumed:
             text = "Unless the data-dir setting has changed or a volume is not mounted, restore a BACKUP"

@@ -88,10 +88,23 @@ def _explain_failures(situation: Situation, step: Step) -> str:
         if member.answer != "times-out":
             reason = member.database.reason if isinstance(member.database, Unknown) else "its keys could not be read"
             text += f"{label([member])} could not be examined: {reason}. "
+            # A machine that refuses a login is there, so nobody should give it up.
+            if member.refuses_login:
+                return text + _advise_workstation(situation)
     gone = [member for member in situation.verdict.members if member.is_gone]
     names = ",".join(member.name or member.host for member in (*gone, *step.unknown))
     command = Command(PROGRAM, "diagnostic", "--all-members", "--without", names, *situation.again, Need.MEMBERS)
     return f"{text}{AGAIN}\nOnly if {label(step.unknown)} can't come back soon, go on without:\n  {command}"
+
+
+def _advise_workstation(situation: Situation) -> str:
+    hosts = ",".join(sorted(member.host for member in situation.verdict.members if not member.is_gone))
+    command = Command(PROGRAM, "diagnostic", "--all-members", "--hosts", hosts, Need.MEMBERS)
+    return (
+        "The members need no SSH access to each other. Run this on your workstation, or any machine from which you can "
+        f"log in to all of them as root or with sudo:\n  {command}\nWithout SSH: run the diagnosis with --endpoints "
+        "and the client URLs of the members. It then prints manual steps."
+    )
 
 
 def _advise_case(situation: Situation, case: Case, word_steps: Callable[[Verdict], str]) -> str:

@@ -22,7 +22,7 @@ from dcos_etcd._cluster.fleet.hosts import describe_failures
 from dcos_etcd._cluster.fleet.progress import open_progress
 from dcos_etcd._cluster.fleet.signatures import OTHER_RELEASE
 from dcos_etcd._cluster.fleet.surveys import survey_hosts
-from dcos_etcd._cluster.fleet.transport import is_host
+from dcos_etcd._cluster.fleet.transport import is_host, is_refusal
 from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Log, Unknown
 from dcos_etcd._cluster.judge.steps import can_replace, judge
 from dcos_etcd._machine.system import is_loopback, url_hosts
@@ -257,7 +257,7 @@ class _Cluster:
                 # It has never started, and its machine is set up for another peer URL.
                 is_mistake = not one.name and one.host in self._found
                 is_gone = is_mistake or (self._is_gone(one) and not one.is_running)
-                yield replace(one, database=Unknown(reason), is_gone=is_gone)
+                yield replace(one, database=Unknown(reason), is_gone=is_gone, refuses_login=is_refusal(reason))
 
 
 def _add_unfinished(finding: Finding, own: Evidence, verdict: Verdict, diagnosis: Diagnosis) -> Diagnosis:

@@ -30,7 +30,7 @@ _SPLIT = ("cluster-id-mismatch", "duplicate-member-id")
 
 
 def add_repairs(answers: Answers) -> Diagnosis:
-    """Complete a diagnosis for which no machine was examined. Its findings keep their order and their severity."""
+    """Complete a diagnosis for which no machine was examined. Its findings keep their severity."""
     verdict = judge(_list_members(answers))
     adviser = Adviser(verdict=verdict, controls={}, here=None, is_local=True, hint=_find_hint(verdict))
     pairs = list(zip(answers.diagnosis.findings, answers.subjects, strict=True))
@@ -50,7 +50,16 @@ def add_repairs(answers: Answers) -> Diagnosis:
             findings.append(replace(finding, advice=LATER))
         else:
             findings.append(complete(adviser, answers, finding, subject))
-    return replace(answers.diagnosis, findings=tuple(findings))
+    return replace(answers.diagnosis, findings=tuple(put_outage_first(verdict, findings)))
+
+
+def put_outage_first(verdict: Verdict, findings: list[Finding]) -> list[Finding]:
+    """A full database rejects all writes, and is repaired without a member that is away, which can take days."""
+    are_only_away = all(problem.id == "member-unreachable" for problem in verdict.problems)
+    needs_no_repair = all(step.action in ("gather", "replace") for step in verdict.steps)
+    if not (verdict.steps and are_only_away and needs_no_repair and verdict.keeps_quorum()):
+        return findings
+    return sorted(findings, key=lambda finding: finding.id != "alarm-nospace")
 
 
 def complete(adviser: Adviser, answers: Answers, finding: Finding, subject: str | None) -> Finding:

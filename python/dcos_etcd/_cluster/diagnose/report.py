@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from dcos_etcd._cluster.diagnose.repairs import complete
+from dcos_etcd._cluster.diagnose.repairs import complete, put_outage_first
 from dcos_etcd._cluster.findings import FINDINGS, traits_of
 from dcos_etcd._cluster.judge.evidence import Ids, Settings, Unknown
 from dcos_etcd._cluster.judge.problems import Problem
@@ -49,6 +49,7 @@ class Report:
                     findings.append(replace(self._describe(problem), advice=later))
         findings += [*others, *(replace(finding, host=host) for finding in self._list_rest())]
         findings.sort(key=lambda finding: SEVERITIES.index(finding.severity))
+        findings = put_outage_first(verdict, findings)
         if self._awaits_promotion(findings):
             findings = [
                 replace(finding, severity="warning") if finding.severity == "critical" else finding
@@ -74,7 +75,18 @@ class Report:
             finding = self._describe(step.problem)
         text, place = adviser.advise(step)
         advice = " ".join(filter(None, (finding.advice, text)))
-        return replace(finding, advice=advice, host=self._host(place))
+        evidence = "; ".join(filter(None, (finding.evidence, self._describe_others(step))))
+        return replace(finding, evidence=evidence, advice=advice, host=self._host(place))
+
+    def _describe_others(self, step: Step) -> str:
+        """Say whether the fault of this machine is an outage."""
+        adviser, here = self._adviser, self._adviser.here
+        others = [member for member in adviser.verdict.members if member is not here]
+        if not (adviser.is_local and here and others) or here.has_leader or step.problem.member is not here:
+            return ""
+        if serving := sorted(member.name for member in others if member.answer == "serves"):
+            return f"still serving: {', '.join(serving)}"
+        return "no other member was found serving"
 
     def _choose_problem(self, step: Step) -> Problem:
         """The problem of this machine says more than that of the cluster."""

@@ -51,6 +51,19 @@ def check_cut_write(data: DataDirInspection) -> Finding | None:
     )
 
 
+def check_stored_alarm(data: DataDirInspection) -> Finding | None:
+    if "NOSPACE" not in data.alarms:
+        return None
+    return Finding(
+        id="alarm-nospace",
+        severity="critical",
+        message="the data has the alarm NOSPACE, so etcd will reject writes after its start",
+        evidence=f"the database in {data.data_dir} has {format_size(data.database_size or 0)}",
+        advice="When etcd runs, this diagnosis prints how to free space. If an application embeds etcd and exits on "
+        "the alarm, 'dcos-etcdctl restore --compact' writes a smaller copy of this data directory without the alarm.",
+    )
+
+
 def check_new_start(setup: MemberSetup, own: Evidence) -> Finding | None:
     if not isinstance(own.ids, Ids):
         return None

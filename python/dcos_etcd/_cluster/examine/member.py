@@ -86,6 +86,8 @@ class MemberExaminer:
         if self.data is None:
             return own
         self.findings += filter(None, [causes.check_cut_write(self.data)])
+        if not (own.is_running or serving):
+            self.findings += filter(None, [causes.check_stored_alarm(self.data)])
         is_doubted = own.answer != "serves" or not isinstance(own.keys, Unknown)
         # An etcd that starts is replaying its WAL, so its files would look inconsistent.
         if own.database not in ("whole", "unchecked") or not is_doubted or own.process == "starting":

@@ -162,6 +162,7 @@ class Evidence:
         unreached: The peer URLs at which its connections time out or are rejected.
         refusals: The error of each connection to a peer URL that has failed.
         is_gone: True if the operator says that the machine will not come back.
+        refuses_login: True if its machine has answered, but has not let the diagnosis in.
         damage: The defects of its data, as text.
         state: What its manager and its log say, as text.
         elsewhere: What a search has found of the data that its directory lacks, the likeliest first.
@@ -186,6 +187,7 @@ class Evidence:
     unreached: tuple[str, ...] = ()
     refusals: tuple[str, ...] = ()
     is_gone: bool = False
+    refuses_login: bool = False
     damage: str = ""
     state: str = ""
     elsewhere: tuple[Elsewhere, ...] = ()
