@@ -2,6 +2,8 @@
 //!
 //! Most fields have the same names as in etcd.
 
+use std::net::IpAddr;
+
 use serde::{Deserialize, Serialize};
 
 use crate::base::hex::{deserialize_hex_id, hex_id, serialize_hex_id};
@@ -35,7 +37,27 @@ pub struct Member {
     pub is_learner: bool,
 }
 
+fn url_host(url: &str) -> &str {
+    let address = url.split_once("://").map_or(url, |(_, address)| address);
+    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
+}
+
+pub(crate) fn is_loopback(url: &str) -> bool {
+    url_host(url) == "localhost" || url_host(url).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
+/// Returns whether a URL leads each machine to itself, as a loopback or a wildcard address does.
+pub(crate) fn is_local(url: &str) -> bool {
+    is_loopback(url) || url_host(url).parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
+}
+
 impl Member {
+    /// Returns whether the member has a machine of its own, and advertises client URLs that only work there, as in k0s.
+    pub(crate) fn is_private(&self) -> bool {
+        let are_local = |urls: &[String]| urls.iter().all(|url| is_local(url));
+        !self.is_unstarted() && are_local(&self.client_urls) && !are_local(&self.peer_urls)
+    }
+
     /// Returns true if the member has never started in this cluster.
     ///
     /// A member publishes its client URLs at its first start, so a member without client URLs has never started. The

@@ -7,7 +7,6 @@
 //! warning if the old and the new cluster have a member in common.
 
 use std::io;
-use std::net::IpAddr;
 
 use serde::Deserialize;
 
@@ -16,7 +15,7 @@ use super::timeline::is_future;
 use super::{Repository, StoredBackup};
 use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
-use crate::base::facts::Member;
+use crate::base::facts::{Member, is_loopback};
 use crate::snapshot::file::Manifest;
 
 /// Maximum number of backups whose clusters are compared with the cluster of a new backup.
@@ -77,12 +76,6 @@ pub(super) fn may_overlap(first: &[Member], second: &[Member]) -> bool {
 fn is_same_member(a: &Member, b: &Member) -> bool {
     let has_same_name = a.name == b.name && !a.name.is_empty() && a.name != DEFAULT_MEMBER_NAME;
     has_same_name || a.peer_urls.iter().any(|url| !is_loopback(url) && b.peer_urls.contains(url))
-}
-
-fn is_loopback(url: &str) -> bool {
-    let address = url.split_once("://").map_or(url, |(_, address)| address);
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 /// Returns whether the backups of two clusters alternate, although the clusters have a member in common.

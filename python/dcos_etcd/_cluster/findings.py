@@ -89,6 +89,7 @@ FINDINGS = {
     "member-is-learner": Traits("{} is a learner and has no vote"),
     "member-list-mismatch": Traits(),
     "member-not-examined": Traits(),
+    "member-private": Traits(is_silence=True),
     "member-removed": Traits("the cluster does not have {} any more", needs_data=True),
     "member-slow": Traits(),
     "member-unreachable": Traits("{} can't be reached", is_judged=True, is_silence=True),

@@ -195,7 +195,7 @@ def _missing_checks(diagnosis: Diagnosis) -> str | None:
         return "this member is alone, and its settings list others"
     if any(one.id == "peers-would-fail" for one in diagnosis.findings):
         return "this member may not rejoin the others after a restart"
-    if any(one.id in ("facts-incomplete", "member-not-examined") for one in diagnosis.findings):
+    if any(one.id in ("facts-incomplete", "member-not-examined", "member-private") for one in diagnosis.findings):
         return "some checks are missing"
     return None
 

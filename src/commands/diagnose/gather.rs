@@ -12,9 +12,9 @@ use futures::future::{BoxFuture, FutureExt, join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::key_probe::probe_keys;
-use super::rules::{MIN_INDEX_LAG, are_two_servers, count_drops};
+use super::rules::{MIN_INDEX_LAG, are_two_servers, count_drops, is_reachable, known_members};
 use super::{DiagnoseOptions, EndpointFacts, StatusSample, TestReadResult};
-use crate::base::facts::{Alarm, Member, MemberList, MemberStatus};
+use crate::base::facts::{Alarm, Member, MemberList, MemberStatus, is_local};
 use crate::client::{Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure, open_port};
 
 /// Maximum number of endpoints that a diagnosis asks. etcd clusters rarely have more than nine members. The limit
@@ -51,7 +51,25 @@ pub(super) async fn gather_facts(connector: &EndpointConnector, options: &Diagno
     let mut endpoints: Vec<EndpointFacts> = answers.into_iter().map(|answer| answer.facts).collect();
     let has_peers = |facts: &&mut EndpointFacts| facts.member_list.as_ref().is_some_and(|list| list.members.len() > 1);
     join_all(endpoints.iter_mut().filter(has_peers).map(try_peer_urls)).await;
+    try_private_members(&mut endpoints).await;
     endpoints
+}
+
+/// Tries the peer URLs of the members whose client URLs work only on their own machines.
+async fn try_private_members(endpoints: &mut Vec<EndpointFacts>) {
+    let mut members = known_members(endpoints.iter());
+    members.retain(|id, member| member.is_private() && !is_reachable(endpoints, *id));
+    let mut tries = Vec::new();
+    for (&id, member) in members.iter().take(MAX_ENDPOINTS) {
+        if let Some(url) = member.peer_urls.first().cloned() {
+            tries.push(async move { open_port(&url, PEER_TIME).await.map(|()| id) });
+        }
+    }
+    let running: BTreeSet<u64> = join_all(tries).await.into_iter().flatten().collect();
+    endpoints.retain(|facts| facts.given || facts.member_id.is_none_or(|id| !running.contains(&id)));
+    for facts in endpoints {
+        facts.private_peers.clone_from(&running);
+    }
 }
 
 /// Returns whether a member answers, although the name that it advertises does not resolve. Otherwise such a name shows a
@@ -101,8 +119,11 @@ async fn query_members(connector: &EndpointConnector) -> Vec<EndpointAnswers> {
         let Some(answer) = waiting.next().await else { break };
         let Some(answer) = answer else { continue };
         for member in answer.facts.member_list.iter().flat_map(|list| &list.members) {
+            // The loopback address of another machine can lead to an unrelated etcd here, even with the same default ids.
+            let is_remote = answer.facts.member_id == Some(member.id) && !is_local(&answer.facts.endpoint);
+            let urls = member.client_urls.iter().filter(|url| !(is_remote && is_local(url)));
             // Client URLs that are not valid are skipped. The diagnosis then reports the member as unreachable.
-            let urls = member.client_urls.iter().filter_map(|url| connector.parse_endpoint(url).ok());
+            let urls = urls.filter_map(|url| connector.parse_endpoint(url).ok());
             endpoints.extend(urls.map(|url| (url, Some(member.id))));
         }
         answers.push(answer);

@@ -7,6 +7,8 @@ mod gather;
 mod key_probe;
 mod rules;
 
+use std::collections::BTreeSet;
+
 use serde::{Serialize, Serializer};
 
 use crate::base::advice::Steps;
@@ -139,6 +141,9 @@ pub struct EndpointFacts {
     /// True if a peer URL of the member accepts a connection, and false if all refuse one.
     #[serde(skip)]
     pub is_peer_listening: Option<bool>,
+    /// Ids of the members that serve clients only on their own machines, and whose peer URL accepts a connection.
+    #[serde(skip)]
+    pub private_peers: BTreeSet<u64>,
 }
 
 impl EndpointFacts {

@@ -130,6 +130,10 @@ class Report:
             is_told = finding.endpoint in {member.endpoint for member in silent} or subject in listed
             if finding.id == "cluster-unreachable":
                 is_told = bool(silent) and not self._lists_endpoint_errors
+            if finding.id == "member-private":
+                is_told = any(
+                    isinstance(member.ids, Ids) and member.ids.member == subject for member in self._adviser.controls
+                )
             if traits_of(finding.id).is_silence and is_told:
                 continue
             if verdict.steps and (traits_of(finding.id).is_judged or not finding.advice):

@@ -114,7 +114,7 @@ class Neighbours:
             found = self._add_probe(sources.from_list(member), member)
             if answer := next((other for other in anonymous if self._has_endpoint(member, other.endpoint)), None):
                 found = replace(found, endpoint=answer.endpoint, answer=answer.answer, process="running")
-            rest.append(found)
+            rest.append(replace(found, is_private=answers.is_private(member) and found.is_running))
         is_denial_placed = any(other.answer == "denies" for other in (own, *live, *rest))
         return (*live, *rest, *(other for other in anonymous if other.answer == "denies" and not is_denial_placed))
 

@@ -40,6 +40,10 @@ class Answers:
     details: tuple[Details, ...]
     subjects: tuple[str | None, ...]
 
+    def is_private(self, member: Member) -> bool:
+        pairs = zip(self.diagnosis.findings, self.subjects, strict=True)
+        return any(finding.id == "member-private" and subject == member.id for finding, subject in pairs)
+
 
 NO_ANSWERS = Answers(
     Diagnosis(header=None, members=(), endpoints=(), findings=(), healthy=False, keys_compared=False), (), ()
@@ -57,7 +61,8 @@ def from_answers(answers: Answers) -> list[Evidence]:
     for member in listed.values():
         if member.id not in answering:
             errors = (one.error for one in answers.diagnosis.endpoints if one.member_id == member.id)
-            found.append(replace(from_list(member), answer=Unknown(next(errors, None) or "no client URL reaches it")))
+            answer = Unknown(next(errors, None) or "no client URL reaches it")
+            found.append(replace(from_list(member), answer=answer, is_private=answers.is_private(member)))
     return found
 
 

@@ -121,7 +121,7 @@ def _compare_lists(member: Evidence, ids: Ids, serving: Sequence[Evidence], clus
 def _check_process(member: Evidence, members: Sequence[Evidence], cluster: Ids | None) -> tuple[str, str] | None:
     if member.is_moved:
         return "address-changed", _describe_move(member, cluster)
-    if member.answer in ("serves", "stuck", "denies"):
+    if member.answer in ("serves", "stuck", "denies") or member.is_private:
         return None
     if member.answer == "follows":
         return "member-is-learner", "nothing promotes a learner by itself"

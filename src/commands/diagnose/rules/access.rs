@@ -2,6 +2,7 @@
 //! reads and applies writes.
 
 use super::answers::{by_cluster, has_no_leader, has_quorum, is_reachable, join_endpoints, known_members};
+use crate::base::facts::Member;
 use crate::base::option::{CACERT, CERT, COMMAND_TIMEOUT, ENDPOINTS, KEY, USER};
 use crate::commands::diagnose::{EndpointFacts, Finding, Severity, TestReadResult};
 
@@ -132,16 +133,28 @@ pub(super) fn check_access(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
     // client URLs.
     for member in known_members(endpoints).values() {
         if !member.is_unstarted() && !endpoints.iter().any(|entry| entry.member_id == Some(member.id)) {
-            let finding = Severity::Critical.for_cluster(
-                "member-unreachable",
-                format!("member {} can't be reached", member.label()),
-                format!("no client URL reaches it: {}", member.client_urls.join(", ")),
-                "Check that it runs, and set its --advertise-client-urls to addresses that other machines can reach. \
-                 localhost is not such an address.",
-            );
-            findings.push(finding.about(member.id));
+            findings.push(unasked_finding(endpoints, member).about(member.id));
         }
     }
+}
+
+fn unasked_finding(endpoints: &[EndpointFacts], member: &Member) -> Finding {
+    let urls = member.client_urls.join(", ");
+    if endpoints.iter().any(|entry| has_quorum(entry) && entry.private_peers.contains(&member.id)) {
+        return Severity::Warning.for_cluster(
+            "member-private",
+            format!("member {} runs, but was not checked", member.label()),
+            format!("its peer port is open, and it advertises only {urls} to clients"),
+            "Run this diagnosis on its machine too.",
+        );
+    }
+    Severity::Critical.for_cluster(
+        "member-unreachable",
+        format!("member {} can't be reached", member.label()),
+        format!("no client URL reaches it: {urls}"),
+        "Check that it runs, and set its --advertise-client-urls to addresses that other machines can reach. localhost \
+         is not such an address.",
+    )
 }
 
 fn unreachable_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, error: &str) -> Finding {

@@ -6,7 +6,7 @@ use crate::base::facts::Member;
 use crate::commands::diagnose::EndpointFacts;
 
 /// Returns all members in the member lists of the endpoints, by member id.
-pub(super) fn known_members<'a>(endpoints: impl IntoIterator<Item = &'a EndpointFacts>) -> BTreeMap<u64, &'a Member> {
+pub(crate) fn known_members<'a>(endpoints: impl IntoIterator<Item = &'a EndpointFacts>) -> BTreeMap<u64, &'a Member> {
     let lists = endpoints.into_iter().filter_map(|entry| entry.member_list.as_ref());
     let mut members = BTreeMap::new();
     for member in lists.flat_map(|list| &list.members) {
@@ -28,7 +28,7 @@ pub(super) fn by_cluster(endpoints: &[EndpointFacts]) -> BTreeMap<Option<u64>, V
     clusters
 }
 
-pub(super) fn is_reachable(endpoints: &[EndpointFacts], member_id: u64) -> bool {
+pub(crate) fn is_reachable(endpoints: &[EndpointFacts], member_id: u64) -> bool {
     endpoints.iter().any(|entry| entry.reachable && entry.member_id == Some(member_id))
 }
 

@@ -12,6 +12,7 @@ mod tests;
 
 use super::{EndpointFacts, Finding};
 
+pub(super) use answers::{is_reachable, known_members};
 pub(super) use data::MIN_INDEX_LAG;
 pub(super) use keys::{all_compared, can_compare_hashes, group_keys};
 pub(super) use membership::{Expected, are_two_servers, count_drops, require_expected};
