@@ -1,0 +1,77 @@
+"""Outages that leave the data intact: the advice names the cause, and replaces nothing."""
+
+import re
+
+from recover.following import DIAGNOSTIC, Operator
+from support.waiting import repeat_until
+
+ALL_MEMBERS = f"{DIAGNOSTIC} --all-members"
+
+
+def wait_for_finding(site, name, command=ALL_MEMBERS):
+    operator = Operator(site)
+
+    def diagnose():
+        finding = operator.diagnose(site.members[0], command)
+        assert not (finding and re.search("dcos-etcdctl (recover|replace-member)", finding["advice"])), finding
+        return finding
+
+    return repeat_until(diagnose, lambda finding: finding and finding["id"] == name)
+
+
+def stop_all(site):
+    for member in site.members:
+        member.systemctl("stop", member.unit)
+
+
+def restart_with(site, settings):
+    stop_all(site)
+    for member in site.members:
+        member.configure(settings)
+        member.systemctl("start", "--no-block", member.unit)
+
+
+def test_the_data_is_found_after_a_changed_directory(site):
+    old = str(site.members[0].data_dir)
+    restart_with(site, {"data-dir": f"{old}/new", "initial-cluster-state": "existing"})
+
+    assert f"Set data-dir to {old}," in wait_for_finding(site, "data-dir-elsewhere")["advice"]
+
+
+def test_members_that_listen_for_peers_on_localhost_are_told_so(site):
+    restart_with(site, {"listen-peer-urls": None})
+
+    assert "etcd listens at http://localhost:2380" in wait_for_finding(site, "peer-url-unused")["evidence"]
+
+
+def test_a_stopped_member_says_whether_the_others_serve_and_all_starts_come_together(site):
+    first = site.members[0]
+    first.systemctl("stop", first.unit)
+    evidence = "still serving: m2, m3"
+    repeat_until(lambda: wait_for_finding(site, "local-etcd-silent", DIAGNOSTIC), lambda it: evidence in it["evidence"])
+    stop_all(site)
+
+    assert "no other member was found serving" in wait_for_finding(site, "local-etcd-silent", DIAGNOSTIC)["evidence"]
+    first_finding = first.machine.run(*ALL_MEMBERS.split()).stdout.split("\n\n")[0]
+    assert first_finding.count("systemctl start") == 3, first_finding
+
+
+def test_a_refused_login_leads_to_the_workstation_and_gives_up_no_member(site):
+    stop_all(site)
+
+    finding = wait_for_finding(site, "quorum-lost", f"{ALL_MEMBERS} --ssh 'ssh -oPubkeyAuthentication=no'")
+
+    assert f"--all-members --hosts {','.join(member.ip for member in site.members)}" in finding["advice"]
+    assert "--without" not in finding["advice"]
+
+
+def test_with_passwords_a_lost_quorum_needs_only_starts(site):
+    first, *others = site.members
+    first.etcdctl("user", "add", "root:pw")
+    first.etcdctl("auth", "enable")
+    for member in others:
+        member.systemctl("stop", member.unit)
+
+    finding = wait_for_finding(site, "local-etcd-silent", f"{ALL_MEMBERS} --user root:pw")
+
+    assert "systemctl start" in finding["advice"]
