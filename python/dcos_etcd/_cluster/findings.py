@@ -128,6 +128,7 @@ FINDINGS = {
     "start-file-missing": Traits(),
     "started-empty": Traits(),
     "unexpected-member": Traits(is_judged=True),
+    "unit-masked": Traits(),
     "version-loses-data": Traits(),
 }
 

@@ -7,20 +7,25 @@ import ipaddress
 import json
 import os
 import pwd
+import re
 import subprocess
 import sys
-from collections.abc import Iterable
-from contextlib import suppress
+import threading
+from collections.abc import Generator, Iterable
+from contextlib import closing, suppress
+from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from dcos_etcd.exceptions import DiscoveryError
 
-if TYPE_CHECKING:
-    pass
-
 _TIMEOUT = 30
+_SEARCH_TIME = 10
+"""Seconds after which a search of the journal ends with the newest matches."""
+_INFO = 6
+"""The priority of an ordinary line in syslog."""
+_SIGNED_BYTE = re.compile(rb"\\\\|\\uffffff([0-9a-f]{2})")
+"""How systemd 219 escapes a byte above 127 in JSON. The first branch skips an escaped backslash."""
 
 RUNNING = frozenset({"active", "activating", "deactivating", "reloading", "refreshing", "maintenance"})
 """States of a unit whose program runs or will start automatically. `activating` includes the pause before a restart."""
@@ -46,29 +51,74 @@ def unit_state(root: Path, unit: str) -> str | None:
         state = _run(root, ("is-active", unit)).stdout.strip()
     except DiscoveryError:
         return None
+    if state == "unknown":  # systemd 219 prints this for a stopped unit that it has unloaded. `show` loads it.
+        state = "".join(show_unit(root, unit, "ActiveState"))
     return state if state in RUNNING | STOPPED else None
 
 
-def read_unit_log(unit: str, since: float, count: int, pattern: str = "") -> list[tuple[int | None, str]]:
-    """Return the last lines about a unit since a Unix time, with their priorities. Those of systemd have none."""
-    words: tuple[str, ...] = (
-        f"--unit={unit}",
-        f"--since=@{int(since)}",
-        f"--lines={count}",
-        "--output=json",
-        "--all",
-        "--no-pager",
-    )
-    # With `--since`, `--lines` counts from that time on, unless the order is reversed.
-    words += ("--reverse", *([f"--grep={pattern}"] if pattern else []))
+def show_unit(root: Path, unit: str, *properties: str) -> list[str]:
+    """Return the words in the values of a unit's properties, or none if systemd does not answer."""
     try:
-        entries = [json.loads(line) for line in _run(Path("/"), words, "journalctl").stdout.split("\n") if line]
-        return [
-            (None if one.get("_PID") == "1" else int(one.get("PRIORITY", 6)), str(one.get("MESSAGE")))
-            for one in entries[::-1]
-        ]
-    except (DiscoveryError, ValueError, TypeError):
+        # The status is ignored: systemd 219 prints the properties that it has, and exits with 1 if it lacks any.
+        lines = _run(root, ("show", f"--property={','.join(properties)}", unit)).stdout.splitlines()
+    except DiscoveryError:
         return []
+    pairs = (line.partition("=") for line in lines)
+    return [word for name, _, value in pairs if name in properties for word in value.split()]
+
+
+def read_unit_log(unit: str, since: float, count: int, pattern: str = "") -> list[tuple[int | None, str]]:
+    """Return the last lines about a unit since a Unix time, with their priorities. Those of systemd have none.
+
+    With `pattern`, a regular expression, only matching lines count. Such a search reads the bare messages, which is
+    several times faster, so every match has the priority "info". It goes as far back as it gets in `_SEARCH_TIME`.
+    """
+    output, timeout = ("cat", _SEARCH_TIME) if pattern else ("json", _TIMEOUT)
+    entries: Iterable[tuple[int | None, str]]
+    with closing(_read_journal(unit, since, output, timeout)) as lines:
+        if pattern:
+            messages = (line.decode(errors="replace") for line in lines)
+            entries = ((_INFO, message) for message in filter(re.compile(pattern).search, messages))
+        else:
+            entries = filter(None, map(_parse_entry, lines))
+        return list(islice(entries, count))[::-1]
+
+
+def _read_journal(unit: str, since: float, output: str, timeout: float) -> Generator[bytes]:
+    """Yield the lines of `journalctl`, newest first, until the timeout. A failure only ends them.
+
+    The caller filters and counts: systemd 219 has no `--grep`, and its `--reverse --lines=N` starts N entries back.
+    """
+    words = (f"--unit={unit}", f"--since=@{int(since)}", f"--output={output}", "--reverse", "--all", "--no-pager")
+    with (
+        suppress(DiscoveryError, OSError),
+        subprocess.Popen(  # noqa: S603 - the path is fixed
+            [_find_program(Path("/"), "journalctl"), *words],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+        ) as process,
+    ):
+        timer = threading.Timer(timeout, process.kill)
+        try:
+            timer.start()
+            # The timeout can cut off the last line.
+            yield from (line[:-1] for line in process.stdout or () if line.endswith(b"\n"))
+        finally:
+            timer.cancel()
+            process.kill()
+
+
+def _parse_entry(line: bytes) -> tuple[int | None, str] | None:
+    line = _SIGNED_BYTE.sub(lambda found: bytes([int(found[1], 16)]) if found[1] else found[0], line)
+    try:
+        entry = json.loads(line)
+        message = entry.get("MESSAGE") or ""
+        # A message with control characters is a list of bytes.
+        text = message if isinstance(message, str) else bytes(message).decode(errors="replace")
+        return None if entry.get("_PID") == "1" else int(entry.get("PRIORITY", _INFO)), text
+    except (ValueError, TypeError):
+        return None
 
 
 def read_version(program: str, user: tuple[int, int]) -> str:
@@ -93,12 +143,17 @@ def can_access(path: Path, test: str, user: int, groups: list[int]) -> bool:
     return done.returncode != 1
 
 
-def _run(root: Path, words: tuple[str, ...], name: str = "systemctl") -> subprocess.CompletedProcess[str]:
+def _find_program(root: Path, name: str) -> Path:
     # The program is not searched in PATH, because PATH may contain a directory that other users can write to.
     places = (root / "usr/bin" / name, root / "bin" / name)
     program = next((place for place in places if place.exists()), None)
     if program is None:
         raise DiscoveryError(f"{places[0]} does not exist")
+    return program
+
+
+def _run(root: Path, words: tuple[str, ...]) -> subprocess.CompletedProcess[str]:
+    program = _find_program(root, "systemctl")
     try:
         return subprocess.run(  # noqa: S603 - the path is fixed
             [program, *words],
@@ -110,7 +165,7 @@ def _run(root: Path, words: tuple[str, ...], name: str = "systemctl") -> subproc
             check=False,
         )
     except subprocess.TimeoutExpired:
-        raise DiscoveryError(f"'{name} {' '.join(words)}' did not finish within {_TIMEOUT} s") from None
+        raise DiscoveryError(f"'systemctl {' '.join(words)}' did not finish within {_TIMEOUT} s") from None
     except OSError as error:
         raise DiscoveryError(f"{program} could not be run: {error.strerror}") from None
 

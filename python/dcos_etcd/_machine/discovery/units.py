@@ -100,14 +100,18 @@ def read_unit(machine: Machine, name: str) -> Unit | None:
     for line in shown.get("EnvironmentFiles", []) + shown.get("EnvironmentFile", []):
         for path, is_optional in re.findall(r"(/.*?) \(ignore_errors=(?:(yes)|no)\)", line):
             unit.env_files.append(f"-{path}" if is_optional else path)
-    # `systemctl show` joins the words of a command without quotes. Only the files show where a word ends.
-    exact: dict[str, list[str]] = {}
+    in_files = Unit(name=unit.name)
     with contextlib.suppress(DiscoveryError):
-        in_files = _read_files(machine, unit.name)
-        exact = {" ".join(words[1:]): words[1:] for words in in_files.commands} if in_files else {}
-        unit.credentials = in_files.credentials if in_files else []
+        in_files = _read_files(machine, unit.name) or in_files
+    unit.credentials = in_files.credentials
+    # systemd 219 shows variables without quotes, and commands with their specifiers. Later ones renamed this property.
+    is_verbatim = "StartLimitInterval" in values
+    if is_verbatim and r"\x20" not in values.get("Environment", ""):  # escaped spaces need no guess
+        unit.variables = _parse_unquoted(values.get("Environment", ""), in_files.variables)
+    # `systemctl show` joins the words of a command without quotes. Only the files show where a word ends.
+    exact = {" ".join(words[1:]): words[1:] for words in in_files.commands}
     for program, line in _SHOWN_COMMAND.findall("\n".join(shown.get("ExecStart", []))):
-        arguments = line.partition(" ")[2]
+        arguments = (_specify(machine, unit, line) if is_verbatim else line).partition(" ")[2]
         guess = arguments.split(" ", 1) if re.match(r"-[a-z]*c ", arguments) else arguments.split()
         unit.commands.append([program, *exact.get(arguments, guess)])
     return unit
@@ -190,6 +194,13 @@ def _show(machine: Machine, name: str) -> dict[str, list[str]]:
 def _split_shown(text: str) -> list[str]:
     r"""Split a list that `systemctl show` has quoted for a shell, where `\$` is a dollar sign."""
     return quoting.split_words(re.sub(r"(\\\\)|\\([$`])", r"\1\2", text))
+
+
+def _parse_unquoted(text: str, in_files: dict[str, str]) -> dict[str, str]:
+    """Parse assignments that are joined by spaces. One that the files lack ends before the next `NAME=`."""
+    known = [re.escape(f"{name}={value}") for name, value in in_files.items()]
+    assignment = "|".join((*known, rf"{quoting.NAME}=.*?"))
+    return quoting.parse_assignments(re.findall(rf"(?:{assignment})(?= {quoting.NAME}=|$)", text))
 
 
 def _read_files(machine: Machine, name: str) -> Unit | None:

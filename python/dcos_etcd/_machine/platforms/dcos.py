@@ -44,6 +44,7 @@ class Dcos(Systemd):
 
         DC/OS writes them itself only if etcd has no data.
         """
+        yield from super().check(setup, condition)
         if condition.is_running:
             return
         paths = _list_start_files(setup)

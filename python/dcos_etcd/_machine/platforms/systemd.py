@@ -12,12 +12,14 @@ from dcos_etcd._base.output.commands import Command
 from dcos_etcd._machine import server_log
 from dcos_etcd._machine.platforms.base import Controls, Platform, ServiceState, Ssh
 from dcos_etcd._machine.service import MAX_RESTARTS, Service
-from dcos_etcd._machine.system import RUNNING, systemctl, unit_state
+from dcos_etcd._machine.system import RUNNING, show_unit, systemctl, unit_state
 from dcos_etcd.exceptions import DiscoveryError
+from dcos_etcd.models import Finding
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Sequence
+    from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
+    from dcos_etcd._machine.platforms.base import Condition
     from dcos_etcd.models import MemberSetup
 
 
@@ -39,8 +41,25 @@ class Systemd(Platform):
         return setup.unit or ""
 
     def read_state(self, setup: MemberSetup, root: Path) -> ServiceState:
-        state = unit_state(root, self.unit(setup)) or "unknown"
-        return ServiceState(state, f"the unit {self.unit(setup)} is {state}")
+        unit = self.unit(setup)
+        state = unit_state(root, unit) or "unknown"
+        masked = " and masked" if _is_masked(root, unit) else ""
+        return ServiceState(state, f"the unit {unit} is {state}{masked}")
+
+    def check(self, setup: MemberSetup, condition: Condition) -> Iterator[Finding]:
+        """A unit is masked on purpose, so unmasking it is a step of its own, and no part of the start command."""
+        unit = self.unit(setup)
+        if not _is_masked(Path("/"), unit):
+            return
+        flags = ["--runtime"] if _show(unit, "UnitFileState") == ["masked-runtime"] else []
+        yield Finding(
+            id="unit-masked",
+            severity="warning" if condition.is_running else "critical",
+            message=f"etcd cannot {'restart' if condition.is_running else 'start'}, because its unit is masked",
+            evidence=f"systemctl shows LoadState=masked for {unit}",
+            advice="A mask is set on purpose, for example during maintenance or to retire a member. Find out why. If "
+            f"this member should run, remove the mask:\n  {Command('systemctl', 'unmask', *flags, unit)}",
+        )
 
     def read_log(self, setup: MemberSetup, since: float) -> str | None:
         return server_log.find_unit_cause(self.unit(setup), since)
@@ -81,6 +100,7 @@ class Unit:
     def __init__(self, name: str, data_dir: Path) -> None:
         self._name, self._data_dir = name, data_dir
         self._first_restarts: int | None = None
+        self._main_pids: set[str] = set()
 
     def obstacles(self) -> list[str]:
         try:
@@ -102,10 +122,16 @@ class Unit:
         return _core.find_users(str(self._data_dir))
 
     def has_failed(self) -> bool:
-        # Old releases of systemd don't count restarts.
-        restarts = sum(int(word) for word in _show(self._name, "NRestarts") if word.isdecimal())
+        restarts = self._count_restarts()
         self._first_restarts = min(restarts, restarts if self._first_restarts is None else self._first_restarts)
         return restarts - self._first_restarts >= MAX_RESTARTS or _state(self._name) == "failed"
+
+    def _count_restarts(self) -> int:
+        if (count := "".join(_show(self._name, "NRestarts"))).isdecimal():
+            return int(count)
+        # systemd 219 has no counter. The first two processes can be the one that was stopped, and the regular start.
+        self._main_pids.update(_show(self._name, "ExecMainPID"))
+        return max(len(self._main_pids) - 2, 0)
 
     def dependents(self) -> tuple[str, ...]:
         return tuple(self._walk(_is_up))
@@ -158,13 +184,11 @@ def _is_up(unit: str) -> bool:
 
 
 def _show(unit: str, *properties: str) -> list[str]:
-    """Return the words in the values of a unit's properties. No step needs them, so a failure gives none."""
-    try:
-        lines = systemctl(Path("/"), "show", f"--property={','.join(properties)}", unit).splitlines()
-    except DiscoveryError:
-        return []
-    pairs = (line.partition("=") for line in lines)
-    return [word for name, _, value in pairs if name in properties for word in value.split()]
+    return show_unit(Path("/"), unit, *properties)
+
+
+def _is_masked(root: Path, unit: str) -> bool:
+    return show_unit(root, unit, "LoadState") == ["masked"]
 
 
 def _has_job(unit: str) -> bool:
