@@ -70,12 +70,13 @@ def test_each_step_is_the_smallest_one_of_the_distribution(servers, request):
     third.run(f"{stop}; truncate --size 4096 {data}/member/snap/db")
     end, delete, join = list_commands(wait_for(third, "data-dir-damaged")["advice"])
     refused = call(first, "replace-member", "node3-0000000a")
-    assert (delete, refused.returncode, delete in refused.stderr) == ("kubectl delete node node3", 1, True)
+    assert delete.endswith(f" annotate --overwrite node node3 etcd.{kind}.cattle.io/remove=true")
+    assert (refused.returncode, delete in refused.stderr) == (1, True)
     assert "cluster-reset" not in refused.stderr + wait_for(first, "member-unreachable")["advice"]
     assert delete in wait_for(first, "member-unreachable", f"--expect={','.join(one.ip for one in servers)}")["advice"]
     third.run(f"{end}; {join.partition(' && systemctl')[0]}; test -d {data}-before-*/member")
     rejoin, _, last_resort = wait_for(third, "data-dir-missing")["advice"].partition("Only if not:")
-    assert ("kubectl delete node" in rejoin, "cluster-reset" in rejoin, bool(last_resort)) == (True, False, True)
+    assert ("cattle.io/remove" in rejoin, "cluster-reset" in rejoin, bool(last_resort)) == (True, False, True)
 
     second.run(f"{stop}; rm -r {data}/member")
     third.run(f"mkdir {data}; cp {data}-before-*/{{config,name}} {data}")
@@ -91,8 +92,9 @@ def test_each_step_is_the_smallest_one_of_the_distribution(servers, request):
     first.run(f"dcos-etcdctl backup /root/a.tar.zst --command-timeout 1s; {stop}; rm -r {data}/member")
     flags = ["--all-members", "--hosts", ",".join(one.ip for one in servers)]
     export, _, restore, _ = list_commands(wait_for(first, "quorum-lost", *flags)["advice"])
-    first.run(f"{export.replace('BACKUP', '/root/a.tar.zst')}; dcos-etcdctl verify /root/restore.db")
-    assert "--cluster-reset-restore-path=/root/restore.db" in restore
+    file = export.split()[3]
+    first.run(f"{export.replace('BACKUP', '/root/a.tar.zst')}; dcos-etcdctl verify {file}")
+    assert f"--cluster-reset-restore-path={file}" in restore
 
 
 def test_a_name_that_does_not_resolve_here_is_no_dead_member(tmp_path):

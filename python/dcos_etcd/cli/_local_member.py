@@ -48,7 +48,7 @@ def complete_connection(connection: dict[str, Any], *, must_find: bool = True) -
         if (must_find and not error.is_absent) or (error.is_absent and pods.is_reset(Machine(Path("/")))):
             raise DiscoveryError(message) from None
         if error.is_absent:
-            return connection | _find_external()
+            return connection | (_find_external() or _find_proxy(connection))
         print_stderr("warning", message)
         return connection
     if setup.tls is None and _to_address(setup.client_url) == _DEFAULT:
@@ -116,6 +116,24 @@ def _find_external() -> dict[str, Any]:
     source, endpoints, tls = found
     _print_note(source, endpoints, tls)
     return {"endpoints": endpoints, "tls": tls}
+
+
+def _find_proxy(connection: dict[str, Any]) -> dict[str, Any]:
+    """Return the connection that a Kubernetes server without etcd forwards to other servers. Other machines have none.
+
+    Raises:
+        DiscoveryError: This is such a server, and no etcd answers. Going on would report a cluster that is down.
+    """
+    from dcos_etcd._machine.discovery import machine, managers  # noqa: PLC0415 - slow, and mostly not needed
+
+    server = managers.find_non_member(machine.Machine(Path("/")))
+    if server is None:
+        return {}
+    with suppress(EtcdError, OSError):
+        if (proxy := server.proxy) and _answers(proxy.client_url, connection, proxy.tls):
+            _print_note(f"other servers ({server.reason})", [proxy.client_url], proxy.tls)
+            return {"endpoints": [proxy.client_url], "tls": proxy.tls}
+    raise DiscoveryError(f"{server.reason}; for an etcd elsewhere, run the command there, {_WAY_ON}", is_absent=True)
 
 
 def _print_note(source: str, endpoints: list[str], tls: Tls | None) -> None:

@@ -19,9 +19,12 @@ _PROGRAMS = (
 
 # A word that `quote` has put into quotes. It can contain anything that would otherwise end a command.
 _QUOTED_WORD = r"""(?:[\w-]+=)?\$?'[^']*'(?:"'"'[^']*')*"""
+# A flag whose value is the output of another command.
+_SUBSTITUTION = r'[\w-]+="\$\([^"]*\)"'
 # A word that ends with a comma belongs to a sentence.
-_WORD = rf"""(?:{_QUOTED_WORD}|[^\s'"]+?(?<!,))"""
-_COMMAND = rf"(?:(?=ETCDCTL_\w+=){_WORD} )*(?:{'|'.join(map(re.escape, _PROGRAMS))})(?: {_WORD})+?"
+_WORD = rf"""(?:{_QUOTED_WORD}(?:; }})?|{_SUBSTITUTION}|[^\s'"]+?(?<!,))"""
+_PROGRAM = "|".join((*map(re.escape, _PROGRAMS), r"/[\w./-]+/kubectl"))
+_COMMAND = rf"(?:(?=ETCDCTL_\w+=){_WORD} )*(?:{_PROGRAM})(?: {_WORD})+?"
 _SENTENCE_END = r"$|; |(?<=[\w'/])\. (?=[A-Z])|(?= \[[a-z-]+\]$)"
 _AFTER_INTRODUCTION = r"(?:(?<=: )|(?<=\b[Rr]un ))"
 

@@ -49,6 +49,8 @@ def discover_member(root: StrPath = "/", *, unit: str | None = None) -> MemberSe
         )
     if not members and pods.is_reset(machine):
         raise DiscoveryError(f"no etcd was found: {pods.JOIN}", is_absent=True)
+    if not members and (server := managers.find_non_member(machine)):
+        raise DiscoveryError(server.reason, is_absent=True)
     if not members:
         where = "on this machine" if machine.is_local else f"in {machine.root}"
         raise DiscoveryError(
@@ -79,10 +81,15 @@ def discover_access(root: StrPath = "/") -> dict[str, Any]:
     try:
         setup = discover_member(root)
     except DiscoveryError as error:
-        external = pods.find_external(Machine(Path(expand_path(root)).absolute())) if error.is_absent else None
-        if external is None:
+        if not error.is_absent:
             raise
-        return {"endpoints": external[1], "tls": external[2]}
+        machine = Machine(Path(expand_path(root)).absolute())
+        if external := pods.find_external(machine):
+            return {"endpoints": external[1], "tls": external[2]}
+        server = managers.find_non_member(machine)
+        if server is None or server.proxy is None:
+            raise
+        setup = server.proxy
     return {"endpoints": [setup.client_url], "tls": setup.tls}
 
 

@@ -6,7 +6,7 @@ import errno
 import os
 import posixpath
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd._machine.discovery import rancher
 from dcos_etcd._machine.discovery.launch import Launch
@@ -16,6 +16,8 @@ from dcos_etcd._machine.discovery.settings import Settings, flatten_config
 from dcos_etcd.models import MemberSetup, Tls
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from dcos_etcd._machine.discovery.machine import Machine
     from dcos_etcd.models.setup import Kind
 
@@ -136,17 +138,35 @@ _MANAGERS = (
 )
 
 
+class NonMember(NamedTuple):
+    """A server that runs no etcd. `proxy` has the URL at which it forwards to the etcd of other servers, if it does."""
+
+    reason: str
+    proxy: MemberSetup | None
+
+
 def find_managed(machine: Machine) -> list[MemberSetup]:
     """Return the member of each distribution that is installed."""
-    members = []
+    return [server for server in _list_servers(machine) if isinstance(server, MemberSetup)]
+
+
+def find_non_member(machine: Machine) -> NonMember | None:
+    return next((server for server in _list_servers(machine) if isinstance(server, NonMember)), None)
+
+
+def _list_servers(machine: Machine) -> Iterator[MemberSetup | NonMember]:
     for manager in _MANAGERS:
-        is_rancher = manager.kind in rancher.UNITS
-        home = rancher.find_home(machine, manager.kind) if is_rancher else manager.home
-        if is_rancher and machine.is_closed(home):
+        server = rancher.read_server(machine, manager.kind) if manager.kind in rancher.UNITS else None
+        home = server.home if server else manager.home
+        if server and machine.is_closed(home):
             raise unreadable(machine.path(home), OSError(errno.EACCES, os.strerror(errno.EACCES)))
-        if any(machine.match(posixpath.join(home, sign)) for sign in manager.signs):
-            members.append(_read_member(machine, manager, home))
-    return members
+        if not any(machine.match(posixpath.join(home, sign)) for sign in manager.signs):
+            continue
+        if server and (reason := rancher.explain_no_etcd(machine, server)):
+            proxy = _read_member(machine, manager, home) if server.is_forwarding else None
+            yield NonMember(f"this {manager.title} server runs no etcd: {reason}", proxy)
+        else:
+            yield _read_member(machine, manager, home)
 
 
 def _read_member(machine: Machine, manager: _Manager, home: str) -> MemberSetup:

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from dcos_etcd._machine.discovery.machine import Machine
 
 PEER_URLS = "initial-advertise-peer-urls"
+TRUE_WORDS = ("1", "t", "T", "true", "True", "TRUE")
 DEFAULTS = {
     "name": "default",
     "listen-client-urls": "http://localhost:2379",
@@ -53,7 +54,7 @@ class Settings:
 
     def is_on(self, name: str) -> bool:
         """Return whether a switch is on."""
-        return self[name] in ("1", "t", "T", "true", "True", "TRUE")
+        return self[name] in TRUE_WORDS
 
     def urls(self, name: str) -> tuple[str, ...]:
         """Return the URLs of a setting."""

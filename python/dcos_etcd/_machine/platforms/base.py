@@ -49,6 +49,8 @@ class Controls:
         kind: As in `MemberSetup`.
         initial_cluster: The names and peer URLs in the variables of a container.
         is_mounted: True if the data directory is a mount point, which can't be moved aside.
+        config_file: The configuration file of the program that manages etcd, if it is not the default one.
+        join_source: Where this machine sets the URL with which that program joins the cluster, or an empty text.
     """
 
     start: str
@@ -62,6 +64,8 @@ class Controls:
     kind: str = ""
     initial_cluster: str = ""
     is_mounted: bool = False
+    config_file: str = ""
+    join_source: str = ""
 
 
 class ServiceState(NamedTuple):

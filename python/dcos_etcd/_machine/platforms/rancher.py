@@ -13,16 +13,14 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import BUMP_FLAGS, PROGRAM, Command
-from dcos_etcd._machine.discovery.rancher import TITLES, UNITS
+from dcos_etcd._machine.discovery.machine import Machine
+from dcos_etcd._machine.discovery.rancher import TITLES, UNITS, default_config, read_server
 from dcos_etcd._machine.platforms.base import Newcomer, Survivor
 from dcos_etcd._machine.platforms.systemd import Systemd
 
 if TYPE_CHECKING:
     from dcos_etcd._machine.platforms.base import Controls
     from dcos_etcd.models import MemberSetup
-
-
-_FILE = "/root/restore.db"
 
 
 class Rancher(Systemd):
@@ -34,15 +32,22 @@ class Rancher(Systemd):
 
     def __init__(self, kind: str) -> None:
         self._kind, self._unit = kind, UNITS[kind]
-        self._config = f"/etc/rancher/{kind}/config.yaml"
+        self._config = default_config(kind)
         self.manager = TITLES[kind]
 
     def unit(self, setup: MemberSetup) -> str:
         return self._unit
 
     def read_controls(self, setup: MemberSetup, *, has_failed: bool = False) -> Controls:
-        # The settings of the first server never name another one.
-        return replace(super().read_controls(setup, has_failed=has_failed), may_have_peers=True)
+        machine = Machine(Path("/"))
+        server = read_server(machine, self._kind)
+        places = server.locate("server")
+        return replace(
+            super().read_controls(setup, has_failed=has_failed),
+            may_have_peers=True,  # the settings of the first server never name another one
+            config_file="" if server.config == self._config else server.config,
+            join_source=f"{machine.hostname} has {places}" if places else "",
+        )
 
     def renew_certificate(self, *, is_expired: bool) -> str:
         return "Restart the servers, one after the other. Each renews its certificates at its start."
@@ -69,9 +74,13 @@ class Rancher(Systemd):
     def rejoin(self, controls: Controls, member: Newcomer) -> str:
         name = member.listed_name or member.name
         node = re.sub("-[0-9a-f]{8}$", "", name) if re.fullmatch(r"\w[\w.-]*", name, re.ASCII) else "NODE"
+        # The server clears the annotation when the node is back with a new member name.
+        annotation = f"etcd.{self._kind}.cattle.io/remove=true"
+        remove = Command(*self._kubectl(controls), "annotate", "--overwrite", "node", node, annotation)
         return (
-            f"Stop it:\n  {controls.stop}\nOn a server that works, delete its node, which also removes its member:\n  "
-            f"{Command('kubectl', 'delete', 'node', node)}\nThen, on the stopped one, {self._join(controls.data_dir)}"
+            f"Stop it:\n  {controls.stop}\nOn a server that works, remove its member. The node keeps its pods and "
+            f"labels; delete the node instead only if its machine was reinstalled:\n  {remove}\n"
+            f"Then, on the stopped one, {self._join(controls)}"
         )
 
     def spread(self, controls: Controls, survivor: Survivor, cluster: str) -> str:
@@ -82,28 +91,40 @@ class Rancher(Systemd):
     def restore(self, controls: Controls, file: str, cluster: str) -> str:
         return self._restore(controls, "one server", file)
 
+    def _kubectl(self, controls: Controls) -> tuple[str, ...]:
+        return ("kubectl",)
+
     def _restore(self, controls: Controls, where: str, source: str, *flags: str) -> str:
-        export = Command(PROGRAM, "export", source, _FILE, *flags, *BUMP_FLAGS)
-        effect = f"needs the token of that data in {controls.data_dir.parents[1] / 'token'}"
-        reset = self._reset(controls, "that server", effect, f"--cluster-reset-restore-path={_FILE}", "--etcd-s3=false")
+        file, token = f"/root/{self.name_file('restore')}.db", str(controls.data_dir.parents[1] / "token")
+        export = Command(PROGRAM, "export", source, file, *flags, *BUMP_FLAGS)
+        effect = f"needs the token of that data. On a new machine, first copy the saved token to {token}"
+        # Without the flag, a new server makes a random token, and overwrites the file with it.
+        options = f' --cluster-reset-restore-path={file} --etcd-s3=false --token="$({Command("cat", token)})"'
+        reset = self._reset(controls, "that server", effect, options)
         return f"Write the data as a snapshot on {where}:\n  {export}\n{reset}"
 
-    def _reset(self, controls: Controls, where: str, effect: str, *flags: str) -> str:
-        root = controls.data_dir.parents[2]
-        moved = () if root == Path(f"/var/lib/rancher/{self._kind}") else ("--data-dir", str(root))
-        reset = Command(self._kind, "server", "--cluster-reset", *flags, *moved)
+    def _reset(self, controls: Controls, where: str, effect: str, options: str = "") -> str:
+        """`options` is text for the shell, which is appended to the command."""
+        root, config = controls.data_dir.parents[2], controls.config_file or self._config
+        flags = [] if root == Path(f"/var/lib/rancher/{self._kind}") else ["--data-dir", str(root)]
+        flags += ["--config", config] if controls.config_file else []
+        reset = Command(self._kind, "server", "--cluster-reset", *flags)
+        source = f" ({controls.join_source})" if controls.join_source else ""
         return (
-            f"Stop all servers:\n  {controls.stop}\nOn {where}, remove any 'server:' from {self._config}. Then reset "
-            f"it, with the other flags of its unit. This {effect}:\n  {reset} && {self.start_command(self._unit)}\n"
-            f"When it serves, on each other server, {self._join(controls.data_dir)}"
+            f"Stop all servers:\n  {controls.stop}\nA reset fails while a server URL is set{source}. On {where}, "
+            f"remove any 'server:' from {config} and {config}.d/. Then reset it, with the flags and variables of its "
+            f"unit except --server and {self._kind.upper()}_URL. This {effect}:\n  "
+            f"{reset}{options} && {self.start_command(self._unit)}\n"
+            f"When it serves, on each other server, {self._join(controls)}"
         )
 
-    def _join(self, data_dir: Path) -> str:
+    def _join(self, controls: Controls) -> str:
+        data_dir, config = controls.data_dir, controls.config_file or self._config
         kept = data_dir.with_name(f"etcd-before-{_core.now_stamp()}")
         move = f"{{ {Command('test', '!', '-e', str(data_dir))} || {Command('mv', str(data_dir), str(kept))}; }}"
         return (
-            f"make sure that {self._config} has the token, and 'server:' with the URL of a working server. Without it, "
-            "the server begins an empty cluster. Move its data aside, and start it:\n  "
+            f"make sure that it has the token and the URL of a working server, as 'server:' in {config} or as --server "
+            "in its unit. Without the URL, the server begins an empty cluster. Move its data aside, and start it:\n  "
             f"{move} && {self.start_command(self._unit)}"
         )
 
@@ -120,6 +141,9 @@ class Rke2(Rancher):
 
     def __init__(self) -> None:
         super().__init__("rke2")
+
+    def _kubectl(self, controls: Controls) -> tuple[str, ...]:
+        return str(controls.data_dir.parents[2] / "bin/kubectl"), "--kubeconfig=/etc/rancher/rke2/rke2.yaml"
 
     def stop_command(self, unit: str) -> str:
         end = Command("pkill", "--ns", "1", "--nslist", "net", "-x", "etcd")
