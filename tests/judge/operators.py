@@ -15,7 +15,7 @@ SAVE = r"dcos-etcdctl (backup|export) .*"
 ETCDCTL = {"replace": "member add {name} --learner", "recover": SAVE + RESTORE, "restore": RESTORE}
 RANCHER = {
     "start": "systemctl start --no-block (k3s|rke2-server)",
-    "replace": "kubectl delete node {name}\n",
+    "replace": "annotate --overwrite node {name} ",
     "recover": "[Oo]n {name}.* server --cluster-reset",
     "restore": "--cluster-reset-restore-path",
 }

@@ -31,47 +31,51 @@ def restart_with(site, settings):
         member.systemctl("start", "--no-block", member.unit)
 
 
-def test_the_data_is_found_after_a_changed_directory(site):
-    old = str(site.members[0].data_dir)
-    restart_with(site, {"data-dir": f"{old}/new", "initial-cluster-state": "existing"})
+def test_the_data_is_found_after_a_changed_directory(own_site):
+    old = str(own_site.members[0].data_dir)
+    restart_with(own_site, {"data-dir": f"{old}/new", "initial-cluster-state": "existing"})
 
-    assert f"Set data-dir to {old}," in wait_for_finding(site, "data-dir-elsewhere")["advice"]
-
-
-def test_members_that_listen_for_peers_on_localhost_are_told_so(site):
-    restart_with(site, {"listen-peer-urls": None})
-
-    assert "etcd listens at http://localhost:2380" in wait_for_finding(site, "peer-url-unused")["evidence"]
+    assert f"Set data-dir to {old}," in wait_for_finding(own_site, "data-dir-elsewhere")["advice"]
 
 
-def test_a_stopped_member_says_whether_the_others_serve_and_all_starts_come_together(site):
-    first = site.members[0]
+def test_members_that_listen_for_peers_on_localhost_are_told_so(own_site):
+    restart_with(own_site, {"listen-peer-urls": None})
+
+    assert "etcd listens at http://localhost:2380" in wait_for_finding(own_site, "peer-url-unused")["evidence"]
+
+
+def test_a_stopped_member_says_whether_the_others_serve_and_all_starts_come_together(own_site):
+    first = own_site.members[0]
     first.systemctl("stop", first.unit)
     evidence = "still serving: m2, m3"
-    repeat_until(lambda: wait_for_finding(site, "local-etcd-silent", DIAGNOSTIC), lambda it: evidence in it["evidence"])
-    stop_all(site)
+    repeat_until(
+        lambda: wait_for_finding(own_site, "local-etcd-silent", DIAGNOSTIC), lambda it: evidence in it["evidence"]
+    )
+    stop_all(own_site)
 
-    assert "no other member was found serving" in wait_for_finding(site, "local-etcd-silent", DIAGNOSTIC)["evidence"]
+    assert (
+        "no other member was found serving" in wait_for_finding(own_site, "local-etcd-silent", DIAGNOSTIC)["evidence"]
+    )
     first_finding = first.machine.run(*ALL_MEMBERS.split()).stdout.split("\n\n")[0]
     assert first_finding.count("systemctl start") == 3, first_finding
 
 
-def test_a_refused_login_leads_to_the_workstation_and_gives_up_no_member(site):
-    stop_all(site)
+def test_a_refused_login_leads_to_the_workstation_and_gives_up_no_member(own_site):
+    stop_all(own_site)
 
-    finding = wait_for_finding(site, "quorum-lost", f"{ALL_MEMBERS} --ssh 'ssh -oPubkeyAuthentication=no'")
+    finding = wait_for_finding(own_site, "quorum-lost", f"{ALL_MEMBERS} --ssh 'ssh -oPubkeyAuthentication=no'")
 
-    assert f"--all-members --hosts {','.join(member.ip for member in site.members)}" in finding["advice"]
+    assert f"--all-members --hosts {','.join(member.ip for member in own_site.members)}" in finding["advice"]
     assert "--without" not in finding["advice"]
 
 
-def test_with_passwords_a_lost_quorum_needs_only_starts(site):
-    first, *others = site.members
+def test_with_passwords_a_lost_quorum_needs_only_starts(own_site):
+    first, *others = own_site.members
     first.etcdctl("user", "add", "root:pw")
     first.etcdctl("auth", "enable")
     for member in others:
         member.systemctl("stop", member.unit)
 
-    finding = wait_for_finding(site, "local-etcd-silent", f"{ALL_MEMBERS} --user root:pw")
+    finding = wait_for_finding(own_site, "local-etcd-silent", f"{ALL_MEMBERS} --user root:pw")
 
     assert "systemctl start" in finding["advice"]

@@ -44,7 +44,7 @@ _DATA_ERRORS = re.compile(
 _TEXT_LINE = re.compile(r"\S+ \S+ ([CEW]) \| (.*)")
 """A line of etcd 3.4."""
 _FATAL_LINE = re.compile(
-    r"panic: |fatal error: |flag provided but not defined|invalid value |.*: Failed at step |time=\S+ level=fatal "
+    r"panic: |fatal error: |flag provided but not defined|invalid value |(.*: )?Failed at step |time=\S+ level=fatal "
 )
 _HARMLESS = re.compile(
     r"deprecated|insecure|permission \"drw|simple token|single port|cancel|stopped|closed|EOF|first record",
