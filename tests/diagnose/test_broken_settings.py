@@ -114,4 +114,8 @@ def test_no_advice_gives_up_the_data(original, mistake, tmp_path):
             if has_exited:
                 error = find_error(read_log(broken))
                 assert report.status != 0, report.text
-                assert error in report.text, f"{way} does not show {error!r}: {report.text}"
+                # Without a certificate, the diagnosis ends before it reads the log, and names the file itself.
+                missing = re.search(r"open (\S+): no such file", error)
+                assert (missing[1] if missing else error) in report.text, (
+                    f"{way} does not show {error!r}: {report.text}"
+                )

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from dcos_etcd import _core
 from dcos_etcd._calls.tasks import run_quietly
+from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import DataDirInspection
 
 WAL_SEGMENT = 64_000_000
@@ -29,6 +30,15 @@ def inspect(data_dir: Path, wal_dir: Path | None = None) -> DataDirInspection | 
         return read_data(data_dir, wal_dir)
     except OSError:
         return None
+
+
+def read_client_urls(data: DataDirInspection) -> list[str]:
+    """Return the client URLs that the member has published, or none if its database can't be read."""
+    try:
+        stored = _core.read_stored_members(str(data.data_dir / "member/snap/db"))
+    except (EtcdError, OSError):
+        return []
+    return [url for member in stored if member["id"] == data.member_id for url in member["client_urls"]]
 
 
 def nearest_dir(path: Path) -> Path:

@@ -103,6 +103,8 @@ class Examiner:
             return answers
         given = [facts.endpoint for facts in answers.diagnosis.endpoints if facts.given]
         own_url, strangers = identity.sort_answers(setup, data, answers)
+        if own_url is None and data.in_use and (published := data_dir.read_client_urls(data)):
+            own_url, _ = identity.sort_answers(setup, data, self.ask(published))
         self._findings += [identity.describe_stranger(setup, url) for url in strangers if url in given]
         self._strangers.update(strangers)
         if own_url and own_url != setup.client_url:

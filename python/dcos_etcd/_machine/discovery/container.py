@@ -104,9 +104,8 @@ def _add_stored(settings: Settings) -> Settings:
     directory = Path(settings.launch.absolute(settings["data-dir"]))
     with suppress(EtcdError, OSError):
         data = data_dir.read_data(directory)
-        stored = _core.read_stored_members(str(directory / "member/snap/db"))
         own = next((one for one in data.members_at_start if one.id == data.member_id), None)
-        clients = (url for one in stored if one["id"] == data.member_id for url in one["client_urls"])
+        clients = data_dir.read_client_urls(data)
         values = {"name": data.name or "", PEER_URLS: ",".join(own.peer_urls if own else ())}
         return replace(settings, values=values | {"advertise-client-urls": ",".join(clients)} | settings.values)
     return settings
