@@ -193,12 +193,15 @@ def list_callers(port: int) -> list[str]:
 
 
 def is_loopback(host: str) -> bool:
-    """Return whether a connection to a host stays on the machine that makes it, as that to a wildcard address does."""
     try:
-        address = ipaddress.ip_address(host)
+        return ipaddress.ip_address(host).is_loopback
     except ValueError:
         return host == "localhost"
-    return address.is_loopback or address.is_unspecified
+
+
+def is_local(host: str) -> bool:
+    """Return whether a host leads each machine to itself, as a loopback or a wildcard address does."""
+    return is_loopback(host) or host in ("0.0.0.0", "::")  # noqa: S104 - nothing listens here
 
 
 def find_user(root: Path, user: str) -> tuple[int, int] | None:
@@ -237,4 +240,4 @@ def _find_line(path: Path, name_or_id: str) -> list[str] | None:
 
 
 def is_remote(url: str) -> bool:
-    return any(not is_loopback(host) for host in url_hosts([url]))
+    return any(not is_local(host) for host in url_hosts([url]))

@@ -9,7 +9,7 @@ from dcos_etcd._cluster.advice.situation import AGAIN, Situation, label
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Log, Unknown
 from dcos_etcd._machine.platforms.base import Platform
-from dcos_etcd._machine.system import is_loopback
+from dcos_etcd._machine.system import is_local
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -65,7 +65,7 @@ def _find_comparison(situation: Situation) -> Command | None:
         return Command(PROGRAM, "diagnostic", "--all-members", *situation.again, Need.MEMBERS)
     members = situation.verdict.members
     hosts = sorted({member.host for member in members})
-    has_own_machines = len(hosts) == len(members) and all(is_plain(host) and not is_loopback(host) for host in hosts)
+    has_own_machines = len(hosts) == len(members) and all(is_plain(host) and not is_local(host) for host in hosts)
     if not has_own_machines:
         return None
     return Command(PROGRAM, "diagnostic", "--all-members", "--hosts", ",".join(hosts), Need.MEMBERS)

@@ -25,7 +25,7 @@ from dcos_etcd._cluster.fleet.surveys import survey_hosts
 from dcos_etcd._cluster.fleet.transport import is_host, is_refusal
 from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Log, Unknown
 from dcos_etcd._cluster.judge.steps import can_replace, judge
-from dcos_etcd._machine.system import is_loopback, url_hosts
+from dcos_etcd._machine.system import is_local, url_hosts
 from dcos_etcd._machine.unfinished import WAIT_FOR_REPLACEMENT, put_first
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Finding, RecoveryProgress
@@ -294,4 +294,4 @@ def _describe_absent(one: Evidence) -> Finding:
 
 
 def _remote(hosts: Iterable[str]) -> list[str]:
-    return [host for host in hosts if is_host(host) and not is_loopback(host)]
+    return [host for host in hosts if is_host(host) and not is_local(host)]

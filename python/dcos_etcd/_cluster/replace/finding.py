@@ -19,7 +19,7 @@ from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd._cluster.judge.steps import judge
 from dcos_etcd._cluster.replace import calls
 from dcos_etcd._machine.platforms.base import Controls, Newcomer, Platform
-from dcos_etcd._machine.system import is_loopback, url_hosts
+from dcos_etcd._machine.system import is_local, url_hosts
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Member, MemberSetup, RecoveryProgress
 
@@ -270,7 +270,7 @@ def _find_helper(serving: dict[str, Survey]) -> tuple[str, Survey]:
 
 
 def _remote_hosts(urls: Iterable[str]) -> list[str]:
-    return [host for host in url_hosts(urls) if not is_loopback(host)]
+    return [host for host in url_hosts(urls) if not is_local(host)]
 
 
 def _unknown(name: str, members: Iterable[Member]) -> InvalidArgumentError:
