@@ -9,6 +9,7 @@ from pathlib import Path
 
 from dcos_etcd import _core
 from dcos_etcd._calls.tasks import run_quietly
+from dcos_etcd._machine.separate_wal import is_blocked
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import DataDirInspection
 
@@ -20,6 +21,7 @@ WAL_SPACE = 140 << 20
 
 
 def read_data(data_dir: Path, wal_dir: Path | None = None, *, check_pages: bool = False) -> DataDirInspection:
+    wal_dir = None if is_blocked(wal_dir) else wal_dir
     task = _core.inspect_member_dir(str(data_dir), wal_dir=str(wal_dir) if wal_dir else None, check_pages=check_pages)
     return run_quietly(DataDirInspection, task)
 
