@@ -197,7 +197,11 @@ def test_a_configuration_file_replaces_flags_and_variables(tree, lines):
     [
         ([f"{ETCD} --force-new-cluster"], "has force-new-cluster"),
         (["Environment=ETCD_FORCE_NEW_CLUSTER=1", ETCD], "has force-new-cluster"),
-        ([f"{ETCD} --wal-dir /wal"], "separate wal-dir /wal"),
+        ([f"{ETCD} --data-dir /d --wal-dir /d/member/log"], "move the WAL to /d/member/wal"),
+        (
+            ["ExecStart=/usr/bin/docker run --net=host -v /d:/d image etcd --data-dir /d --wal-dir /w"],
+            "keeps /w in its",
+        ),
         ([f"{ETCD} --enable-v2 false --name a"], "'false', which is no flag"),
         ([f"{ETCD} --listen-client-urls http://localhost"], "add http://127.0.0.1:2379"),
         ([f"{ETCD} --listen-client-urls https://0.0.0.0:2379"], "has no cert-file"),

@@ -35,6 +35,7 @@ from dcos_etcd._cluster.examine.survey import (
 from dcos_etcd._cluster.fleet import calls, examination, session
 from dcos_etcd._cluster.fleet.wire import (
     CHUNK_SIZE,
+    EXAMINE_LEVEL,
     LEVEL,
     PROTOCOL,
     Channel,
@@ -49,11 +50,12 @@ from dcos_etcd._cluster.recover.member import LocalMember
 from dcos_etcd._cluster.replace import calls as replace_calls
 from dcos_etcd._cluster.replace.seed import Seed, take_seed
 from dcos_etcd._cluster.replace.steps import Steps
-from dcos_etcd._machine import lock
+from dcos_etcd._machine import lock, separate_wal
 from dcos_etcd._machine.data_dir import inspect, nearest_dir
 from dcos_etcd._machine.discovery.api import discover_member
 from dcos_etcd._machine.journal import Recovery, read_journal
 from dcos_etcd._machine.lock import SILENCE
+from dcos_etcd._machine.member_files import open_view
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.unfinished import find_unfinished
 from dcos_etcd.exceptions import EtcdError, RecoveryError, SnapshotWarning
@@ -202,6 +204,7 @@ class Agent:
         setup, obstacle = discover_member(unit=unit), None
         try:
             check_setup(setup, journal)
+            self._check_coordinator(setup)
         except RecoveryError as error:
             if not as_is or not find_platform(setup).is_examinable:
                 raise
@@ -241,14 +244,10 @@ class Agent:
         base = os.dup(self._current_file().fileno()) if has_base else None
         salvage = salvage if base is None else f"/proc/self/fd/{base}"
         # A salvage says itself which writes it lacks. Only later ones may stop the recovery.
-        data = inspect(data_dir) if salvage else None
+        data = inspect(data_dir, setup.wal_dir) if salvage else None
         try:
             target = self._create_file(data_dir)
-            export = run_task(
-                export_member(
-                    data_dir, target, user=self._user, changes=changes, salvage=salvage, progress=self._report
-                )
-            )
+            export = self._export(setup, target, changes, salvage=salvage)
         except OSError as error:
             if error.errno != errno.ENOSPC:
                 raise
@@ -260,8 +259,21 @@ class Agent:
                 os.close(base)
         return replace(export, last_write_index=data.last_write_index) if data else export
 
+    def _export(self, setup: MemberSetup, target: IO[bytes], changes: Rewrite, *, salvage: bool | str) -> Export:
+        with open_view(setup.data_dir, setup.wal_dir) as view:
+            task = export_member(
+                view.path, target, user=self._user, changes=changes, salvage=salvage, progress=self._report
+            )
+            try:
+                return run_task(task).reword(view.translate)
+            except EtcdError as error:
+                if (message := view.translate(error.message)) == error.message:
+                    raise
+                raise RecoveryError(message) from None
+
     def on_moved_locks(self, setup: MemberSetup, holders: tuple[Holder, ...]) -> list[str]:
-        return locks.find_moved(setup.data_dir, holders)
+        with open_view(setup.data_dir, setup.wal_dir) as view:
+            return locks.find_moved(view.path, holders)
 
     def on_members(self, setup: MemberSetup) -> tuple[Member, ...]:
         return list_members(setup, self._user)
@@ -329,7 +341,7 @@ class Agent:
         self._own_member().stop_dependents(self._pause, self._timeout)
 
     def on_log(self) -> Log | None:
-        return to_log(inspect(self._own_member().journal.setup.data_dir))
+        return to_log(self._own_member().inspect())
 
     def on_wait_for_port(self) -> None:
         self._own_member().wait_for_peer_port(self._pause)
@@ -371,6 +383,14 @@ class Agent:
         self._held_lock()
         steps = Steps(setup, self._user, self._pause, self._timeout, self._current_path)
         return steps.bind_calls()[step](arguments, b"")
+
+    def _check_coordinator(self, setup: MemberSetup) -> None:
+        """Refuse a coordinator that would send the settings back without `wal_dir`, so that the old WAL would stay."""
+        if self._level < EXAMINE_LEVEL and (wal_dir := separate_wal.find(setup)):
+            raise RecoveryError(
+                f"the etcd of {setup.source} has the separate wal-dir {wal_dir}; run the command with version "
+                f"{_core.__version__} of dcos-etcdctl, as on this member"
+            )
 
     def _describe_stop(self, *, is_leader: bool) -> recover_calls.StopNeeds:
         member = self._own_member()

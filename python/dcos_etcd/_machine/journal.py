@@ -25,6 +25,7 @@ from typing import Literal
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import to_json_value
+from dcos_etcd._machine import separate_wal
 from dcos_etcd._machine.dcos.start_file import StartFile
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import MemberSetup
@@ -35,6 +36,8 @@ PATH = STATE_DIR / "recovery.json"
 _EARLIER_PATH = STATE_DIR / "earlier-recovery.json"
 """Where older releases keep the only earlier journal."""
 SIDE_PREFIX = "recovery-"
+_WAL_KEY = "with_separate_wal"
+"""Wraps the journal of a member with a separate WAL. Older releases must not open it: they would swap only `member`."""
 
 GONE = 0
 """The inode of data that no longer exists."""
@@ -247,7 +250,8 @@ def _read(path: Path) -> Journal | None:
     except FileNotFoundError:
         return None
     try:
-        return build_model(Journal, json.loads(content))
+        stored = json.loads(content)
+        return build_model(Journal, stored.get(_WAL_KEY, stored))
     except (ValueError, TypeError, AttributeError):
         raise RecoveryError(
             f"{path} is corrupt; move it away on every member, and start a new recovery. The last one then can't be "
@@ -263,4 +267,5 @@ def begin_journal(journal: Journal) -> None:
 
 
 def write_journal(journal: Journal, path: Path = PATH) -> None:
-    _core.replace_file(str(path), json.dumps(to_json_value(journal)).encode(), mode=0o600, owner=None)
+    stored = {_WAL_KEY: journal} if separate_wal.find(journal.setup) else journal
+    _core.replace_file(str(path), json.dumps(to_json_value(stored)).encode(), mode=0o600, owner=None)

@@ -1,5 +1,6 @@
 """Writes the data for a whole cluster into one archive, from which every member is restored."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import IO, TYPE_CHECKING
@@ -71,6 +72,17 @@ class Export:
     def ids(self) -> tuple[str, ...]:
         """The ids of the old cluster and of its members."""
         return (*filter(None, [self.cluster_id]), *(member.id for member in self.members))
+
+    def reword(self, change: Callable[[str], str]) -> "Export":
+        """Apply a change to each text that can contain the path."""
+        return replace(
+            self,
+            path=change(self.path),
+            warnings=tuple(map(change, self.warnings)),
+            reset_warning=self.reset_warning and change(self.reset_warning),
+            salvage_warning=self.salvage_warning and change(self.salvage_warning),
+            salvage=self.salvage and replace(self.salvage, doubts=tuple(map(change, self.salvage.doubts))),
+        )
 
     def find_salvage_warning(self) -> str | None:
         """Return the warning that reports the salvage."""

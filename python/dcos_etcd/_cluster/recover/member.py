@@ -17,7 +17,7 @@ from dcos_etcd._cluster.examine import peers
 from dcos_etcd._cluster.examine.survey import LATE_WRITES, to_log
 from dcos_etcd._commands import read
 from dcos_etcd._commands.restore import restore
-from dcos_etcd._machine import replacement
+from dcos_etcd._machine import member_files, replacement, separate_wal
 from dcos_etcd._machine.data_dir import inspect
 from dcos_etcd._machine.dcos import start_files
 from dcos_etcd._machine.journal import GONE, Before, Journal, Staged, begin_journal, write_journal
@@ -129,6 +129,7 @@ class LocalMember:
         journal, log = self.journal, to_log(data)
         if not self._is_new():
             self._check_staged()
+            member_files.check_space(journal.setup)
             self._check_survivor()
         before = journal.before
         if before is None or journal.state == "undone":
@@ -189,17 +190,19 @@ class LocalMember:
         journal = self.journal
         if journal.staged is None or journal.before is None:
             return
-        if self.needs_exchange():
-            if self.service.is_started() or _core.find_users(self._data_dir):
-                self.stop(pause, timeout)
+        if self.needs_exchange() and (self.service.is_started() or _core.find_users(self._data_dir)):
+            self.stop(pause, timeout)
+        if self._has_wrong_member():
             find_platform(journal.setup).forbid_new_cluster(journal.setup)
+            separate_wal.pack(journal.setup)
             if not journal.is_reversed and (inode := self._inode()) not in (None, journal.before.inode):
-                # etcd has run in between, and has made other data. An undo brings that back.
+                # etcd has made other data in between, or a lone WAL was packed. An undo brings that back.
                 self._update(before=replace(journal.before, inode=inode, cluster_id=None, committed=0))
             wanted = journal.before.inode if journal.is_reversed else journal.staged.inode
             _core.place_member(self._data_dir, journal.side_name, wanted)
         if users := _core.find_users(str(journal.side_dir)):
             raise RecoveryError(f"{', '.join(users)} has opened the replaced database in {journal.side_dir}; stop it")
+        separate_wal.unpack(journal.setup)
         if not journal.is_reversed:
             find_platform(journal.setup).describe_cluster(journal.setup, journal.recovery.initial_cluster)
         elif journal.state == "undoing" and self._has_data():
@@ -245,6 +248,9 @@ class LocalMember:
 
     def needs_exchange(self) -> bool:
         """Return whether the wanted data is not in place."""
+        return self._has_wrong_member() or separate_wal.is_blocked(self.journal.setup.wal_dir)
+
+    def _has_wrong_member(self) -> bool:
         before = self.journal.before
         if before is None or self.journal.state == "undone":
             return False
@@ -256,11 +262,15 @@ class LocalMember:
     def has_led(self) -> bool:
         """Return whether the WAL of the new data has grown, which needs a leader. etcd must be stopped."""
         journal = self.journal
-        data, staged = inspect(journal.setup.data_dir if self._is_new() else journal.side_dir), journal.staged
+        data, staged = self.inspect() if self._is_new() else inspect(journal.side_dir), journal.staged
         return data is None or staged is None or not data.exists or (data.last_index or 0) > staged.last_index
 
+    def inspect(self) -> DataDirInspection | None:
+        """Read the data in place."""
+        return inspect(self.journal.setup.data_dir, self.journal.setup.wal_dir)
+
     def _reconcile(self) -> DataDirInspection | None:
-        data = inspect(self.journal.setup.data_dir)
+        data = self.inspect()
         found = self.journal.reconcile(self._inode(), to_log(data))
         self._update(staged=found.staged, before=found.before)
         return data
@@ -309,7 +319,7 @@ class LocalMember:
         recovery = self.journal.recovery
         if not self.checks_survivor or recovery.survivor != self.journal.setup.name or self._inode() is None:
             return
-        log = to_log(inspect(self.journal.setup.data_dir))
+        log = to_log(self.inspect())
         if log is None or recovery.lacks_write_of_survivor(log):
             raise RecoveryError(LATE_WRITES)
 

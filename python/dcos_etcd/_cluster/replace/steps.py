@@ -10,6 +10,7 @@ from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.examine.survey import local_access, request_status
 from dcos_etcd._cluster.replace import calls
 from dcos_etcd._cluster.replace.seed import Seed
+from dcos_etcd._machine import member_files, separate_wal
 from dcos_etcd._machine.journal import SIDE_PREFIX, read_journal, write_journal
 from dcos_etcd._machine.platforms.registry import find_platform, find_service
 from dcos_etcd._machine.replacement import PATH, Replacement, read_replacement, write_replacement
@@ -78,6 +79,7 @@ class Steps:
         """Remember the dependents. A recovery that is unfinished only on this machine ends, and passes on its own."""
         journal, recovery = read_replacement(), read_journal()
         if journal is None or journal.is_finished or journal.cluster_id != cluster_id:
+            member_files.check_space(self._setup)
             earlier = journal.dependents if journal and not journal.is_finished else ()
             journal = Replacement(
                 name=self._setup.name, host=host, cluster_id=cluster_id, state="begun", dependents=earlier
@@ -111,12 +113,14 @@ class Steps:
                 ]
                 start = (snapshot, seed.index, seed.term, listed)
             _core.stage_join(side_dir, cluster_id=ids[0], member_id=ids[1], owner=setup.owner, seed=start)
-            has_data = _core.member_inode(data_dir) is not None
+            has_data = _core.member_inode(data_dir) is not None or separate_wal.measure(setup) > 0
             kept = journal.kept or (setup.data_dir / side_name if has_data else None)
             journal = self._update(state="staged", inode=_core.member_inode(side_dir), kept=kept)
         if journal.state == "staged":
             self.on_halt()
+            separate_wal.pack(setup)
             _core.place_member(data_dir, journal.side_name, journal.inode)
+            separate_wal.unpack(setup)
             if _core.member_inode(str(setup.data_dir / journal.side_name)) is None:
                 _core.discard_side(data_dir, journal.side_name)
             find_platform(setup).describe_cluster(setup, initial_cluster, "existing")

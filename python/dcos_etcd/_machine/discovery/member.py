@@ -92,12 +92,14 @@ def _find_obstacles(settings: Settings) -> Iterator[str]:
         yield f"gets its {what} only when it starts; write fixed values there, or {BY_HAND}"
     elif settings.stray is not None:
         yield f"has the argument {settings.stray!r}, which is no flag, so it can't start; correct its command line"
-    if launch.host_path(data_dir) is None:
-        yield f"keeps {data_dir} in its container, not in a directory of the host; mount one there, or {BY_HAND}"
+    own_wal_dir = f"{data_dir}/member/wal"
+    wal_dir = launch.absolute(settings["wal-dir"] or own_wal_dir)
+    if inner := next((path for path in (data_dir, wal_dir) if launch.host_path(path) is None), None):
+        yield f"keeps {inner} in its container, not in a directory of the host; mount one there, or {BY_HAND}"
     if settings.is_on("force-new-cluster"):
         yield "has force-new-cluster, so it would drop all other members at each start; remove this setting"
-    if settings["wal-dir"] and launch.absolute(settings["wal-dir"]) != f"{data_dir}/member/wal":
-        yield f"has the separate wal-dir {settings['wal-dir']}, which 'recover' can't replace; {BY_HAND} and --wal-dir"
+    if wal_dir != own_wal_dir and f"{wal_dir}/".startswith(f"{data_dir}/member/"):
+        yield f"has its wal-dir {wal_dir} inside of 'member'; move the WAL to {own_wal_dir}, and remove the setting"
     if settings[PEER_URLS] == DEFAULTS[PEER_URLS] and "//0.0.0.0:" in settings["listen-peer-urls"]:
         yield f"chooses its peer URL only when it starts; set {PEER_URLS}"
 

@@ -88,7 +88,7 @@ class Systemd(Platform):
         return str(Command("systemctl", "stop", unit))
 
     def service(self, setup: MemberSetup) -> Service:
-        return Unit(self.unit(setup), setup.data_dir)
+        return Unit(self.unit(setup), setup.data_dir, setup.wal_dir)
 
     def revive_dependents(self, names: Sequence[str]) -> str:
         return f'see "{Command("systemctl", "status", *names)}"'
@@ -97,8 +97,8 @@ class Systemd(Platform):
 class Unit:
     """A unit of systemd. systemd stops the units that require it, but does not start them again."""
 
-    def __init__(self, name: str, data_dir: Path) -> None:
-        self._name, self._data_dir = name, data_dir
+    def __init__(self, name: str, data_dir: Path, wal_dir: Path | None = None) -> None:
+        self._name, self._data_dir, self._wal_dir = name, data_dir, wal_dir
         self._first_restarts: int | None = None
         self._main_pids: set[str] = set()
 
@@ -108,11 +108,14 @@ class Unit:
         except DiscoveryError as error:
             return [f"etcd can't be stopped and started: {error.message}"]
         # The start would mount the volume over the new data.
-        paths = (self._data_dir.resolve(), *self._data_dir.resolve().parents)
+        directories = filter(None, (self._wal_dir, self._data_dir))
+        paths = {
+            path: directory for directory in directories for path in (directory.resolve(), *directory.resolve().parents)
+        }
         return [
-            f"the volume for {self._data_dir} is not mounted; run {Command('systemctl', 'start', name)}"
+            f"the volume for {paths[where]} is not mounted; run {Command('systemctl', 'start', name)}"
             for name in dict.fromkeys(_show(self._name, "Requires", "Wants", "BindsTo"))
-            if name.endswith(".mount") and Path(" ".join(_show(name, "Where"))) in paths and not _is_up(name)
+            if name.endswith(".mount") and (where := Path(" ".join(_show(name, "Where")))) in paths and not _is_up(name)
         ]
 
     def is_started(self) -> bool:
