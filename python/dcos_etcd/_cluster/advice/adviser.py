@@ -194,7 +194,7 @@ class Adviser(Situation):
         if not controls.start:
             return controls, f"{note}So first copy its data directory. "
         kept = str(controls.data_dir / f"before-start-{_core.now_stamp()}")
-        copy = Command("cp", "-a", str(controls.data_dir / "member"), kept)
+        copy = Command("cp", "-a", *map(str, filter(None, (controls.data_dir / "member", controls.wal_dir))), kept)
         start = f"{Command('mkdir', '-m', '700', kept)} && {copy} && {controls.start}"
         return replace(controls, start=start), f"{note}So keep a copy. "
 

@@ -259,7 +259,8 @@ class _Planner:
                 break
         else:
             raise InvalidArgumentError(f"{option('from_member', name)} is none of the hosts {', '.join(self._surveys)}")
-        if survey.is_empty:
+        # A separate WAL can outlive the data directory.
+        if survey.is_empty and not (request.salvage and survey.log and survey.log.has_positions):
             raise RecoveryError(f"{host} has no data in {survey.setup.data_dir}; choose another member, or a backup")
         members = {one.host: one for one in self._judge().members}
         if real := next((one.host for one in members.values() if copies.began_empty(members[host], one)), None):

@@ -49,6 +49,7 @@ class Controls:
         kind: As in `MemberSetup`.
         initial_cluster: The names and peer URLs in the variables of a container.
         is_mounted: True if the data directory is a mount point, which can't be moved aside.
+        wal_dir: As in `MemberSetup`.
         config_file: The configuration file of the program that manages etcd, if it is not the default one.
         join_source: Where this machine sets the URL with which that program joins the cluster, or an empty text.
     """
@@ -64,6 +65,7 @@ class Controls:
     kind: str = ""
     initial_cluster: str = ""
     is_mounted: bool = False
+    wal_dir: Path | None = None
     config_file: str = ""
     join_source: str = ""
 
@@ -183,7 +185,7 @@ class Platform:
     def read_controls(self, setup: MemberSetup, *, has_failed: bool = False) -> Controls:
         """Return what the commands for this machine need. `may_have_peers` is about the settings alone."""
         login = tuple(read_login(setup).items())
-        return Controls(start="", stop="", kind=setup.kind, data_dir=setup.data_dir, login=login)
+        return Controls(start="", stop="", kind=setup.kind, data_dir=setup.data_dir, wal_dir=setup.wal_dir, login=login)
 
     # Controlling it, for `recover` and `replace-member`
 
@@ -273,7 +275,8 @@ class Platform:
         else:
             file = f"{self.name_file('rescue')}.db"
             export = Command(PROGRAM, "export", str(controls.data_dir), file, "--salvage")
-            save = f"Do not start etcd on {survivor.label}. Save its data there:\n  {export}"
+            wal = f"Copy {controls.wal_dir} to {controls.data_dir / 'member/wal'}. " if controls.wal_dir else ""
+            save = f"Do not start etcd on {survivor.label}. {wal}Save its data there:\n  {export}"
             save += "\nIf this exits with 1 but writes the file, read in its warning which keys are in doubt."
         return f"{save}\n{self.restore(controls, file, cluster)}"
 
