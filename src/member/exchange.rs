@@ -8,6 +8,7 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
 use super::in_use::check_unused;
+use super::removal_note::retire_removal_note;
 use crate::base::error::{Error, Result};
 use crate::storage::disk::side_dir::{MEMBER, RECOVERY_PREFIX, check_movable, delete_side, find_inode, place};
 use crate::storage::disk::{PinnedDir, lock_dir, sync_dir};
@@ -32,8 +33,16 @@ pub fn member_inode(dir: &Path) -> Result<Option<u64>> {
 /// [`Error::InUse`] if an etcd uses a directory that must move, or if a restore is running. [`Error::Io`] if the `inode`
 /// is in neither place.
 pub fn place_member(data_dir: &Path, side_name: &str, inode: Option<u64>) -> Result<()> {
+    place_from(data_dir, data_dir, side_name, inode)
+}
+
+/// Does the same as [`place_member`] with a side directory in `side_root`, which is on the same file system.
+///
+/// # Errors
+/// As in [`place_member`].
+pub fn place_from(data_dir: &Path, side_root: &Path, side_name: &str, inode: Option<u64>) -> Result<()> {
     check_side_name(side_name)?;
-    let side_path = data_dir.join(side_name);
+    let side_path = side_root.join(side_name);
     if member_inode(data_dir)? != inode {
         check_unused(data_dir)?;
         check_unused(&side_path)?;
@@ -41,7 +50,9 @@ pub fn place_member(data_dir: &Path, side_name: &str, inode: Option<u64>) -> Res
         return Ok(());
     }
     let dir = lock_dir(data_dir)?;
-    let placed = dir.open_dir(side_name.as_ref()).map_err(Error::io("opening", &side_path)).and_then(|side| {
+    let side = PinnedDir::open(side_root).and_then(|root| root.open_dir(side_name.as_ref()));
+    let placed = side.map_err(Error::io("opening", &side_path)).and_then(|side| {
+        retire_removal_note(data_dir)?;
         place(&dir, &side, inode).map_err(Error::io("replacing", &data_dir.join(MEMBER)))?;
         inode.map_or(Ok(()), |_| share_owner(&dir)).map_err(Error::io("changing the owner of", data_dir))?;
         [&side, &dir].iter().try_for_each(|changed| sync_dir(&changed.proc_fd_path()))

@@ -52,8 +52,18 @@ pub(super) fn member_inode(py: Python<'_>, data_dir: PathBuf) -> PyResult<Option
 }
 
 #[pyfunction]
-pub(super) fn place_member(py: Python<'_>, data_dir: PathBuf, side_name: &str, inode: Option<u64>) -> PyResult<()> {
-    Ok(py.detach(|| crate::member::place_member(&data_dir, side_name, inode))?)
+#[pyo3(signature = (data_dir, side_name, inode, side_root=None))]
+pub(super) fn place_member(
+    py: Python<'_>,
+    data_dir: PathBuf,
+    side_name: &str,
+    inode: Option<u64>,
+    side_root: Option<PathBuf>,
+) -> PyResult<()> {
+    Ok(py.detach(|| match side_root {
+        Some(root) => crate::member::place_from(&data_dir, &root, side_name, inode),
+        None => crate::member::place_member(&data_dir, side_name, inode),
+    })?)
 }
 
 #[pyfunction]

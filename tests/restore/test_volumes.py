@@ -240,3 +240,17 @@ def test_data_of_a_recovery_is_kept_and_counts_for_the_bump(archive, volume, exi
     assert read_tree(side) == before
     again = dcos_etcd.restore(archive, data_dir=data_dir, existing="keep", dry_run=True, **BUMP)
     assert f"{side} has revisions up to 3000000002" in again.warnings[0]
+
+
+def test_the_removal_note_of_bitnami_does_not_outlive_a_restore_or_an_exchange(archive, tmp_path):
+    note, data_dir, side = tmp_path / "member_removal.log", tmp_path / "data", tmp_path / "kept/recovery-1"
+    note.write_text("Member 1 removed from cluster 2")
+    dcos_etcd.restore(archive, data_dir=data_dir)
+    (tmp_path / "member_removal.log.old").rename(note)
+    dcos_etcd.restore(archive, data_dir=side)
+    old, new = (_core.member_inode(str(path)) for path in (data_dir, side))
+
+    _core.place_member(str(data_dir), side.name, new, str(side.parent))
+
+    assert [_core.member_inode(str(path)) for path in (data_dir, side)] == [new, old]
+    assert not note.exists()

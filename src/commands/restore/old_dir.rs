@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use super::inputs::RestoreInputs;
 use super::options::OldDirPolicy;
 use super::report::RestoreReport;
-use crate::member::find_member_lock;
+use crate::member::{find_member_lock, retire_removal_note};
 use crate::storage::disk::side_dir::list_sides;
 use crate::storage::disk::{DeletionError, StagedDir};
 
@@ -46,6 +46,12 @@ pub(super) fn settle(
     report: &mut RestoreReport,
 ) {
     report.warnings.extend(warn_about_foreign(inputs));
+    match retire_removal_note(inputs.destination.data_dir.absolute_path()) {
+        Ok(note) => {
+            report.steps.extend(note.map(|note| format!("rename Bitnami's removal note to {}", note.display())))
+        }
+        Err(error) => report.warnings.push(format!("{error}; delete it, or Bitnami's start script deletes the data")),
+    }
     let Some(old_dir) = new_dir.old_dir_path() else { return };
     let mut reason = explain_sides(&list_sides(&old_dir));
     if inputs.options.existing == OldDirPolicy::Discard && reason.is_none() {
