@@ -18,8 +18,8 @@ from dcos_etcd._machine.discovery.units import is_absent_credential
 from dcos_etcd._machine.journal import SIDE_PREFIX, Before, Journal, Log, Recovery
 from dcos_etcd._machine.platforms.registry import find_service
 from dcos_etcd._machine.replacement import Replacement, read_replacement
-from dcos_etcd.exceptions import EtcdError, RecoveryError
-from dcos_etcd.models import DataDirInspection, Member, MemberList, MemberSetup, RecoveryMember
+from dcos_etcd.exceptions import AccessDeniedError, EtcdError, RecoveryError
+from dcos_etcd.models import DataDirInspection, HashKv, Member, MemberList, MemberSetup, RecoveryMember
 from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
@@ -271,6 +271,8 @@ def take_survey(
 ) -> Survey:
     """Only a plan checks all pages and keys. The later surveys of a repair would make its downtime longer."""
     status, data = request_status(setup, user), inspect(setup.data_dir, setup.wal_dir)
+    if is_for_plan and user is None:
+        status = _check_root(setup, status)
     inode, log, service = _core.member_inode(str(setup.data_dir)), to_log(data), find_service(setup)
     journal = journal and journal.reconcile(inode, log)
     before, present = journal.before if journal else None, (inode, *_list_aside(journal))
@@ -323,6 +325,19 @@ def take_survey(
         has_v2_keys=data.has_v2_keys if data and (data.has_v2_keys or data.ok) else None,
         is_unused=data is not None and data.is_unused,
     )
+
+
+def _check_root(setup: MemberSetup, status: Status) -> Status:
+    """Any valid certificate gets the status, but only that of a user with the role root gets the hash for the proof."""
+    if status.answers and not status.denied and setup.tls is not None and setup.tls.cert is not None:
+        try:
+            # etcd checks the user before it rejects the revision, so nothing is hashed.
+            access = local_access(setup, None, _STATUS_TIMEOUT)
+            run_quietly(HashKv, _core.request_hash_kv(access=access, revision=1 << 62))
+        except EtcdError as error:
+            if isinstance(error, AccessDeniedError):
+                return replace(status, denied=True, error=f"{setup.tls.cert} is not for a user with the role root")
+    return status
 
 
 def _examine(setup: MemberSetup, own: Evidence, data: DataDirInspection | None, *, is_for_plan: bool) -> Evidence:
