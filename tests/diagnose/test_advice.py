@@ -528,4 +528,5 @@ def test_advice_repairs_the_cluster(
 
 
 def test_each_finding_has_a_scenario() -> None:
-    assert SCENARIOS.finding_ids == list_core_finding_ids()
+    # A private member needs a network of its own. k0s in `test_healthy_setups.py` has one.
+    assert SCENARIOS.finding_ids | {"member-private"} == list_core_finding_ids()

@@ -104,7 +104,7 @@ def test_a_voter_that_never_started_is_unhealthy(etcd_cluster: ClusterFactory) -
     diagnosis = diagnose_until(cluster, lambda found: finding_ids(found) == [("critical", "member-unstarted")])
 
     assert not diagnosis.keys_compared
-    assert str(diagnosis).splitlines()[0].endswith("[member-unstarted]; the keys of the members were not compared")
+    assert str(diagnosis).splitlines()[0].endswith("[member-unstarted]")
 
 
 def test_each_report_says_that_the_keys_were_not_compared(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
