@@ -15,6 +15,7 @@ import traceback
 import warnings
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
 from dcos_etcd import _core
@@ -50,9 +51,12 @@ from dcos_etcd._cluster.recover.member import LocalMember
 from dcos_etcd._cluster.replace import calls as replace_calls
 from dcos_etcd._cluster.replace.seed import Seed, take_seed
 from dcos_etcd._cluster.replace.steps import Steps
-from dcos_etcd._machine import lock, separate_wal
+from dcos_etcd._machine import hosting, lock, separate_wal
 from dcos_etcd._machine.data_dir import inspect, nearest_dir
 from dcos_etcd._machine.discovery.api import discover_member
+from dcos_etcd._machine.discovery.hosted import describe_hosted, find_login, find_state_dir
+from dcos_etcd._machine.discovery.machine import Machine
+from dcos_etcd._machine.hosting import Container
 from dcos_etcd._machine.journal import Recovery, read_journal
 from dcos_etcd._machine.lock import SILENCE
 from dcos_etcd._machine.member_files import open_view
@@ -60,10 +64,10 @@ from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.unfinished import find_unfinished
 from dcos_etcd.exceptions import EtcdError, RecoveryError, SnapshotWarning
 from dcos_etcd.models import HashKv, MemberSetup
+from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
-    from pathlib import Path
 
     from dcos_etcd._cluster.examine.survey import Status, Survey
     from dcos_etcd._cluster.fleet.signatures import Handler
@@ -182,13 +186,37 @@ class Agent:
     # Calls that change nothing.
 
     def on_hello(
-        self, user: tuple[str, str] | None, timeout: float, level: int = 1, **_newer: object
+        self,
+        user: tuple[str, str] | None,
+        timeout: float,
+        level: int = 1,
+        container: Container | None = None,
+        **_newer: object,
     ) -> session.Greeting:
         self._level = level
         self._user = user
         self._timeout = timeout
         self._channel.silence = choose_silence(timeout)
-        return session.Greeting(protocol=PROTOCOL, level=LEVEL, version=_core.__version__, is_root=os.geteuid() == 0)
+        greeting = session.Greeting(
+            protocol=PROTOCOL, level=LEVEL, version=_core.__version__, is_root=os.geteuid() == 0
+        )
+        return replace(greeting, hosted=self._enter(container)) if container else greeting
+
+    def _enter(self, container: Container) -> session.Hosted:
+        setup, login = describe_hosted(container), find_login(container)
+        hosting.enter(hosting.Hosting(container, self._control, find_state_dir(setup)))
+        self._user = self._user or login
+        owners = map(Machine(Path("/")).owner, (setup.data_dir, *setup.data_dir.parents))
+        return session.Hosted(owner=next(filter(None, owners)), login=login)
+
+    def _control(self, verb: hosting.Verb) -> hosting.ContainerState:
+        """Ask the coordinator, which is waiting for the result of the current call."""
+        self._channel.send({"call": "control", "verb": verb})
+        if self._is_lost or (answer := self._calls.get()) is None:
+            raise ChannelLostError
+        if "error" in answer[0]:
+            raise RecoveryError(answer[0]["error"])
+        return build_model(hosting.ContainerState, answer[0]["result"])
 
     def on_journal(self, recovery_id: str | None) -> Journal | None:
         if self._lock is None:
@@ -201,7 +229,7 @@ class Agent:
         if journal is not None and journal.recovery.id == recovery_id:
             obstacle = find_platform(journal.setup).find_obstacle() if as_is else None
             return replace(take_survey(journal.setup, journal, self._user), obstacle=obstacle)
-        setup, obstacle = discover_member(unit=unit), None
+        setup, obstacle = _find_member(unit), None
         try:
             check_setup(setup, journal)
             self._check_coordinator(setup)
@@ -215,9 +243,10 @@ class Agent:
 
     def on_examine(self, unit: str | None, flags: Sequence[str], **timeouts: float) -> Examination:
         """Do what `diagnostic` does on this machine. `flags` are for the commands that reach all members."""
-        setup = discover_member(unit=unit)
+        setup = _find_member(unit)
         if not find_platform(setup).is_examinable:
             raise RecoveryError(". ".join(setup.obstacles))
+        setup = find_platform(setup).connect(setup)
         with using(to_flags(setup, self._user)._replace(members=tuple(flags))):
             examiner = Examiner(setup, {"user": self._user, **timeouts})
             found = examiner.run(examiner.ask())
@@ -432,6 +461,11 @@ class Agent:
         self._file = None
         with suppress(OSError):  # the disk is full, and the content is not needed
             self._files.close()
+
+
+def _find_member(unit: str | None) -> MemberSetup:
+    hosted = hosting.find()
+    return describe_hosted(hosted.container) if hosted else discover_member(unit=unit)
 
 
 def _describe(error: Exception) -> Message:

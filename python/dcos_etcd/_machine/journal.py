@@ -27,6 +27,7 @@ from dcos_etcd import _core
 from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd._machine import separate_wal
 from dcos_etcd._machine.dcos.start_file import StartFile
+from dcos_etcd._machine.hosting import locate
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import MemberSetup
 from dcos_etcd.models._convert import build_model
@@ -197,7 +198,7 @@ class Journal:
     @property
     def side_dir(self) -> Path:
         """The directory with the `member` that is not in place."""
-        return self.setup.data_dir / self.side_name
+        return side_root(self.setup) / self.side_name
 
     @property
     def is_reversed(self) -> bool:
@@ -224,6 +225,18 @@ class Journal:
         return replace(self, staged=staged, before=before)
 
 
+def side_root(setup: MemberSetup) -> Path:
+    """Return the directory that has the side directories of a member."""
+    return setup.keep_dir or setup.data_dir
+
+
+def place_member(setup: MemberSetup, side_name: str, inode: int | None) -> None:
+    """Put the `member` with this inode into the data directory, and what is there into the side directory."""
+    if setup.keep_dir is not None:
+        setup.data_dir.mkdir(mode=0o700, exist_ok=True)
+    _core.place_member(str(setup.data_dir), side_name, inode, str(side_root(setup)))
+
+
 def newest_journals(journals: Mapping[str, Journal | None]) -> dict[str, Journal]:
     """Return the journals of the last recovery that has reached one of these hosts."""
     found = {host: journal for host, journal in journals.items() if journal}
@@ -245,6 +258,7 @@ def _archive_path(recovery_id: str) -> Path:
 
 
 def _read(path: Path) -> Journal | None:
+    path = locate(path)
     try:
         content, _, _ = _core.read_small_file(str(path))
     except FileNotFoundError:
@@ -268,4 +282,4 @@ def begin_journal(journal: Journal) -> None:
 
 def write_journal(journal: Journal, path: Path = PATH) -> None:
     stored = {_WAL_KEY: journal} if separate_wal.find(journal.setup) else journal
-    _core.replace_file(str(path), json.dumps(to_json_value(stored)).encode(), mode=0o600, owner=None)
+    _core.replace_file(str(locate(path)), json.dumps(to_json_value(stored)).encode(), mode=0o600, owner=None)

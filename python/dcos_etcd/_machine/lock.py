@@ -14,6 +14,7 @@ import os
 import time
 from typing import TYPE_CHECKING
 
+from dcos_etcd._machine.hosting import locate
 from dcos_etcd._machine.journal import STATE_DIR
 from dcos_etcd.exceptions import RecoveryError
 
@@ -32,8 +33,8 @@ class MemberLock:
     """The lock of this machine. It is released when the process ends."""
 
     def __init__(self, pause: Callable[[], None]) -> None:
-        STATE_DIR.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._fd = os.open(_PATH, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+        locate(_PATH).parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._fd = os.open(locate(_PATH), os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
         try:
             _acquire(self._fd, fcntl.LOCK_EX, pause)
         except BaseException:
@@ -57,7 +58,7 @@ class MemberLock:
 def wait_until_free(pause: Callable[[], None]) -> None:
     """Wait until no agent holds the lock. Creates no file."""
     try:
-        descriptor = os.open(_PATH, os.O_RDONLY | os.O_NOFOLLOW)
+        descriptor = os.open(locate(_PATH), os.O_RDONLY | os.O_NOFOLLOW)
     except FileNotFoundError:
         return
     try:

@@ -17,6 +17,7 @@ from typing import Literal
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import to_json_value
+from dcos_etcd._machine.hosting import locate
 from dcos_etcd._machine.journal import STATE_DIR
 from dcos_etcd.models._convert import build_model
 
@@ -53,10 +54,10 @@ class Replacement:
 def read_replacement() -> Replacement | None:
     """Return the journal. A corrupt one counts as none, because a replacement can always begin again."""
     try:
-        return build_model(Replacement, json.loads(_core.read_small_file(str(PATH))[0]))
+        return build_model(Replacement, json.loads(_core.read_small_file(str(locate(PATH)))[0]))
     except (FileNotFoundError, ValueError, TypeError, AttributeError):
         return None
 
 
 def write_replacement(journal: Replacement) -> None:
-    _core.replace_file(str(PATH), json.dumps(to_json_value(journal)).encode(), mode=0o600, owner=None)
+    _core.replace_file(str(locate(PATH)), json.dumps(to_json_value(journal)).encode(), mode=0o600, owner=None)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -59,7 +60,12 @@ def find_unit_cause(unit: str, since: float) -> str | None:
 
 def find_pod_cause(since: float) -> str | None:
     """Do the same for the static pod of etcd."""
-    return _choose_cause([_parse(line, 0) for line in _read_pod(since)])
+    return find_cause(_read_pod(since))
+
+
+def find_cause(lines: Iterable[str]) -> str | None:
+    """Do the same for the output of a container."""
+    return _choose_cause([_parse(line, 0) for line in lines])
 
 
 def _choose_cause(parsed: list[tuple[int, str]]) -> str | None:

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._machine import replacement
+from dcos_etcd._machine.hosting import locate
 from dcos_etcd._machine.journal import PATH, Journal, read_journal
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Diagnosis, Finding
@@ -34,7 +35,7 @@ def _add_replacement(diagnosis: Diagnosis) -> Diagnosis:
         id="replacement-unfinished",
         severity="critical",
         message=f"the replacement of {journal.name} is unfinished",
-        evidence=f"{replacement.PATH}: it is in the state {journal.state}",
+        evidence=f"{locate(replacement.PATH)}: it is in the state {journal.state}",
         advice=f"{WAIT_FOR_REPLACEMENT} Otherwise repeat it, and add --yes after its plan:\n"
         f"  {Command(PROGRAM, 'replace-member', journal.name, '--host', journal.host, Need.MEMBERS)}",
     )
@@ -69,12 +70,12 @@ def _add_recovery(diagnosis: Diagnosis) -> Diagnosis:
         id="recovery-unfinished",
         severity="warning" if healthy else "critical",
         message=f"the recovery {journal.recovery.id} is unfinished",
-        evidence=f"{PATH}: {journal.setup.name} is in the state {journal.state}; the data is from "
+        evidence=f"{locate(PATH)}: {journal.setup.name} is in the state {journal.state}; the data is from "
         f"{journal.recovery.source}, and was chosen on {journal.recovery.planned_at:%Y-%m-%d}",
         advice="Do not start, restore or replace a member by hand: some may have the old data, and others the new. If "
         "'dcos-etcdctl recover' still runs, wait for it. Each command below only prints its plan until you add --yes.\n"
         f"{resume}\n  {_command('--undo', journal)}\n"
-        f"Only if you have restored all members by hand since then, delete {PATH} on each.",
+        f"Only if you have restored all members by hand since then, delete {locate(PATH)} on each.",
     )
     return put_first(finding, diagnosis)
 
@@ -111,6 +112,6 @@ def _unknown(error: OSError | RecoveryError) -> Finding:
         id="recovery-unknown",
         severity="warning",
         message="it is unknown whether a recovery is unfinished on this machine",
-        evidence=f"{PATH}: {error.strerror}" if isinstance(error, OSError) else str(error),
+        evidence=f"{locate(PATH)}: {error.strerror}" if isinstance(error, OSError) else str(error),
         advice=f"Before you repair anything, run this diagnosis {'on another member' if is_damaged else 'as root'}.",
     )

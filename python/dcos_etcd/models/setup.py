@@ -7,8 +7,9 @@ from typing import Literal
 from dcos_etcd.models.arguments import Tls
 
 Kind = Literal[
-    "dcos", "kubeadm", "systemd", "k3s", "rke2", "rke1", "k0s", "microk8s", "openshift", "talos", "kops", "container"
-]
+    "dcos", "kubeadm", "systemd", "k3s", "rke2", "rke1", "k0s", "microk8s", "openshift", "talos", "kops", "container",
+    "docker", "statefulset",
+]  # fmt: skip
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -45,7 +46,8 @@ class MemberSetup:
     """The settings with which the etcd member of a machine starts. All paths are on the host, not in a container.
 
     Attributes:
-        kind: What starts etcd. `kubeadm` means any static pod. Only a diagnosis finds a `container`.
+        kind: What starts etcd. `kubeadm` means any static pod. Only a diagnosis finds a `container`, and only
+            an agent next to etcd finds `docker` or `statefulset`.
         source: Where the settings were found, for messages.
         name: The member's name. Empty if a program such as Talos keeps it elsewhere.
         data_dir: The data directory, which may be missing.
@@ -62,6 +64,7 @@ class MemberSetup:
         wal_dir: The directory of the WAL, or `None` if it is in the data directory.
         program: The path of etcd, or the image of its container. `None` if it is unknown.
         quota: Its `quota-backend-bytes`, or `None` if that is not set.
+        keep_dir: Where a recovery stages new data and keeps the old, or `None` for the data directory.
     """
 
     kind: Kind
@@ -81,3 +84,4 @@ class MemberSetup:
     wal_dir: Path | None = field(default=None, compare=False, repr=False)
     program: str | None = field(default=None, compare=False, repr=False)
     quota: int | None = field(default=None, compare=False, repr=False)
+    keep_dir: Path | None = field(default=None, compare=False, repr=False)

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from dcos_etcd.models import MemberSetup
 
 _ANSWERS: dict[str, Answer] = {"closed": "refuses", "unreachable": "times-out", "silent": "hangs"}
-_FAILED = ("unreachable", "closed", "rejected")
 
 
 class Neighbours:
@@ -38,10 +37,16 @@ class Neighbours:
         self.in_database: Sequence[Member] = ()
 
     def unreached(self) -> tuple[str, ...]:
-        return tuple(url for url, probe in self._probes.items() if probe.reach in ("unreachable", "rejected"))
+        return tuple(url for url, probe in self._list_failed().items() if probe.reach != "closed")
 
     def refusals(self) -> tuple[str, ...]:
-        return tuple(f"{url}: {probe.error}" for url, probe in self._probes.items() if probe.reach in _FAILED)
+        return tuple(f"{url}: {probe.error}" for url, probe in self._list_failed().items())
+
+    def _list_failed(self) -> dict[str, peers.Probe]:
+        failures = ["unreachable", "closed"]
+        if find_platform(self._setup).shares_network():
+            failures.append("rejected")
+        return {url: probe for url, probe in self._probes.items() if probe.reach in failures}
 
     def add_unlisted(self) -> None:
         """Count the members that only the platform shows as configured."""

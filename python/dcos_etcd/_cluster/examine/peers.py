@@ -18,6 +18,7 @@ from dcos_etcd import _core
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd._machine.discovery.units import is_absent_credential
+from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.exceptions import EtcdError, RecoveryError
 from dcos_etcd.models import Member, Tls
@@ -161,7 +162,8 @@ def _check_chains(setup: MemberSetup, other: Peer) -> str | None:
 
 
 def _check_connection(setup: MemberSetup, other: Peer) -> str | None:
-    if not (urls := _web_urls(other.urls)):
+    platform = find_platform(setup)
+    if not (urls := _web_urls(other.urls)) or (platform.is_hosted and not other.is_running):
         return None
     try:
         found = probe(setup.peer, urls)
@@ -172,7 +174,7 @@ def _check_connection(setup: MemberSetup, other: Peer) -> str | None:
     where, peer = f"{other.host} at {', '.join(urls)}", _usable(setup.peer)
     if found.reach == "unreachable" or (found.reach == "closed" and other.is_running):
         return f"it can't connect to {where} ({found.error}); check initial-advertise-peer-urls there, and the firewall"
-    if found.reach == "rejected" and peer is not None and peer.tls is not None:
+    if found.reach == "rejected" and peer is not None and peer.tls is not None and platform.shares_network():
         return (
             f"its connection to {where} has failed ({found.error}); check that its peer certificate has the address of "
             f"this machine, and read the log of etcd on {other.host}"

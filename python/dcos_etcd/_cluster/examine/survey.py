@@ -15,8 +15,8 @@ from dcos_etcd._cluster.judge.evidence import Evidence, Unknown
 from dcos_etcd._machine.data_dir import inspect, nearest_dir
 from dcos_etcd._machine.discovery.access import current_tls, leads_here
 from dcos_etcd._machine.discovery.units import is_absent_credential
-from dcos_etcd._machine.journal import SIDE_PREFIX, Before, Journal, Log, Recovery
-from dcos_etcd._machine.platforms.registry import find_service
+from dcos_etcd._machine.journal import SIDE_PREFIX, Before, Journal, Log, Recovery, side_root
+from dcos_etcd._machine.platforms.registry import find_platform, find_service
 from dcos_etcd._machine.replacement import Replacement, read_replacement
 from dcos_etcd.exceptions import AccessDeniedError, EtcdError, RecoveryError
 from dcos_etcd.models import DataDirInspection, HashKv, Member, MemberList, MemberSetup, RecoveryMember
@@ -277,7 +277,7 @@ def take_survey(
     journal = journal and journal.reconcile(inode, log)
     before, present = journal.before if journal else None, (inode, *_list_aside(journal))
     revision = status.revision or (data.highest_revision if data else None)
-    inspected = {path: inspect(path) for path in setup.data_dir.glob(f"{SIDE_PREFIX}*")}
+    inspected = {path: inspect(path) for path in side_root(setup).glob(f"{SIDE_PREFIX}*")}
     kept = {path: one.highest_revision or 0 for path, one in inspected.items() if one}
     # The data directories may have been lost since the last recovery.
     raised = journal.recovery.new_revision if journal and journal.before else 0
@@ -415,6 +415,7 @@ def list_members(setup: MemberSetup, user: tuple[str, str] | None) -> tuple[Memb
 
 
 def local_access(setup: MemberSetup, user: tuple[str, str] | None, timeout: float) -> ClusterAccess:
+    setup = find_platform(setup).connect(setup)
     return ClusterAccess([setup.client_url], current_tls(setup.tls), user, _STATUS_TIMEOUT, timeout)
 
 

@@ -5,6 +5,15 @@
 from dataclasses import dataclass
 
 from dcos_etcd._cluster.fleet.signatures import Call
+from dcos_etcd._machine.hosting import Container
+
+
+@dataclass(frozen=True, kw_only=True, slots=True, repr=False)
+class Hosted:
+    """What the agent of a container has found: the owner of the data, and a user of etcd in its variables."""
+
+    owner: tuple[int, int]
+    login: tuple[str, str] | None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -15,10 +24,13 @@ class Greeting:
     level: int = 1
     version: str = ""
     is_root: bool = False
+    hosted: Hosted | None = None
 
 
 @Call
-def hello(*, user: tuple[str, str] | None, timeout: float, level: int = 1) -> Greeting:
+def hello(
+    *, user: tuple[str, str] | None, timeout: float, level: int = 1, container: Container | None = None
+) -> Greeting:
     """Begin a connection. `user` has the name and the password for etcd."""
 
 

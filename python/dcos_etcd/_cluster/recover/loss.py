@@ -135,7 +135,7 @@ def warn_about_unfinished(journals: Mapping[str, Journal], surveys: Mapping[str,
     lost = count_kept(last.recovery, members, is_undo=is_undo).describe()
     warning = (
         f"the unfinished recovery {last.recovery.id} has already dropped {lost}, which only the data in "
-        f"DATA_DIR/{last.side_name} has. This plan does not count that"
+        f"{last.setup.keep_dir or 'DATA_DIR'}/{last.side_name} has. This plan does not count that"
     )
     return [warning] if lost else []
 

@@ -20,7 +20,17 @@ from dcos_etcd._commands.restore import restore
 from dcos_etcd._machine import member_files, replacement, separate_wal
 from dcos_etcd._machine.data_dir import inspect
 from dcos_etcd._machine.dcos import start_files
-from dcos_etcd._machine.journal import GONE, Before, Journal, Staged, begin_journal, write_journal
+from dcos_etcd._machine.hosting import locate
+from dcos_etcd._machine.journal import (
+    GONE,
+    Before,
+    Journal,
+    Staged,
+    begin_journal,
+    place_member,
+    side_root,
+    write_journal,
+)
 from dcos_etcd._machine.platforms.registry import find_platform, find_service
 from dcos_etcd._machine.service import halt
 from dcos_etcd.exceptions import RecoveryError
@@ -77,7 +87,7 @@ class LocalMember:
         files = find_platform(setup).read_start_files(setup)
         journal = Journal(recovery=recovery, setup=setup, state="staging", had_data_dir=had_data_dir, start_files=files)
         begin_journal(journal)
-        replacement.PATH.unlink(missing_ok=True)
+        locate(replacement.PATH).unlink(missing_ok=True)
         return cls(journal)
 
     def stage(self, snapshot: str, options: dict[str, Any], progress: Callable[[Progress], object]) -> Staged:
@@ -90,7 +100,7 @@ class LocalMember:
         if not self._has_data():
             # DC/OS takes a master with a data directory for one that has joined.
             find_platform(setup).forbid_new_cluster(setup)
-        _core.discard_side(self._data_dir, journal.side_name)
+        _core.discard_side(str(side_root(journal.setup)), journal.side_name)
         report = restore(
             snapshot,
             data_dir=journal.side_dir,
@@ -190,7 +200,7 @@ class LocalMember:
         journal = self.journal
         if journal.staged is None or journal.before is None:
             return
-        if self.needs_exchange() and (self.service.is_started() or _core.find_users(self._data_dir)):
+        if self.needs_exchange() and (self.service.is_started() or self.service.list_users()):
             self.stop(pause, timeout)
         if self._has_wrong_member():
             find_platform(journal.setup).forbid_new_cluster(journal.setup)
@@ -199,7 +209,7 @@ class LocalMember:
                 # etcd has made other data in between, or a lone WAL was packed. An undo brings that back.
                 self._update(before=replace(journal.before, inode=inode, cluster_id=None, committed=0))
             wanted = journal.before.inode if journal.is_reversed else journal.staged.inode
-            _core.place_member(self._data_dir, journal.side_name, wanted)
+            place_member(journal.setup, journal.side_name, wanted)
         if users := _core.find_users(str(journal.side_dir)):
             raise RecoveryError(f"{', '.join(users)} has opened the replaced database in {journal.side_dir}; stop it")
         separate_wal.unpack(journal.setup)
@@ -283,7 +293,7 @@ class LocalMember:
 
     def _remove_staged(self) -> None:
         journal = self.journal
-        _core.discard_side(self._data_dir, journal.side_name)
+        _core.discard_side(str(side_root(journal.setup)), journal.side_name)
         if not journal.had_data_dir:
             with suppress(OSError):  # etcd has used it since
                 journal.setup.data_dir.rmdir()

@@ -99,7 +99,8 @@ class Run:
         recovery, is_undo = self.recovery, outcome == "undone"
         lost = loss.count_kept(recovery, surveys, is_undo=is_undo)
         is_more = lost != loss.count_planned(recovery, self.planned, is_undo=is_undo)
-        place = f"DATA_DIR/{SIDE_PREFIX}{recovery.id}"
+        root = next((survey.setup.keep_dir for survey in surveys.values()), None) or "DATA_DIR"
+        place = f"{root}/{SIDE_PREFIX}{recovery.id}"
         dropped = [f"the cluster has lost {lost.describe()}, which only the data in {place} has"]
         return RecoveryReport(
             id=recovery.id,

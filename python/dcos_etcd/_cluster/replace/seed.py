@@ -11,6 +11,7 @@ from dcos_etcd._cluster.examine.survey import list_members, request_status
 from dcos_etcd._commands.backup import backup
 from dcos_etcd._machine.data_dir import nearest_dir, read_data
 from dcos_etcd._machine.discovery.access import current_tls
+from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Member
 
@@ -40,5 +41,6 @@ def take_seed(
         raise RecoveryError("its log or its list of members has changed while it was read")
     with tempfile.TemporaryDirectory(prefix=".seed-", dir=nearest_dir(setup.data_dir)) as directory:
         path = Path(directory, "seed.db")
-        backup(path, endpoints=setup.client_url, tls=current_tls(setup.tls), user=user, progress=progress)
+        reached = find_platform(setup).connect(setup)
+        backup(path, endpoints=reached.client_url, tls=current_tls(reached.tls), user=user, progress=progress)
         return Seed(index=index, term=term, members=members), path.open("rb")

@@ -11,7 +11,8 @@ from dcos_etcd._cluster.examine.survey import local_access, request_status
 from dcos_etcd._cluster.replace import calls
 from dcos_etcd._cluster.replace.seed import Seed
 from dcos_etcd._machine import member_files, separate_wal
-from dcos_etcd._machine.journal import SIDE_PREFIX, read_journal, write_journal
+from dcos_etcd._machine.hosting import locate
+from dcos_etcd._machine.journal import SIDE_PREFIX, place_member, read_journal, side_root, write_journal
 from dcos_etcd._machine.platforms.registry import find_platform, find_service
 from dcos_etcd._machine.replacement import PATH, Replacement, read_replacement, write_replacement
 from dcos_etcd._machine.service import halt
@@ -98,13 +99,13 @@ class Steps:
         """Put the WAL of a listed learner in the place of the data, which is kept."""
         snapshot = self._find_snapshot() if seed else ""
         journal, setup = self._journal(), self._setup
-        data_dir = str(setup.data_dir)
+        data_dir, root = str(setup.data_dir), side_root(setup)
         if journal.member_id != member_id or journal.state == "staging":
             if journal.state == "staging":
-                _core.discard_side(data_dir, journal.side_name)
+                _core.discard_side(str(root), journal.side_name)
             side_name = f"{SIDE_PREFIX}{_core.now_stamp()}-{member_id}"
             journal = self._update(state="staging", member_id=member_id, side_name=side_name, inode=None)
-            side_dir, ids = str(setup.data_dir / side_name), (int(journal.cluster_id, 16), int(member_id, 16))
+            side_dir, ids = str(root / side_name), (int(journal.cluster_id, 16), int(member_id, 16))
             find_platform(setup).forbid_new_cluster(setup)
             start = None
             if seed is not None:
@@ -114,15 +115,15 @@ class Steps:
                 start = (snapshot, seed.index, seed.term, listed)
             _core.stage_join(side_dir, cluster_id=ids[0], member_id=ids[1], owner=setup.owner, seed=start)
             has_data = _core.member_inode(data_dir) is not None or separate_wal.measure(setup) > 0
-            kept = journal.kept or (setup.data_dir / side_name if has_data else None)
+            kept = journal.kept or (root / side_name if has_data else None)
             journal = self._update(state="staged", inode=_core.member_inode(side_dir), kept=kept)
         if journal.state == "staged":
             self.on_halt()
             separate_wal.pack(setup)
-            _core.place_member(data_dir, journal.side_name, journal.inode)
+            place_member(setup, journal.side_name, journal.inode)
             separate_wal.unpack(setup)
-            if _core.member_inode(str(setup.data_dir / journal.side_name)) is None:
-                _core.discard_side(data_dir, journal.side_name)
+            if _core.member_inode(str(root / journal.side_name)) is None:
+                _core.discard_side(str(root), journal.side_name)
             find_platform(setup).describe_cluster(setup, initial_cluster, "existing")
             self._update(state="placed")
 
@@ -132,7 +133,9 @@ class Steps:
     def on_probe(self) -> calls.ExplainedStartup:
         """Return the answer of etcd, and the gravest line of its log if it has none."""
         status = request_status(self._setup, self._user)
-        cause = None if status.answers else find_platform(self._setup).read_log(self._setup, PATH.stat().st_mtime)
+        cause = (
+            None if status.answers else find_platform(self._setup).read_log(self._setup, locate(PATH).stat().st_mtime)
+        )
         has_failed = not status.answers and self._service.has_failed()
         return calls.ExplainedStartup(status=status, has_failed=has_failed, cause=cause)
 

@@ -51,7 +51,7 @@ def find_contained(directory: Path | None = None) -> MemberSetup | None:
         return describe(Machine(_find_root(pid)), running, "container", f"the process {pid}")
     if directory is None and not has_variables:
         return None
-    return describe(host, _add_stored(settings), "container", source)
+    return describe(host, add_stored(settings), "container", source)
 
 
 def _working_dir() -> str:
@@ -99,9 +99,10 @@ def _find_root(pid: int) -> Path:
     return root
 
 
-def _add_stored(settings: Settings) -> Settings:
+def add_stored(settings: Settings) -> Settings:
     """Take the name and the URLs that no variable gives from the data."""
-    directory = Path(settings.launch.absolute(settings["data-dir"]))
+    inner = settings.launch.absolute(settings["data-dir"])
+    directory = Path(settings.launch.host_path(inner) or inner)
     with suppress(EtcdError, OSError):
         data = data_dir.read_data(directory)
         own = next((one for one in data.members_at_start if one.id == data.member_id), None)

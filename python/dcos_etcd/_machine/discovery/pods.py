@@ -159,13 +159,13 @@ def _read_manifest(machine: Machine, directory: str, name: str) -> list[MemberSe
 def _to_launch(pod: dict[str, Any] | None, container: object) -> Launch:
     variables: dict[str, str] = {}
     for entry in dig_list(container, "env"):
-        value = UNKNOWN if dig(entry, "valueFrom") else _expand(dig(entry, "value") or "", variables)
+        value = UNKNOWN if dig(entry, "valueFrom") else expand(dig(entry, "value") or "", variables)
         variables[str(dig(entry, "name"))] = value
     volumes = {str(dig(one, "name")): dig(one, "hostPath", "path") for one in dig_list(pod, "spec", "volumes")}
     mounts = {}
     for mount in dig_list(container, "volumeMounts"):
         outer = volumes.get(str(dig(mount, "name")))
-        below = dig(mount, "subPath") or _expand(dig(mount, "subPathExpr") or "", variables)
+        below = dig(mount, "subPath") or expand(dig(mount, "subPathExpr") or "", variables)
         mounts[posixpath.normpath(str(dig(mount, "mountPath")))] = f"{outer}/{below}" if outer else ""
 
     def identity(key: str) -> str:
@@ -173,7 +173,7 @@ def _to_launch(pod: dict[str, Any] | None, container: object) -> Launch:
         return next((str(number) for number in numbers if number is not None), "")
 
     return Launch(
-        words=tuple(_expand(word, variables) for word in dig_list(container, "command") + dig_list(container, "args")),
+        words=tuple(expand(word, variables) for word in dig_list(container, "command") + dig_list(container, "args")),
         variables=variables,
         directory=str(dig(container, "workingDir") or "/"),
         mounts=mounts,
@@ -185,7 +185,7 @@ def _to_launch(pod: dict[str, Any] | None, container: object) -> Launch:
     )
 
 
-def _expand(text: object, variables: dict[str, str]) -> str:
+def expand(text: object, variables: dict[str, str]) -> str:
     """Replace `$(NAME)`. The kubelet leaves an unknown name as it is."""
     return re.sub(
         r"\$\$|\$\(([^)]*)\)", lambda one: "$" if one[1] is None else variables.get(one[1], one[0]), str(text)

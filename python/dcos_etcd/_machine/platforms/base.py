@@ -138,10 +138,21 @@ class Platform:
     default_dirs: tuple[str, ...] = ("/var/lib/etcd",)
     """Where its data usually is, at most one level further down."""
 
+    is_hosted = False
+    """True if the operator's machine stops and starts the members, which may have no address while they are stopped."""
+
     restarts_kubelet = False
     """True if a start of etcd through `service` also restarts the kubelet of the machine."""
 
     # Examining the member of this machine
+
+    def connect(self, setup: MemberSetup) -> MemberSetup:
+        """Return the member with the client URL and the certificates with which this process reaches it now."""
+        return setup
+
+    def shares_network(self) -> bool:
+        """Return whether this process connects from the member's address, which peers check against its certificate."""
+        return True
 
     def uses_data_dir(self, setup: MemberSetup) -> bool:
         """Return whether an etcd that answers at the member's URL can be the one with its data directory."""

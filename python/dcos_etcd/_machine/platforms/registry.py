@@ -13,9 +13,11 @@ if TYPE_CHECKING:
 _PLATFORMS = {
     "container": "container.Container",
     "dcos": "dcos.Dcos",
+    "docker": "hosted.Hosted",
     "k3s": "rancher.K3s",
     "kubeadm": "kubeadm.Kubeadm",
     "rke2": "rancher.Rke2",
+    "statefulset": "hosted.Hosted",
     "systemd": "systemd.Systemd",
     "": "systemd.Systemd",  # the controls of an agent that sends no kind
 }

@@ -1,0 +1,178 @@
+"""Describes the member of the container next to which this agent runs."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from itertools import dropwhile
+from pathlib import Path
+
+from dcos_etcd._machine.data_dir import nearest_dir
+from dcos_etcd._machine.discovery.container import add_stored
+from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
+from dcos_etcd._machine.discovery.machine import Machine
+from dcos_etcd._machine.discovery.member import describe
+from dcos_etcd._machine.discovery.pods import expand
+from dcos_etcd._machine.discovery.settings import PEER_URLS, Settings, read_settings
+from dcos_etcd._machine.discovery.wrappers import find_etcd, is_etcd
+from dcos_etcd._machine.hosting import Container, Mount
+from dcos_etcd._machine.system import is_loopback, url_hosts
+from dcos_etcd.exceptions import DiscoveryError
+from dcos_etcd.models import MemberSetup
+
+_STATE_NAME = ".dcos-etcd"
+_BITNAMI_DEFAULTS = {"ETCD_DATA_DIR": "/bitnami/etcd/data", "ETCD_LISTEN_CLIENT_URLS": "http://0.0.0.0:2379"}
+"""What the scripts of Bitnami's image set, unless the container does."""
+_BITNAMI_CONFIG = "/opt/bitnami/etcd/conf/etcd.yaml"
+_MACHINE = Machine(Path("/"))
+
+
+def describe_hosted(container: Container) -> MemberSetup:
+    """Return the member with the URL that it has in its own network.
+
+    Raises:
+        DiscoveryError: The container runs no etcd, or its configuration file is not on a volume.
+    """
+    start = _to_launch(container)
+    launch = _find_command(start)
+    settings = add_stored(_read_settings(container, launch or replace(start, words=("etcd",)), is_guess=launch is None))
+    obstacles = [*container.obstacles]
+    if not container.shares_network:
+        urls = [url for url in settings.urls("listen-client-urls") if not all(map(is_loopback, url_hosts([url])))]
+        settings = replace(settings, values=settings.values | {"listen-client-urls": ",".join(urls)})
+        if not urls:
+            obstacles.append(
+                f"{container.label} serves clients only on its loopback; add 0.0.0.0 to listen-client-urls"
+            )
+    setup = describe(_MACHINE, settings, container.kind, container.label)
+    if setup.peer and not container.shares_network:
+        setup = replace(setup, peer=replace(setup.peer, listen_urls=()))
+    volume = _find_volume(container, setup.data_dir)
+    if volume is None or not volume.is_lasting:
+        reason = (
+            f"{container.label} keeps {setup.data_dir} outside of a lasting volume, so its data ends with it; take a "
+            "backup, give it a volume there, and then recover from the backup"
+        )
+        return replace(setup, obstacles=(reason, *obstacles))
+    setup = replace(setup, keep_dir=_choose_keep_dir(setup.data_dir, volume))
+    if os.geteuid() != 0:
+        setup = replace(setup, owner=(os.geteuid(), os.getegid()))
+    obstacles += _check_volume(setup)
+    if launch is None and _is_bitnami(start):
+        obstacles += _check_bitnami(setup, start)
+    return replace(setup, obstacles=(*setup.obstacles, *obstacles))
+
+
+def find_state_dir(setup: MemberSetup) -> Path:
+    return setup.keep_dir or setup.data_dir / _STATE_NAME
+
+
+def find_login(container: Container) -> tuple[str, str] | None:
+    """Return the user with which the start script of Bitnami's image has enabled authentication."""
+    launch = _to_launch(container)
+    password = launch.variables.get("ETCD_ROOT_PASSWORD")
+    if (file := launch.variables.get("ETCD_ROOT_PASSWORD_FILE")) and (path := launch.host_path(file)):
+        password = (_MACHINE.read(path) or "").rstrip("\n")
+    return ("root", password) if password else None
+
+
+def _to_launch(container: Container) -> Launch:
+    is_pod = container.kind == "statefulset"
+    variables = dict(os.environ) if is_pod else {}
+    for assignment in container.variables:
+        name, _, value = assignment.partition("=")
+        variables[name] = expand(value, variables) if is_pod else value
+    launch = Launch(
+        words=tuple(expand(word, variables) if is_pod else word for word in container.words),
+        variables=variables,
+        directory=container.directory,
+        mounts={mount.path: mount.seen_at for mount in container.mounts},
+        in_container=True,
+        image=container.image,
+    )
+    if not _is_bitnami(launch):
+        return launch
+    config = launch.host_path(_BITNAMI_CONFIG)
+    defaults = _BITNAMI_DEFAULTS | ({"ETCD_CONFIG_FILE": _BITNAMI_CONFIG} if config and _MACHINE.exists(config) else {})
+    return replace(launch, variables=defaults | variables)
+
+
+def _is_bitnami(launch: Launch) -> bool:
+    """A pod shows neither the command nor the variables of its image."""
+    has_scripts = any(word.startswith("/opt/bitnami/") for word in launch.words)
+    has_volume = any(path.startswith("/bitnami/etcd") for path in launch.mounts)
+    return has_scripts or "BITNAMI_DEBUG" in launch.variables or (has_volume and not launch.words)
+
+
+def _find_command(start: Launch) -> Launch | None:
+    """Return how etcd is started, or `None` if only a script in the image has its flags."""
+    if start.words and start.words[0].startswith("-"):  # the arguments for the entrypoint of the image
+        return replace(start, words=("etcd", *start.words))
+    # Entrypoints such as tini run their arguments.
+    words = tuple(dropwhile(lambda word: not is_etcd(word), start.words))
+    return find_etcd(_MACHINE, start) or (replace(start, words=words) if words else None)
+
+
+def _read_settings(container: Container, launch: Launch, *, is_guess: bool) -> Settings:
+    """Leave to the data what only a script computes."""
+    settings = read_settings(_MACHINE, launch)
+    values = dict(settings.values)
+    if UNKNOWN in settings["data-dir"] or (is_guess and "data-dir" not in values):
+        found = list(_list_data(container))
+        if len(found) != 1:
+            raise DiscoveryError(
+                f"{container.label} has no etcd command that names a data directory, and its volumes have "
+                f"{len(found) or 'no'} such directories; if it runs etcd, set ETCD_DATA_DIR in it"
+            )
+        values["data-dir"] = found[0]
+    if is_guess or UNKNOWN in settings["listen-client-urls"]:
+        known = [url for url in values.get("listen-client-urls", "").split(",") if url and UNKNOWN not in url]
+        values["listen-client-urls"] = ",".join(known) or f"http{'s' if settings['cert-file'] else ''}://0.0.0.0:2379"
+    computed = [name for name in ("name", PEER_URLS) if UNKNOWN in settings[name]]
+    stored = add_stored(replace(settings, values={"data-dir": values.get("data-dir") or settings["data-dir"]})).values
+    return replace(settings, values=values | {name: stored[name] for name in computed if stored.get(name)})
+
+
+def _list_data(container: Container) -> Iterator[str]:
+    for mount in container.mounts:
+        with suppress(OSError):
+            top = Path(mount.seen_at)
+            for place in [top] if (top / "member").exists() else sorted(top.iterdir()):
+                if os.path.exists(place / "member/snap"):  # noqa: PTH110 - never raises
+                    yield str(Path(mount.path) / place.relative_to(top))
+
+
+def _find_volume(container: Container, data_dir: Path) -> Mount | None:
+    mounts = [mount for mount in container.mounts if data_dir.is_relative_to(mount.seen_at)]
+    return max(mounts, key=lambda mount: len(mount.seen_at), default=None)
+
+
+def _choose_keep_dir(data_dir: Path, volume: Mount) -> Path | None:
+    """Return a place beside the data directory, because start scripts delete that directory with all that is in it."""
+    beside = data_dir.parent / _STATE_NAME / data_dir.name
+    is_inside = data_dir == Path(volume.seen_at) or os.path.exists(data_dir / _STATE_NAME)  # noqa: PTH110 - never raises
+    with suppress(OSError):
+        return beside if not is_inside and os.access(nearest_dir(beside), os.W_OK) else None
+    return None
+
+
+def _check_volume(setup: MemberSetup) -> Iterator[str]:
+    with suppress(OSError):
+        for path in dict.fromkeys((nearest_dir(setup.data_dir), nearest_dir(setup.data_dir / "member"))):
+            if not os.access(path, os.W_OK):
+                yield f"the user {os.geteuid()} of {setup.source} can't write {path}; give it to that user"
+
+
+def _check_bitnami(setup: MemberSetup, launch: Launch) -> Iterator[str]:
+    if launch.variables.get("ETCD_DISASTER_RECOVERY", "").lower() in ("1", "yes", "true"):
+        yield (
+            f"{setup.source} has ETCD_DISASTER_RECOVERY, with which its start script deletes restored data; turn it off "
+            "(in the chart: disasterRecovery.enabled=false)"
+        )
+    if setup.keep_dir is None:
+        yield (
+            f"the start script of {setup.source} can delete all of {setup.data_dir}, and its volume has no other place "
+            f"for the old data; mount a volume that its user can write at {setup.data_dir.parent}"
+        )

@@ -1,0 +1,139 @@
+"""An etcd in a Docker container or a pod of a StatefulSet, which the coordinator stops and starts for its agent."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from dcos_etcd import _core
+from dcos_etcd._machine import hosting, server_log
+from dcos_etcd._machine.platforms.base import Controls, Platform, ServiceState, Ssh
+from dcos_etcd._machine.service import MAX_RESTARTS, Service
+from dcos_etcd.models import MemberSetup, Tls
+
+_BLOCK_SIZE = 4 << 20
+
+
+class Hosted(Platform):
+    """The member next to the agent's own container."""
+
+    is_driven = True
+    is_hosted = True
+    ssh: Ssh = "none"
+    default_dirs = ()
+
+    def connect(self, setup: MemberSetup) -> MemberSetup:
+        url, tls = urlsplit(setup.client_url), setup.tls
+        if url.scheme == "https" and (given := hosting.current().container.certificates):
+            own = tls or Tls()
+            cert, key = (_to_file(given.cert), _to_file(given.key or "")) if given.cert else (own.cert, own.key)
+            cacert = _to_file(given.cacert) if given.cacert else own.cacert
+            tls = Tls(cacert=cacert, cert=cert, key=key, server_name=given.server_name or own.server_name)
+        if self.shares_network():
+            return replace(setup, tls=tls)
+        # A container can get another address at each start. Without one, the agent's own loopback refuses at once.
+        address = hosting.current().control("state").address or "127.0.0.1"
+        if url.scheme == "https" and tls:
+            tls = replace(tls, server_name=tls.server_name or url.hostname)
+        return replace(setup, client_url=f"{url.scheme}://{address}:{url.port}", tls=tls)
+
+    def shares_network(self) -> bool:
+        return hosting.current().container.shares_network
+
+    def read_state(self, setup: MemberSetup, root: Path) -> ServiceState:
+        state = hosting.current().control("state")
+        return ServiceState(state.name, f"{setup.source} is {state.text}")
+
+    def read_log(self, setup: MemberSetup, since: float) -> str | None:
+        return server_log.find_cause(hosting.current().control("log").log)
+
+    def read_controls(self, setup: MemberSetup, *, has_failed: bool = False) -> Controls:
+        container = hosting.current().container
+        return replace(super().read_controls(setup), start=container.start, stop=container.stop, log=container.log)
+
+    def service(self, setup: MemberSetup) -> Service:
+        return _Container(setup)
+
+    def reach(self) -> str:
+        return "It may still be starting, or wait for the other members."
+
+
+@cache
+def _to_file(content: str) -> str:
+    """Return the path of a file that exists only in the memory of this process."""
+    descriptor = os.memfd_create("certificate")
+    os.write(descriptor, content.encode())
+    return f"/proc/self/fd/{descriptor}"
+
+
+class _Container:
+    """A container has no dependents. Its clients connect again by themselves."""
+
+    def __init__(self, setup: MemberSetup) -> None:
+        self._setup, self._control = setup, hosting.current().control
+        self._first_restarts: int | None = None
+
+    def obstacles(self) -> list[str]:
+        mark = hosting.current().container.mark
+        if not (mark and _contains(self._setup.data_dir / "member/snap/db", mark.encode())):
+            return []
+        reason = (
+            f"{self._setup.source} runs the etcd of the API server that kubectl uses, so nothing could start it again; "
+            "restore its volumes on their nodes with 'dcos-etcdctl restore'"
+        )
+        return [reason]
+
+    def is_started(self) -> bool:
+        return self._control("state").name == "active"
+
+    def list_users(self) -> list[str]:
+        """The processes of another container are not visible, but their locks are."""
+        setup = self._setup
+        holder = _core.find_lock_holder(str(setup.data_dir), wal_dir=str(setup.wal_dir) if setup.wal_dir else None)
+        return [holder] if holder else []
+
+    def has_failed(self) -> bool:
+        state = self._control("state")
+        if self._first_restarts is None or state.restarts < self._first_restarts:
+            self._first_restarts = state.restarts
+        return state.name == "failed" or state.restarts - self._first_restarts > MAX_RESTARTS
+
+    def stop(self) -> None:
+        self._control("stop")
+
+    def start(self) -> None:
+        self._control("start")
+
+    def dependents(self) -> tuple[str, ...]:
+        return ()
+
+    def parked(self) -> tuple[str, ...]:
+        return ()
+
+    def stopped_dependents(self, expected: Collection[str]) -> tuple[str, ...]:
+        return ()
+
+    def stop_dependents(self, names: Collection[str]) -> None:
+        pass
+
+    def are_stopping(self, names: Collection[str]) -> bool:
+        return False
+
+    def start_dependents(self, names: Iterable[str]) -> None:
+        pass
+
+
+@cache
+def _contains(path: Path, text: bytes) -> bool:
+    with suppress(OSError), path.open("rb") as file:
+        end = b""
+        while block := file.read(_BLOCK_SIZE):
+            if text in end + block:
+                return True
+            end = block[-len(text) :]
+    return False
