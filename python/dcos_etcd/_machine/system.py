@@ -230,12 +230,15 @@ def find_group(root: Path, group: str) -> int | None:
 
 
 def _find_line(path: Path, name_or_id: str) -> list[str] | None:
-    """Return the fields of a user in `passwd`, or of a group in `group`."""
     try:
-        lines = path.read_text(encoding="utf-8", errors="surrogateescape").splitlines()
+        return find_entry(path.read_text(encoding="utf-8", errors="surrogateescape"), name_or_id)
     except FileNotFoundError:
         return None
-    entries = ([*line.split(":"), "", "", ""] for line in lines)
+
+
+def find_entry(text: str, name_or_id: str) -> list[str] | None:
+    """Return the fields of a user in the text of `passwd`, or of a group in that of `group`."""
+    entries = ([*line.split(":"), "", "", ""] for line in text.splitlines())
     return next((one for one in entries if name_or_id in (one[0], one[2]) and one[2].isdecimal()), None)
 
 

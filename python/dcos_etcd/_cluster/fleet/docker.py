@@ -1,0 +1,165 @@
+"""Reaches members through `docker`. Each agent is a container with the volumes, the network and the user of etcd."""
+
+from __future__ import annotations
+
+import io
+import posixpath
+import re
+import tarfile
+import threading
+from collections.abc import Iterator
+from typing import Any
+
+from dcos_etcd._base.output.commands import Command
+from dcos_etcd._base.output.options import option
+from dcos_etcd._cluster.fleet.runtime import LOG_LINES, Runtime, read_error
+from dcos_etcd._machine.hosting import Container, ContainerState, Mount
+from dcos_etcd._machine.system import find_entry
+from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
+from dcos_etcd.models import Tls
+
+_NAME = re.compile(r"[a-zA-Z0-9][\w.-]*", re.ASCII)
+_STOPPED = (0, 137, 143)
+"""The exit statuses after `docker stop`."""
+_MANAGERS = {"com.docker.swarm.task.id": "Docker Swarm", "io.kubernetes.pod.name": "the kubelet"}
+"""The labels of the programs that replace a container when it stops."""
+
+
+class Docker(Runtime):
+    """The containers of `--containers`."""
+
+    program = "docker"
+
+    def __init__(self, names: list[str], image: str | None, tls: Tls | None, timeout: float) -> None:
+        super().__init__(image, tls, timeout)
+        if not names or len(set(names)) < len(names) or not all(map(_NAME.fullmatch, names)):
+            raise InvalidArgumentError(f"{option('containers')}: list each container once, as 'docker ps -a' names it")
+        self._names = names
+        self._found: dict[str, dict[str, Any]] = {}
+        self._pulling, self._has_image = threading.Lock(), False
+
+    def list_hosts(self) -> list[str]:
+        return self._names
+
+    def _choice(self) -> list[str]:
+        return ["--containers", ",".join(self._names)]
+
+    def command(self, host: str) -> list[str]:
+        self._found[host] = found = self._inspect(host)
+        if sockets := [mount["Destination"] for mount in found["Mounts"] if mount["Source"].endswith("docker.sock")]:
+            raise RecoveryError(f"it has Docker's socket at {sockets[0]}, which no agent may get; remove this mount")
+        self._pull()
+        limits = found["HostConfig"]
+        flags = [f"--user={self._find_user(found)}", f"--network={_choose_network(found)}"]
+        for flag, key in (("cap-drop", "CapDrop"), ("group-add", "GroupAdd"), ("add-host", "ExtraHosts")):
+            flags += [f"--{flag}={value}" for value in limits.get(key) or ()]
+        if limits.get("UsernsMode"):
+            flags.append(f"--userns={limits['UsernsMode']}")
+        # Docker would log the snapshots that pass through stdout.
+        flags += ["--log-driver=none", "--security-opt=no-new-privileges", "--workdir=/"]
+        return [self.program, "run", "-i", "--rm", f"--volumes-from={found['Id']}", *flags, self.image, "agent"]
+
+    def _inspect(self, host: str) -> dict[str, Any]:
+        try:
+            found: dict[str, Any] = self._query("inspect", "--type=container", "--", host)[0]
+        except RecoveryError as error:
+            service = self._try(
+                "ps", "--all", f"--filter=label=com.docker.compose.service={host}", "--format={{.Names}}"
+            )
+            names = ", ".join(service.stdout.decode(errors="replace").split())
+            hint = f"the Compose service {host} has the containers {names}" if names else "see 'docker ps -a'"
+            raise RecoveryError(f"{error}; {hint}") from None
+        return found
+
+    def _pull(self) -> None:
+        """A pull in `docker run` could outlast the time for the greeting."""
+        with self._pulling:
+            if not self._has_image and self._try("image", "inspect", self.image).returncode != 0:
+                pulled = self._try("pull", "--quiet", self.image)
+                if pulled.returncode != 0:
+                    raise RecoveryError(
+                        f"the image {self.image} can't be pulled ({read_error(pulled)}); load it with 'docker load', "
+                        f"or name another with {option('image')}"
+                    )
+            self._has_image = True
+
+    def _find_user(self, found: dict[str, Any]) -> str:
+        """Return the ids of etcd's user. Its name exists only in its own image."""
+        user, _, group = (found["Config"].get("User") or "0:0").partition(":")
+        if not (user.isdecimal() and group):
+            entry = self._look_up(found, "/etc/passwd", user)
+            user, group = (entry[2], group or entry[3]) if entry else (user, group or "0")
+        if not group.isdecimal() and (entry := self._look_up(found, "/etc/group", group)):
+            group = entry[2]
+        return f"{user}:{group}"
+
+    def _look_up(self, found: dict[str, Any], path: str, name_or_id: str) -> list[str] | None:
+        copied = self._try("cp", "--follow-link", f"{found['Id']}:{path}", "-")
+        if copied.returncode != 0:
+            return None
+        with tarfile.open(fileobj=io.BytesIO(copied.stdout)) as archive:
+            file = archive.extractfile(archive.getmembers()[0])
+            return find_entry(file.read().decode(errors="replace") if file else "", name_or_id)
+
+    def _describe(self, host: str) -> Container:
+        found = self._found[host]
+        config = found["Config"]
+        paths = {posixpath.normpath(mount["Destination"]): mount["Type"] for mount in found["Mounts"]}
+        network = _choose_network(found)
+        return Container(
+            kind="docker",
+            label=f"the container {host}",
+            image=config["Image"],
+            words=(found["Path"], *found["Args"]),
+            variables=(f"HOSTNAME={config['Hostname']}", *(config.get("Env") or ())),
+            directory=config.get("WorkingDir") or "/",
+            mounts=tuple(Mount(path=path, seen_at=path, is_lasting=kind != "tmpfs") for path, kind in paths.items()),
+            shares_network=network == "host" or network.startswith("container:"),
+            start=str(Command(self.program, "unpause" if found["State"].get("Paused") else "start", host)),
+            stop=str(Command(self.program, "stop", host)),
+            log=str(Command(self.program, "logs", host)),
+            obstacles=tuple(_find_obstacles(host, found)),
+        )
+
+    def _read_state(self, host: str) -> ContainerState:
+        found = self._inspect(host)
+        # Compose may have given the name to a container with other volumes than those of the agent.
+        if found["Id"] != self._found[host]["Id"]:
+            raise RecoveryError(f"the container {host} was recreated during this command")
+        state = found["State"]
+        if state["Running"] or state.get("Restarting"):
+            network = (found["NetworkSettings"].get("Networks") or {}).get(_choose_network(found), {})
+            address = network.get("IPAddress", "")
+            return ContainerState(name="active", text=state["Status"], restarts=found["RestartCount"], address=address)
+        if state.get("OOMKilled"):
+            return ContainerState(name="failed", text="stopped, because it ran out of memory")
+        if state["ExitCode"] in _STOPPED:
+            return ContainerState(name="inactive", text="stopped")
+        return ContainerState(
+            name="failed", text=f"stopped with exit status {state['ExitCode']} {state['Error']}".strip()
+        )
+
+    def _read_log(self, host: str) -> str:
+        since = self._inspect(host)["State"]["StartedAt"]
+        done = self._try("logs", f"--since={since}", f"--tail={LOG_LINES}", host)
+        return (done.stdout + done.stderr).decode(errors="replace")
+
+    def _stop(self, host: str) -> None:
+        self._run("stop", self._found[host]["Id"])
+
+    def _start(self, host: str) -> None:
+        self._run("start", self._found[host]["Id"])
+
+
+def _choose_network(found: dict[str, Any]) -> str:
+    mode: str = found["HostConfig"]["NetworkMode"]
+    networks = found["NetworkSettings"].get("Networks") or {}
+    return mode if mode in networks else next(iter(networks), mode)
+
+
+def _find_obstacles(host: str, found: dict[str, Any]) -> Iterator[str]:
+    if found["HostConfig"].get("AutoRemove"):
+        yield f"the container {host} was started with --rm, so a stop deletes it; recreate it without this flag"
+    for label, manager in _MANAGERS.items():
+        if label in (found["Config"].get("Labels") or {}):
+            yield f"{manager} would replace the container {host} at its stop; stop it there, and use 'restore'"

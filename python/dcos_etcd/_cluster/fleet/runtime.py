@@ -1,0 +1,142 @@
+"""What the transports through `docker` and `kubectl` have in common. Their hosts are names of containers or pods."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from abc import ABC, abstractmethod
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from dcos_etcd import _core
+from dcos_etcd._base.output.options import option
+from dcos_etcd._cluster.fleet.session import Greeting
+from dcos_etcd._machine.hosting import Certificates, Container, ContainerState, Verb
+from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
+from dcos_etcd.models import Tls
+
+ENTRYPOINT = ("/usr/bin/python3", "-I", "-m", "dcos_etcd")
+"""As in `deploy/Containerfile`."""
+
+LOG_LINES = 300
+_MAX_LINE_LENGTH = 2000
+TLS_FILES = ("cacert", "cert", "key")
+
+
+class Runtime(ABC):
+    """Starts agents next to the containers of etcd, and controls these containers for them.
+
+    Attributes:
+        login: The user of etcd that the variables of a container have.
+    """
+
+    program: str
+
+    def __init__(self, image: str | None, tls: Tls | None, timeout: float) -> None:
+        self._given_image, self._tls, self.timeout = image, tls, timeout
+        self.image = image or os.environ.get("DCOS_ETCD_IMAGE") or f"localhost/dcos-etcd:{_core.__version__}"
+        if self.image.startswith("-"):
+            raise InvalidArgumentError(f"{option('image')}: {self.image!r} is no name of an image")
+        self._certificates = read_certificates(tls) if tls else None
+        self.login: tuple[str, str] | None = None
+
+    @abstractmethod
+    def list_hosts(self) -> list[str]:
+        """Return the containers or pods that the operator has chosen."""
+
+    @abstractmethod
+    def command(self, host: str) -> list[str]:
+        """Prepare an agent, and return the command whose stdin and stdout lead to it."""
+
+    @abstractmethod
+    def _choice(self) -> list[str]:
+        """Return the flag that chooses the members."""
+
+    @abstractmethod
+    def _describe(self, host: str) -> Container: ...
+
+    @abstractmethod
+    def _read_state(self, host: str) -> ContainerState: ...
+
+    @abstractmethod
+    def _read_log(self, host: str) -> str:
+        """Return the last `LOG_LINES` of etcd's last run."""
+
+    @abstractmethod
+    def _stop(self, host: str) -> None: ...
+
+    @abstractmethod
+    def _start(self, host: str) -> None: ...
+
+    def describe(self, host: str) -> Container:
+        """Return the container as the last `command` has found it."""
+        return replace(self._describe(host), certificates=self._certificates)
+
+    def accept(self, host: str, greeting: Greeting) -> bool:  # noqa: ARG002 - a subclass needs it
+        """Return false if the host needs another agent."""
+        if greeting.hosted is None:
+            raise RecoveryError(f"{self.image} is too old; name version {_core.__version__} with {option('image')}")
+        self.login = self.login or greeting.hosted.login
+        return True
+
+    def control(self, host: str, verb: Verb) -> ContainerState:
+        if verb == "stop":
+            self._stop(host)
+        elif verb == "start":
+            self._start(host)
+        state = self._read_state(host)
+        if verb != "log":
+            return state
+        return replace(state, log=tuple(line[:_MAX_LINE_LENGTH] for line in self._read_log(host).splitlines()))
+
+    def flags(self) -> list[str]:
+        """Return the flags that choose this transport."""
+        given = {"image": self._given_image} | {name: getattr(self._tls, name, None) for name in TLS_FILES}
+        words = (word for name, value in given.items() if value for word in (f"--{name}", os.fspath(value)))
+        return [*self._choice(), *words]
+
+    def is_direct(self, _host: str) -> bool:
+        return False
+
+    def advise(self, _host: str, _status: int | None, _said: str) -> str:
+        return f"{option('image')} must name the image of dcos-etcd {_core.__version__}"
+
+    def _try(self, *words: str) -> subprocess.CompletedProcess[bytes]:
+        try:
+            # In a session of its own, Ctrl-C does not end a stop or a start halfway.
+            return subprocess.run(  # noqa: S603
+                [self.program, *words],
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                timeout=self.timeout,
+                check=False,
+                start_new_session=True,
+            )
+        except subprocess.TimeoutExpired:
+            raise RecoveryError(f"'{self.program} {words[0]}' did not finish within {self.timeout:g} s") from None
+        except OSError as error:
+            raise RecoveryError(f"{self.program} can't be run: {error.strerror}; install it on this machine") from None
+
+    def _run(self, *words: str) -> bytes:
+        done = self._try(*words)
+        if done.returncode != 0:
+            raise RecoveryError(f"'{self.program} {words[0]}' has failed: {read_error(done)}")
+        return done.stdout
+
+    def _query(self, *words: str) -> Any:  # noqa: ANN401 - any JSON value
+        try:
+            return json.loads(self._run(*words))
+        except ValueError:
+            raise RecoveryError(f"'{self.program} {words[0]}' has printed no JSON") from None
+
+
+def read_error(done: subprocess.CompletedProcess[bytes]) -> str:
+    return " ".join(done.stderr.decode(errors="replace").split())[-600:] or f"exit status {done.returncode}"
+
+
+def read_certificates(tls: Tls) -> Certificates:
+    paths = {name: getattr(tls, name) for name in TLS_FILES}
+    texts = {name: _core.decode_text(Path(path).expanduser().read_bytes()) for name, path in paths.items() if path}
+    return Certificates(**texts, server_name=tls.server_name)
