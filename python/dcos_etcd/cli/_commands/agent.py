@@ -1,20 +1,39 @@
 """The hidden command `dcos-etcdctl agent`, which `recover` runs on each member."""
 
 import argparse
+import time
+from contextlib import suppress
+from pathlib import Path
 
-from dcos_etcd._cluster.agent import serve
 from dcos_etcd.cli._output import DONE
 from dcos_etcd.cli._parsing.spec import Spec
 
+_IDLE_TIME = 600
+
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
-    del parser
+    parser.add_argument("--wait", action="store_true", help="keep an ephemeral container alive for its agents")
 
 
 def _run(flags: argparse.Namespace) -> int:
-    del flags
+    if flags.wait:
+        _wait_until_idle()
+        return DONE
+    from dcos_etcd._cluster.agent import serve  # noqa: PLC0415 - a container that only waits should stay small
+
     serve()
     return DONE
+
+
+def _wait_until_idle() -> None:
+    """An ephemeral container can't be removed from its pod, so it must end by itself."""
+    last_use = time.monotonic()
+    while time.monotonic() - last_use < _IDLE_TIME:
+        time.sleep(1)
+        for path in Path("/proc").glob("[0-9]*/cmdline"):
+            with suppress(OSError):
+                if path.read_bytes().endswith(b"\0agent\0"):
+                    last_use = time.monotonic()
 
 
 SPEC = Spec(_add_args, _run, has_repository=False)
