@@ -1,4 +1,4 @@
-"""Diagnoses or restores a whole cluster from one machine, over SSH, undoes a recovery, and replaces one member.
+"""Diagnoses or restores a whole cluster from one machine, undoes a recovery, and replaces one member.
 
     >>> import dcos_etcd
     >>> plan = dcos_etcd.plan_recovery("s3://backups/etcd/", hosts=["m1", "m2", "m3"])  # doctest: +SKIP
@@ -15,6 +15,11 @@ The functions share these arguments:
   a shell.
 * `remote_command`: the command that runs `dcos-etcdctl` as root on a host. By default, it is searched, and run with
   `sudo -n`.
+* `containers`: the names of Docker containers, instead of `hosts`. They are reached with the `docker` of this machine.
+* `statefulset`: `"NAMESPACE/NAME"`, instead of `hosts`. Its pods are reached with the `kubectl` of this machine.
+* `image`: the image of dcos-etcd that runs next to these containers. The default is `$DCOS_ETCD_IMAGE`, or else
+  `localhost/dcos-etcd:VERSION`.
+* `tls`: a client certificate on this machine, if those in the containers lack the role root.
 * `user`: name and password of a user with the role root, if etcd has authentication enabled.
 * `timeout`: the timeout for the stop of etcd, and again for its start. It is a duration, see `dcos_etcd.api`.
 * `progress`: `True` draws a line if stderr is a terminal. A function is called with each `RecoveryProgress`, on the

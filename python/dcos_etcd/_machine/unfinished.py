@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from dcos_etcd._base.output.commands import PROGRAM, Command, Need
+from dcos_etcd._base.output.commands import PROGRAM, Command, Need, hosts_flag
 from dcos_etcd._machine import replacement
 from dcos_etcd._machine.hosting import locate
 from dcos_etcd._machine.journal import PATH, Journal, read_journal
@@ -97,8 +97,8 @@ def recovery_warnings() -> tuple[str, ...]:
 
 
 def _command(action: str, journal: Journal) -> Command:
-    hosts = ",".join(member.host for member in journal.recovery.members)
-    return Command(PROGRAM, "recover", action, "--hosts", hosts, "--id", journal.recovery.id, Need.MEMBERS)
+    hosts = hosts_flag(member.host for member in journal.recovery.members)
+    return Command(PROGRAM, "recover", action, *hosts, "--id", journal.recovery.id, Need.MEMBERS)
 
 
 def _is_other_cluster(diagnosis: Diagnosis, journal: Journal) -> bool:

@@ -1,4 +1,4 @@
-"""The flags and the progress of the commands that reach the members over SSH."""
+"""The flags and the progress of the commands that reach the members through agents."""
 
 import argparse
 import os
@@ -31,11 +31,20 @@ def add_member_flags(parser: argparse.ArgumentParser) -> None:
         default=TIMEOUT,
         help="timeout for the stop of etcd, and again for its start (default 6m)",
     )
+    add_secret("--cacert", metavar="FILE", help="for containers: CA certificate of etcd (default: theirs)")
+    add_secret("--cert", metavar="FILE", help="for containers: client certificate of root (default: theirs)")
+    add_secret("--key", metavar="FILE", help="for containers: private key of --cert")
+    shared.add_container_flags(parser)
 
 
 def read_access(flags: argparse.Namespace) -> dict[str, Any]:
     """Return the arguments that say how the members are reached."""
     access = {name: getattr(flags, name) for name in ("ssh", "remote_command", "timeout")}
+    if containers := shared.read_container_flags(flags):
+        access |= containers | {"tls": shared.read_client_files(flags)}
+    else:
+        given = (name for name in ("cacert", "cert", "key") if hasattr(flags, name))
+        print_warnings(f"--{name} is ignored: the members have their own certificates" for name in given)
     return access | {"hosts": ",".join(flags.hosts) if flags.hosts else None, "user": read_user(flags, os.environ)}
 
 

@@ -125,6 +125,11 @@ def flag(name: str, value: object) -> list[str]:
     return [name] if value is True else [f"{name}={text}"] if text.startswith("-") else [name, text]
 
 
+def hosts_flag(hosts: Iterable[str]) -> list[str]:
+    """Return `--hosts`, unless the flags for `Need.MEMBERS` name the members already."""
+    return [] if {"--containers", "--statefulset"} & {*USER_FLAGS.get().members} else ["--hosts", ",".join(hosts)]
+
+
 def path_word(path: str) -> str:
     """Return a path that can't be taken for a flag."""
     return f"./{path}" if path.startswith("-") else path

@@ -33,6 +33,8 @@ class Adviser(Situation):
 
     def advise(self, step: Step) -> Advice:
         text, place = self._word(step)
+        if self.platform.is_hosted and step.action in ("start", "stop"):
+            place = None
         is_own = step.problem.member in self.controls and step.action not in ("repair", "remove")
         warning = traits_of(step.problem.id).caution if is_own else ""
         if doubt := self._doubt_members(step):
@@ -191,7 +193,7 @@ class Adviser(Situation):
         if member not in self.controls:
             return controls, "Keep a copy of it, in case it has writes that the others lack. "
         note = f"The others may overwrite writes that only this member has: {reason}. "
-        if not controls.start:
+        if not controls.start or self.platform.is_hosted:
             return controls, f"{note}So first copy its data directory. "
         kept = str(controls.data_dir / f"before-start-{_core.now_stamp()}")
         copy = Command("cp", "-a", *map(str, filter(None, (controls.data_dir / "member", controls.wal_dir))), kept)

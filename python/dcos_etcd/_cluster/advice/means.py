@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
-from dcos_etcd._base.output.commands import PROGRAM, Command, Need, is_plain
+from dcos_etcd._base.output.commands import PROGRAM, Command, Need, hosts_flag, is_plain
 from dcos_etcd._cluster.advice.situation import Situation, label
 from dcos_etcd._cluster.judge.copies import Gap
 from dcos_etcd._cluster.judge.evidence import Evidence, Unknown
@@ -48,9 +48,11 @@ class WithAgents:
                 text += f'To give its data to all members instead, see "{self._recovery(member)}". '
                 flags.append("--drop-writes")
         if not self._situation.is_local:
-            others = ",".join(other.host for other in self._verdict.serving if other is not member)
-            flags += ["--host", "NEW_HOST" if member.is_gone else member.host, "--hosts", others]
-        return f"{text}{_PLAN}:\n  {Command(PROGRAM, 'replace-member', member.name, *flags, Need.MEMBERS)}"
+            others = hosts_flag(other.host for other in self._verdict.serving if other is not member)
+            flags += ["--host", "NEW_HOST" if member.is_gone else member.host, *others]
+        return (
+            f"{text}{self._describe_plan()}:\n  {Command(PROGRAM, 'replace-member', member.name, *flags, Need.MEMBERS)}"
+        )
 
     def spread(self, survivor: Evidence, loss: Gap | Unknown | None) -> str:
         text = f"{_KEPT} " if isinstance(loss, Gap) else ""
@@ -69,8 +71,11 @@ class WithAgents:
         return text
 
     def _introduce(self) -> str:
-        plan = "This only prints its plan until you add --yes" if len(self._verdict.members) == 1 else _PLAN
-        return self._obstacles(self._verdict.members) + plan
+        return self._obstacles(self._verdict.members) + self._describe_plan()
+
+    def _describe_plan(self) -> str:
+        needs_ssh = len(self._verdict.members) > 1 and not self._situation.platform.is_hosted
+        return _PLAN if needs_ssh else "This only prints its plan until you add --yes"
 
     def _obstacles(self, members: Iterable[Evidence]) -> str:
         controls = self._situation.controls
@@ -79,7 +84,7 @@ class WithAgents:
 
     def _hosts(self) -> list[str]:
         examined = self._situation.controls
-        flags = ["--hosts", ",".join(member.host for member in examined)]
+        flags = hosts_flag(member.host for member in examined)
         absent = [member for member in self._verdict.members if member not in examined]
         if self._situation.is_local:
             # `recover` finds the others. A member without a name has never started, and its machine may not exist.

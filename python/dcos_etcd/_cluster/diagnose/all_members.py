@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from dcos_etcd._base.output.commands import USER_FLAGS, using
+from dcos_etcd._base.output.commands import USER_FLAGS, hosts_flag, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, to_list, to_seconds
 from dcos_etcd._calls.job import Job
@@ -17,7 +17,7 @@ from dcos_etcd._cluster.diagnose.report import Report, place_finding
 from dcos_etcd._cluster.examine import peers, sources
 from dcos_etcd._cluster.examine.local import Examination
 from dcos_etcd._cluster.fleet import examination, membership
-from dcos_etcd._cluster.fleet.access import TIMEOUT, check_access, check_hosts, planning
+from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
 from dcos_etcd._cluster.fleet.hosts import describe_failures
 from dcos_etcd._cluster.fleet.progress import open_progress
 from dcos_etcd._cluster.fleet.signatures import OTHER_RELEASE
@@ -28,7 +28,7 @@ from dcos_etcd._cluster.judge.steps import can_replace, judge
 from dcos_etcd._machine.system import is_local, url_hosts
 from dcos_etcd._machine.unfinished import WAIT_FOR_REPLACEMENT, put_first
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-from dcos_etcd.models import Finding, RecoveryProgress
+from dcos_etcd.models import Finding, RecoveryProgress, Tls
 from dcos_etcd.models.diagnosis import LATER
 
 if TYPE_CHECKING:
@@ -58,6 +58,10 @@ def diagnose_all_members(
     unit: str | None = None,
     ssh: str | Sequence[str] | None = None,
     remote_command: str | Sequence[str] | None = None,
+    containers: str | Iterable[str] | None = None,
+    statefulset: str | None = None,
+    image: str | None = None,
+    tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     dial_timeout: Duration = DIAL_TIMEOUT,
     command_timeout: Duration = COMMAND_TIMEOUT,
@@ -74,6 +78,10 @@ def diagnose_all_members(
         unit: As in `plan_recovery`.
         ssh: See `dcos_etcd.recovering`.
         remote_command: See `dcos_etcd.recovering`.
+        containers: See `dcos_etcd.recovering`.
+        statefulset: See `dcos_etcd.recovering`.
+        image: See `dcos_etcd.recovering`.
+        tls: See `dcos_etcd.recovering`.
         user: See `dcos_etcd.recovering`.
         dial_timeout: As in `diagnose`.
         command_timeout: As in `diagnose`.
@@ -87,10 +95,12 @@ def diagnose_all_members(
         "command_timeout": to_seconds("command_timeout", command_timeout),
     }
     request = _Request(hosts=check_hosts(hosts), without=to_list(without), unit=unit, timeouts=timeouts)
-    return Job(partial(_diagnose, check_access(ssh, remote_command, user, TIMEOUT), request), open_progress(progress))
+    access = check_access(ssh, remote_command, user, TIMEOUT, Choice(hosts, unit, containers, statefulset, image, tls))
+    return Job(partial(_diagnose, access, request), open_progress(progress))
 
 
 def _diagnose(access: Access, request: _Request, caller: Caller) -> Diagnosis:
+    request = replace(request, hosts=access.choose_hosts(request.hosts))
     with planning(access, caller, request.unit) as fleet:
         return _Cluster(fleet, request).diagnose()
 
@@ -122,7 +132,7 @@ class _Cluster:
             controls={one: self._found[host].controls for host, one in owns.items()},
             here=here,
             is_local=False,
-            again=("--hosts", ",".join(self._request.hosts)) if self._request.hosts else (),
+            again=tuple(hosts_flag(self._request.hosts)) if self._request.hosts else (),
         )
         others = [
             place_finding(finding, owns[host], here) for host, one in self._found.items() for finding in one.findings
@@ -139,6 +149,8 @@ class _Cluster:
 
     def _first_hosts(self) -> list[str]:
         request = self._request
+        if self._fleet.access.runtime:
+            return request.hosts or []
         setup, data = membership.find_own_member(request.unit)
         self._here = setup.peer_urls if setup else ()
         if (hosts := request.hosts or membership.find_masters(request.without)) is not None:

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd._base.output.commands import PROGRAM, Command, UserFlags, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import check_pair, to_list, to_seconds
 from dcos_etcd._cluster.fleet.hosts import Access, Fleet
+from dcos_etcd._cluster.fleet.runtime import Runtime
 from dcos_etcd._cluster.fleet.transport import Transport, check_host, split_command
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
+from dcos_etcd.models import Tls
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterable, Sequence
@@ -21,6 +23,17 @@ if TYPE_CHECKING:
 
 # The kubelet waits up to five minutes before it starts a container that has crashed.
 TIMEOUT = 360.0
+
+
+class Choice(NamedTuple):
+    """The arguments that choose the members. `dcos_etcd.recovering` describes them."""
+
+    hosts: str | Iterable[str] | None
+    unit: str | None
+    containers: str | Iterable[str] | None
+    statefulset: str | None
+    image: str | None
+    tls: Tls | None
 
 
 def check_hosts(hosts: str | Iterable[str] | None) -> list[str] | None:
@@ -38,9 +51,29 @@ def check_access(
     remote_command: str | Sequence[str] | None,
     user: tuple[str, str] | None,
     timeout: Duration,
+    choice: Choice | None = None,
 ) -> Access:
     transport = Transport(split_command("ssh", ssh), split_command("remote_command", remote_command))
-    return Access(transport, check_pair("user", user, str, '("name", "password")'), to_seconds("timeout", timeout))
+    login, seconds = check_pair("user", user, str, '("name", "password")'), to_seconds("timeout", timeout)
+    return Access((choice and _choose_runtime(choice, transport, seconds)) or transport, login, seconds)
+
+
+def _choose_runtime(choice: Choice, ssh: Transport, timeout: float) -> Runtime | None:
+    given = [name for name in ("containers", "statefulset") if getattr(choice, name) is not None]
+    if not given:
+        if unused := [name for name in ("image", "tls") if getattr(choice, name)]:
+            raise InvalidArgumentError(f"{option(unused[0])} needs {option('containers')} or {option('statefulset')}")
+        return None
+    others = {"hosts": choice.hosts, "unit": choice.unit, "ssh": ssh.ssh, "remote_command": ssh.remote_command}
+    if conflicts := [*given[1:], *(name for name, value in others.items() if value)]:
+        raise InvalidArgumentError(f"{option(given[0])} cannot be used with {option(conflicts[0])}; leave one out")
+    if choice.statefulset is not None:
+        from dcos_etcd._cluster.fleet.kubectl import Kubectl  # noqa: PLC0415 - slow, and mostly not needed
+
+        return Kubectl(choice.statefulset, choice.image, choice.tls, timeout)
+    from dcos_etcd._cluster.fleet.docker import Docker  # noqa: PLC0415 - slow, and mostly not needed
+
+    return Docker(to_list(choice.containers or ()), choice.image, choice.tls, timeout)
 
 
 @contextmanager

@@ -22,6 +22,7 @@ from dcos_etcd._base.output.commands import (
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls import log
 from dcos_etcd._cluster.fleet import session
+from dcos_etcd._cluster.fleet.runtime import Runtime
 from dcos_etcd._cluster.fleet.transport import SSH_FAILED, is_refusal
 from dcos_etcd._cluster.fleet.wire import (
     CHUNK_SIZE,
@@ -62,9 +63,22 @@ _EXIT_TIME = 2.0
 class Access:
     """How the members are reached. `user` has the password for etcd."""
 
-    transport: Transport
+    transport: Transport | Runtime
     user: tuple[str, str] | None
     timeout: float
+
+    @property
+    def runtime(self) -> Runtime | None:
+        """The transport, if the members are containers."""
+        return self.transport if isinstance(self.transport, Runtime) else None
+
+    @property
+    def login(self) -> tuple[str, str] | None:
+        """The user with which the agents talk to etcd."""
+        return self.user or (self.runtime.login if self.runtime else None)
+
+    def choose_hosts(self, given: list[str] | None) -> list[str] | None:
+        return self.runtime.list_hosts() if self.runtime else given
 
     def flags(self) -> tuple[str, ...]:
         """Return the flags with which another command reaches the members."""
@@ -72,7 +86,8 @@ class Access:
 
     def command(self, action: str, hosts: Iterable[str], without: Iterable[str], recovery_id: str) -> str:
         """Return the command line that continues a recovery."""
-        values = {"--hosts": ",".join(hosts), "--without": ",".join(without), "--user": self.user and self.user[0]}
+        listed = "" if self.runtime else ",".join(hosts)
+        values = {"--hosts": listed, "--without": ",".join(without), "--user": self.user and self.user[0]}
         flags = [word for flag, value in values.items() if value for word in (flag, value)]
         return str(Command(PROGRAM, "recover", action, "--yes", *flags, *self.transport.flags(), "--id", recovery_id))
 
@@ -139,6 +154,11 @@ class Host:
                 return call.read_result(answer["result"], data)
             if "progress" in answer:
                 self.report(self._step, *answer["progress"])
+            if answer.get("call") == "control" and self._access.runtime:
+                try:
+                    self._channel.send({"result": self._access.runtime.control(self.name, answer["verb"])})
+                except RecoveryError as error:
+                    self._channel.send({"error": error.message})
 
     def fetch(self, file: IO[bytes]) -> None:
         """Copy the file that the last call has written."""
@@ -200,13 +220,21 @@ class Host:
         assert process.stdin is not None and process.stdout is not None  # noqa: S101, PT018 - both are pipes
         self._channel = channel = Channel(process.stdout.fileno(), process.stdin.fileno(), _GREETING_TIME)
         self._resources.callback(channel.close)
+        access = self._access
+        container = access.runtime.describe(self.name) if access.runtime else None
         try:
-            greeting = self.call(session.hello, user=self._access.user, timeout=self._access.timeout, level=LEVEL)
+            greeting = self.call(
+                session.hello, user=access.user, timeout=access.timeout, level=LEVEL, container=container
+            )
         except ChannelLostError as error:
             message = self._explain(error, process, errors)
             self.is_lost = process.returncode in (None, SSH_FAILED)
             raise RecoveryError(message) from None
         self.is_lost = self.is_refusing = False
+        if access.runtime and not access.runtime.accept(self.name, greeting):
+            self.close()
+            self._greet()
+            return
         _check_greeting(greeting)
         self.is_current = greeting.level >= REPLACE_LEVEL
         self.can_examine = greeting.level >= EXAMINE_LEVEL
@@ -218,7 +246,15 @@ class Host:
         # Python imports modules from its working directory, which another user may own.
         cwd, pipe = "/" if self._access.transport.is_direct(self.name) else None, subprocess.PIPE
         try:
-            process = subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=errors, bufsize=0, cwd=cwd)  # noqa: S603
+            process = subprocess.Popen(  # noqa: S603
+                command,
+                stdin=pipe,
+                stdout=pipe,
+                stderr=errors,
+                bufsize=0,
+                cwd=cwd,
+                start_new_session=bool(self._access.runtime),
+            )
         except OSError as error:
             raise RecoveryError(
                 f"{command[0]} can't be run: {error.strerror}; install the client of OpenSSH, or name another program "
@@ -242,7 +278,7 @@ class Host:
 def _check_greeting(greeting: session.Greeting) -> None:
     if greeting.protocol != PROTOCOL:
         raise RecoveryError(f"its dcos-etcdctl has another protocol; install version {_core.__version__} there")
-    if not greeting.is_root:
+    if not (greeting.is_root or greeting.hosted):
         raise RecoveryError(f"dcos-etcdctl does not run as root there; begin {option('remote_command')} with 'sudo -n'")
 
 

@@ -15,7 +15,7 @@ from dcos_etcd._calls.arguments import check_salvage, to_list
 from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.rewrite import Rewrite, choose_prefixes
 from dcos_etcd._calls.tasks import make_blocking
-from dcos_etcd._cluster.fleet.access import TIMEOUT, check_access, check_hosts, planning
+from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
 from dcos_etcd._cluster.fleet.membership import find_own_member, refuse_server
 from dcos_etcd._cluster.fleet.progress import open_progress
 from dcos_etcd._cluster.recover import coordinator, loss
@@ -25,6 +25,7 @@ from dcos_etcd._cluster.recover.planning import Request, make_draft
 from dcos_etcd._cluster.recover.run import warn_about_absent
 from dcos_etcd._machine.platforms.base import Controls, Platform, Survivor
 from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import Tls
 from dcos_etcd.models.recovery import RecoveryMember, RecoveryRisk, lost_field, recovery_fields, recovery_table
 from dcos_etcd.models.restore import LeasedKeys, leased_fields
 
@@ -118,7 +119,7 @@ class RecoveryPlan(TabularReport):
 
 
 @make_blocking
-def plan_recovery(
+def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach the members
     path: StrPath | None = None,
     *,
     hosts: str | Iterable[str] | None = None,
@@ -138,6 +139,10 @@ def plan_recovery(
     skip_peer_check: bool = False,
     ssh: str | Sequence[str] | None = None,
     remote_command: str | Sequence[str] | None = None,
+    containers: str | Iterable[str] | None = None,
+    statefulset: str | None = None,
+    image: str | None = None,
+    tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
@@ -165,6 +170,10 @@ def plan_recovery(
         skip_peer_check: Do not check that the members can listen, and can reach each other with their certificates.
         ssh: See `dcos_etcd.recovering`.
         remote_command: See `dcos_etcd.recovering`.
+        containers: See `dcos_etcd.recovering`.
+        statefulset: See `dcos_etcd.recovering`.
+        image: See `dcos_etcd.recovering`.
+        tls: See `dcos_etcd.recovering`.
         user: See `dcos_etcd.recovering`.
         timeout: See `dcos_etcd.recovering`.
         progress: See `dcos_etcd.recovering`.
@@ -195,7 +204,8 @@ def plan_recovery(
         skip_peer_check=skip_peer_check,
         salvage=check_salvage(salvage),
     )
-    return Job(partial(_plan_new, check_access(ssh, remote_command, user, timeout), request), open_progress(progress))
+    access = check_access(ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, tls))
+    return Job(partial(_plan_new, access, request), open_progress(progress))
 
 
 @make_blocking
@@ -207,6 +217,10 @@ def resume_recovery(
     unit: str | None = None,
     ssh: str | Sequence[str] | None = None,
     remote_command: str | Sequence[str] | None = None,
+    containers: str | Iterable[str] | None = None,
+    statefulset: str | None = None,
+    image: str | None = None,
+    tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
@@ -221,7 +235,7 @@ def resume_recovery(
         RecoveryError: A step has failed, or the recovery can only end with the old data, for example because the new
             data had not reached all members.
     """
-    access = check_access(ssh, remote_command, user, timeout)
+    access = check_access(ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, tls))
     plan = _prepare(hosts, without, recovery_id, access, is_undo=False, unit=unit)
     return Job(lambda caller: plan(caller)._work(caller), open_progress(progress))
 
@@ -235,6 +249,10 @@ def undo_recovery(
     unit: str | None = None,
     ssh: str | Sequence[str] | None = None,
     remote_command: str | Sequence[str] | None = None,
+    containers: str | Iterable[str] | None = None,
+    statefulset: str | None = None,
+    image: str | None = None,
+    tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
@@ -246,7 +264,7 @@ def undo_recovery(
     Raises:
         RecoveryError: A step has failed, or the old data was deleted.
     """
-    access = check_access(ssh, remote_command, user, timeout)
+    access = check_access(ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, tls))
     plan = _prepare(hosts, without, recovery_id, access, is_undo=True, unit=unit)
     return Job(lambda caller: plan(caller)._work(caller), open_progress(progress))
 
@@ -260,6 +278,10 @@ def plan_undo(
     unit: str | None = None,
     ssh: str | Sequence[str] | None = None,
     remote_command: str | Sequence[str] | None = None,
+    containers: str | Iterable[str] | None = None,
+    statefulset: str | None = None,
+    image: str | None = None,
+    tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
@@ -269,7 +291,7 @@ def plan_undo(
     Raises:
         RecoveryError: A host can't be reached, or the old data was deleted.
     """
-    access = check_access(ssh, remote_command, user, timeout)
+    access = check_access(ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, tls))
     return Job(_prepare(hosts, without, recovery_id, access, is_undo=True, unit=unit), open_progress(progress))
 
 
@@ -282,6 +304,10 @@ def plan_resume(
     unit: str | None = None,
     ssh: str | Sequence[str] | None = None,
     remote_command: str | Sequence[str] | None = None,
+    containers: str | Iterable[str] | None = None,
+    statefulset: str | None = None,
+    image: str | None = None,
+    tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
@@ -291,7 +317,7 @@ def plan_resume(
     Raises:
         RecoveryError: A host can't be reached, or the recovery can only end with the old data.
     """
-    access = check_access(ssh, remote_command, user, timeout)
+    access = check_access(ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, tls))
     return Job(_prepare(hosts, without, recovery_id, access, is_undo=False, unit=unit), open_progress(progress))
 
 
@@ -304,6 +330,7 @@ def _write_steps(request: Request, platform: Platform, controls: Controls) -> st
 
 
 def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
+    request = replace(request, hosts=access.choose_hosts(request.hosts))
     if request.hosts is None:
         refuse_server(find_own_member(request.unit)[0], partial(_write_steps, request))
     with planning(access, caller, request.unit) as fleet:
@@ -337,7 +364,7 @@ def _prepare(
 
     def plan(caller: Caller) -> RecoveryPlan:
         with planning(access, caller) as fleet:
-            pending = find_pending(fleet, listed, skipped, recovery_id, unit, is_undo=is_undo)
+            pending = find_pending(fleet, access.choose_hosts(listed), skipped, recovery_id, unit, is_undo=is_undo)
         work, warnings = partial(coordinator.go_on, access, pending), [*pending.warnings]
         warnings += [pending.describe_released()] * bool(pending.released) + warn_about_absent(pending.absent)
         action: Literal["resume", "undo"] = "resume" if pending.is_forward else "undo"

@@ -101,7 +101,7 @@ class _Planner:
         self._surveys: dict[str, Survey] = {}
         self._warnings: list[str] = []
         self._known_names: set[str] = {*(request.hosts or ())}
-        self._masters = membership.find_masters(request.without)
+        self._masters = None if fleet.access.runtime else membership.find_masters(request.without)
 
     def plan(self) -> Draft:
         request = self._request
@@ -242,7 +242,7 @@ class _Planner:
 
         request = self._request
         path = request.path or ""
-        options = {"user": self._fleet.access.user, "changes": request.changes, **request.choice}
+        options = {"user": self._fleet.access.login, "changes": request.changes, **request.choice}
         return run_task(export_snapshot(path, self._file, progress=report, **options))
 
     def _find_survivor(self, name: str, *, has_hosts: bool) -> str:
@@ -386,7 +386,7 @@ class _Planner:
                     f"not enough free space in {setup.data_dir}: the new data needs {format_size(needed)} next to the "
                     f"old data, and {format_size(survey.free_space)} are free; free some space or enlarge the volume"
                 )
-            elif export.auth_enabled and self._fleet.access.user is None and not has_name:
+            elif export.auth_enabled and self._fleet.access.login is None and not has_name:
                 failures[host] = (
                     f"the result could not be checked, because {status.error if status.denied else 'etcd needs a user'}"
                     f"; give {option('user')} with the role root, or restore with {switch('disable_auth')}"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -12,7 +12,7 @@ from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.plans import apply_at_once
 from dcos_etcd._calls.tasks import make_blocking
-from dcos_etcd._cluster.fleet.access import TIMEOUT, check_access, check_hosts, planning
+from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
 from dcos_etcd._cluster.fleet.membership import find_own_member
 from dcos_etcd._cluster.fleet.progress import open_progress
 from dcos_etcd._cluster.fleet.transport import check_host
@@ -20,6 +20,7 @@ from dcos_etcd._cluster.replace import checks
 from dcos_etcd._cluster.replace.finding import Finder, Request, refuse_managed
 from dcos_etcd._cluster.replace.run import carry_out
 from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import Tls
 from dcos_etcd.models.recovery import RecoveryMember, RecoveryRisk, ReplacementReport, recovery_table
 
 if TYPE_CHECKING:
@@ -99,6 +100,10 @@ def plan_replacement(
     skip_peer_check: bool = False,
     ssh: str | Sequence[str] | None = None,
     remote_command: str | Sequence[str] | None = None,
+    containers: str | Iterable[str] | None = None,
+    statefulset: str | None = None,
+    image: str | None = None,
+    tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
@@ -117,6 +122,10 @@ def plan_replacement(
         skip_peer_check: As in `plan_recovery`.
         ssh: See `dcos_etcd.recovering`.
         remote_command: See `dcos_etcd.recovering`.
+        containers: See `dcos_etcd.recovering`.
+        statefulset: See `dcos_etcd.recovering`.
+        image: See `dcos_etcd.recovering`.
+        tls: See `dcos_etcd.recovering`.
         user: See `dcos_etcd.recovering`.
         timeout: The timeout for each step.
         progress: See `dcos_etcd.recovering`.
@@ -136,7 +145,8 @@ def plan_replacement(
         drop_writes=drop_writes,
         skip_peer_check=skip_peer_check,
     )
-    return Job(partial(_plan, check_access(ssh, remote_command, user, timeout), request), open_progress(progress))
+    access = check_access(ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, tls))
+    return Job(partial(_plan, access, request), open_progress(progress))
 
 
 replace_member = apply_at_once(
@@ -151,6 +161,7 @@ replace_member = apply_at_once(
 
 
 def _plan(access: Access, request: Request, caller: Caller) -> ReplacementPlan:
+    request = replace(request, hosts=access.choose_hosts(request.hosts))
     if request.hosts is None:
         refuse_managed(find_own_member(request.unit)[0], request.name)
     with planning(access, caller, request.unit) as fleet:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, etcdctl, using
+from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, etcdctl, hosts_flag, using
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import switch
 from dcos_etcd._cluster.examine.local import to_flags
@@ -80,7 +80,7 @@ def check_writes(request: Request, scene: Scene) -> list[str]:
         return [f"it is unknown whether {name} has writes that the others lack, because {gap.reason}. Its data is kept"]
     if request.drop_writes or gap.is_given_up:
         return [f"writes that only {name} has stay in its old data, and are not in the cluster: {gap.evidence}"]
-    recover = Command(PROGRAM, "recover", "--from-member", scene.host, "--hosts", ",".join(scene.surveys), Need.MEMBERS)
+    recover = Command(PROGRAM, "recover", "--from-member", scene.host, *hosts_flag(scene.surveys), Need.MEMBERS)
     raise RecoveryError(
         f'{name} has writes that the others lack: {gap.evidence}. "{DIAGNOSE}" says which timeline to keep. To give '
         f'its data to all members instead, see the plan of "{recover}". To give up these writes, add '

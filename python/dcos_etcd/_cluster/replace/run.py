@@ -7,7 +7,7 @@ import time
 from dataclasses import replace
 from typing import IO, TYPE_CHECKING, Literal, ParamSpec, TypeVar
 
-from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, UserFlags, using
+from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, UserFlags, hosts_flag, using
 from dcos_etcd._cluster.examine.survey import Status
 from dcos_etcd._cluster.fleet.access import advise_put_back
 from dcos_etcd._cluster.fleet.calls import expect
@@ -247,8 +247,8 @@ class _Run:
             raise _NotYetError(f"the new member does not serve this cluster ({status.error})")
         proof = compare_members(self._fleet, setups, setups)
         if proof.key_space is None:
-            source, hosts = next(iter(self._scene.helpers)), ",".join(self._scene.surveys)
-            way_on = Command(PROGRAM, "recover", "--from-member", source, "--salvage", "--hosts", hosts, Need.MEMBERS)
+            source, hosts = next(iter(self._scene.helpers)), hosts_flag(self._scene.surveys)
+            way_on = Command(PROGRAM, "recover", "--from-member", source, "--salvage", *hosts, Need.MEMBERS)
             failure = (
                 f"{describe_failures(proof.failures)}. If only the hash of the new member differs, the log of the "
                 f'others does not lead to their keys, as after a start without a WAL. Then only "{way_on}" repairs it'

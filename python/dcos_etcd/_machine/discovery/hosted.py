@@ -168,8 +168,8 @@ def _check_volume(setup: MemberSetup) -> Iterator[str]:
 def _check_bitnami(setup: MemberSetup, launch: Launch) -> Iterator[str]:
     if launch.variables.get("ETCD_DISASTER_RECOVERY", "").lower() in ("1", "yes", "true"):
         yield (
-            f"{setup.source} has ETCD_DISASTER_RECOVERY, with which its start script deletes restored data; turn it off "
-            "(in the chart: disasterRecovery.enabled=false)"
+            f"{setup.source} has ETCD_DISASTER_RECOVERY, with which its start script deletes restored data; turn it "
+            "off (in the chart: disasterRecovery.enabled=false)"
         )
     if setup.keep_dir is None:
         yield (

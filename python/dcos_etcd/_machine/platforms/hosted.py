@@ -59,6 +59,9 @@ class Hosted(Platform):
     def service(self, setup: MemberSetup) -> Service:
         return _Container(setup)
 
+    def start(self, controls: Controls, where: str) -> str:
+        return "The kubelet keeps restarting it. To try at once, delete its pod."
+
     def reach(self) -> str:
         return "It may still be starting, or wait for the other members."
 

@@ -46,6 +46,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_hosts_flag(add)
     add("--without", action="append", default=[], metavar="NAME,...", help="members that are gone for good")
     shared.add_transport_flags(add)
+    shared.add_container_flags(parser)
 
 
 def _run(flags: argparse.Namespace) -> int:
@@ -55,6 +56,9 @@ def _run(flags: argparse.Namespace) -> int:
     )
     remote = {"hosts": ",".join(flags.hosts) or None, "without": ",".join(flags.without)}
     remote |= {name: getattr(flags, name) for name in ("unit", "ssh", "remote_command")}
+    if containers := shared.read_container_flags(flags):
+        flags.all_members = True
+        remote |= containers | {"tls": shared.read_client_files(flags)}
     if not flags.all_members and (given := [name for name, value in remote.items() if value]):
         raise UsageError(f"--{given[0].replace('_', '-')} needs --all-members")
     if flags.data_dir and (flags.all_members or flags.expect):

@@ -5,13 +5,14 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
-from typing import Literal, TypeVar
+from typing import Any, Literal, TypeVar
 
 from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._calls import moments, quantities, times
 from dcos_etcd.cli._output import UsageError, print_stderr
 from dcos_etcd.cli._parsing.etcdctl import add_switch
 from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import Tls
 
 T = TypeVar("T")
 
@@ -371,3 +372,23 @@ def add_transport_flags(add: Callable[..., object]) -> None:
     add("--ssh", metavar="COMMAND", help="command to run instead of ssh, such as 'ssh -l core'")
     add("--remote-command", metavar="COMMAND", help="runs this program as root there (default: sudo -n dcos-etcdctl)")
     add("--unit", metavar="NAME", help="systemd unit of etcd, if there are several")
+
+
+def add_container_flags(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument_group("flags for containers").add_argument
+    add("--containers", action="append", metavar="NAME,...", help="Docker containers of the members")
+    add("--statefulset", metavar="NAMESPACE/NAME", help="StatefulSet of the members, which kubectl reaches")
+    add("--image", metavar="IMAGE", help="image of dcos-etcd to run next to them (default: $DCOS_ETCD_IMAGE)")
+
+
+def read_container_flags(flags: argparse.Namespace) -> dict[str, Any]:
+    """Return the arguments for the flags of `add_container_flags` that are given."""
+    containers = ",".join(flags.containers) if flags.containers else None
+    values = {"containers": containers, "statefulset": flags.statefulset, "image": flags.image}
+    return {name: value for name, value in values.items() if value is not None}
+
+
+def read_client_files(flags: argparse.Namespace) -> Tls | None:
+    """Return the certificates for containers. `ETCDCTL_CERT` is usually meant for the etcd of this machine."""
+    files = {name: getattr(flags, name) for name in ("cacert", "cert", "key") if hasattr(flags, name)}
+    return Tls(**files) if files else None
