@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 import os
 import queue
+import socket
 import tempfile
 import threading
 import time
@@ -17,6 +18,7 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
+from urllib.parse import urlsplit
 
 from dcos_etcd import _core
 from dcos_etcd._base.bugs import describe_bug
@@ -34,6 +36,7 @@ from dcos_etcd._cluster.examine.survey import (
     to_log,
 )
 from dcos_etcd._cluster.fleet import calls, examination, session
+from dcos_etcd._cluster.fleet.relay import Relay
 from dcos_etcd._cluster.fleet.wire import (
     CHUNK_SIZE,
     EXAMINE_LEVEL,
@@ -63,7 +66,7 @@ from dcos_etcd._machine.member_files import open_view
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.unfinished import find_unfinished
 from dcos_etcd.exceptions import EtcdError, RecoveryError, SnapshotWarning
-from dcos_etcd.models import HashKv, MemberSetup
+from dcos_etcd.models import HashKv, MemberSetup, Tls
 from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
@@ -101,6 +104,7 @@ class Agent:
         self._user: tuple[str, str] | None = None
         self._timeout = SILENCE
         self._level = 1
+        self._relay: Relay | None = None
 
     def bind_calls(self) -> dict[str, Handler]:
         """Return the handlers by name. mypy checks here that each method fits its call."""
@@ -119,6 +123,7 @@ class Agent:
             calls.probe.bind(self.on_probe),
             calls.explain.bind(self.on_explain),
             calls.prove.bind(self.on_prove),
+            calls.forward.bind(self.on_forward),
             examination.examine.bind(self.on_examine),
             recover_calls.journal.bind(self.on_journal),
             recover_calls.export.bind(self.on_export),
@@ -148,6 +153,9 @@ class Agent:
         threading.Thread(target=self._read, daemon=True).start()
         while (call := self._calls.get()) and not self._is_lost:
             arguments, payload = call
+            if self._relay and arguments.get("call") == "data":
+                self._relay.deliver(arguments, payload)
+                continue
             try:
                 handler = handlers[arguments.pop("call")]
                 result = handler(arguments, payload)
@@ -252,6 +260,16 @@ class Agent:
             found = examiner.run(examiner.ask())
             self._has_examined = True
             return replace(found, unfinished=find_unfinished(found.answers.diagnosis))
+
+    def on_forward(self) -> calls.Forwarding:
+        setup = describe_hosted(hosting.current().container)
+        reached = find_platform(setup).connect(setup)
+        url, tls = urlsplit(reached.client_url), reached.tls or Tls()
+        self._relay = Relay(self._channel, lambda: socket.create_connection((url.hostname, url.port or 0)))
+        certificates = None
+        if url.scheme == "https":
+            certificates = hosting.read_certificates(replace(tls, server_name=tls.server_name or url.hostname))
+        return calls.Forwarding(status=request_status(setup, self._user), certificates=certificates)
 
     def on_reach(self, urls: Sequence[str]) -> bool:
         return peers.probe(None, urls).is_listening

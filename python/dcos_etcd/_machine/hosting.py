@@ -11,9 +11,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
+from dcos_etcd import _core
 from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.models import Tls
 
 Verb = Literal["state", "log", "stop", "start"]
+TLS_FILES = ("cacert", "cert", "key")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -113,3 +116,9 @@ def current() -> Hosting:
 def locate(path: Path) -> Path:
     """Return the place of a journal or a lock. The agent of a container has no lasting files but the volume."""
     return _current.state_dir / path.name if _current and _current.state_dir else path
+
+
+def read_certificates(tls: Tls) -> Certificates:
+    paths = {name: getattr(tls, name) for name in TLS_FILES}
+    texts = {name: _core.decode_text(Path(path).expanduser().read_bytes()) for name, path in paths.items() if path}
+    return Certificates(**texts, server_name=tls.server_name)

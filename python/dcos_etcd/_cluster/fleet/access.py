@@ -28,12 +28,12 @@ TIMEOUT = 360.0
 class Choice(NamedTuple):
     """The arguments that choose the members. `dcos_etcd.recovering` describes them."""
 
-    hosts: str | Iterable[str] | None
-    unit: str | None
-    containers: str | Iterable[str] | None
-    statefulset: str | None
-    image: str | None
-    tls: Tls | None
+    hosts: str | Iterable[str] | None = None
+    unit: str | None = None
+    containers: str | Iterable[str] | None = None
+    statefulset: str | None = None
+    image: str | None = None
+    tls: Tls | None = None
 
 
 def check_hosts(hosts: str | Iterable[str] | None) -> list[str] | None:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from dcos_etcd._cluster.examine.peers import Chains, Peer, Probe
 from dcos_etcd._cluster.examine.survey import Status, Survey
 from dcos_etcd._cluster.fleet.signatures import Call
+from dcos_etcd._machine.hosting import Certificates
 from dcos_etcd.models import HashKv, MemberSetup
 
 
@@ -17,6 +18,14 @@ class Startup:
 
     status: Status
     has_failed: bool
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Forwarding:
+    """The etcd to which an agent relays connections. It has `certificates` only if it uses TLS."""
+
+    status: Status
+    certificates: Certificates | None
 
 
 @Call
@@ -62,3 +71,8 @@ def explain() -> str | None:
 @Call
 def prove(*, revision: int, setup: MemberSetup | None = None) -> HashKv:
     """Return the hash at a revision, or at the newest for 0. `setup` stands in for a journal, and needs level 2."""
+
+
+@Call
+def forward() -> Forwarding:
+    """Pass the messages of `relay.py` on to the member from now on. Needs the agent of a container."""

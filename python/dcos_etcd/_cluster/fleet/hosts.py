@@ -138,14 +138,18 @@ class Host:
             self.close()  # the answer to the last call is still on its way
             raise
 
-    def call(self, call: Call[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
-        """Send a call to the agent, and wait for its result."""
+    @property
+    def channel(self) -> Channel:
         if self._channel is None:
             raise ChannelLostError("it is closed")
+        return self._channel
+
+    def call(self, call: Call[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Send a call to the agent, and wait for its result."""
         arguments, payload = call.write_arguments(*args, **kwargs)
-        self._channel.send({"call": call.name, **arguments}, payload)
+        self.channel.send({"call": call.name, **arguments}, payload)
         while True:
-            answer, data = self._channel.receive(self._caller.check, skip_text=call.name == session.hello.name)
+            answer, data = self.channel.receive(self._caller.check, skip_text=call.name == session.hello.name)
             if "error" in answer:
                 for line in str(answer.get("traceback", "")).splitlines():
                     log.debug("agent", line)
@@ -156,9 +160,9 @@ class Host:
                 self.report(self._step, *answer["progress"])
             if answer.get("call") == "control" and self._access.runtime:
                 try:
-                    self._channel.send({"result": self._access.runtime.control(self.name, answer["verb"])})
+                    self.channel.send({"result": self._access.runtime.control(self.name, answer["verb"])})
                 except RecoveryError as error:
-                    self._channel.send({"error": error.message})
+                    self.channel.send({"error": error.message})
 
     def fetch(self, file: IO[bytes]) -> None:
         """Copy the file that the last call has written."""

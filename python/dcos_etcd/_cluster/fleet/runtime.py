@@ -7,13 +7,12 @@ import os
 import subprocess
 from abc import ABC, abstractmethod
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import option
 from dcos_etcd._cluster.fleet.session import Greeting
-from dcos_etcd._machine.hosting import Certificates, Container, ContainerState, Verb
+from dcos_etcd._machine.hosting import TLS_FILES, Container, ContainerState, Verb, read_certificates
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Tls
 
@@ -22,7 +21,6 @@ ENTRYPOINT = ("/usr/bin/python3", "-I", "-m", "dcos_etcd")
 
 LOG_LINES = 300
 _MAX_LINE_LENGTH = 2000
-TLS_FILES = ("cacert", "cert", "key")
 
 
 class Runtime(ABC):
@@ -134,9 +132,3 @@ class Runtime(ABC):
 
 def read_error(done: subprocess.CompletedProcess[bytes]) -> str:
     return " ".join(done.stderr.decode(errors="replace").split())[-600:] or f"exit status {done.returncode}"
-
-
-def read_certificates(tls: Tls) -> Certificates:
-    paths = {name: getattr(tls, name) for name in TLS_FILES}
-    texts = {name: _core.decode_text(Path(path).expanduser().read_bytes()) for name, path in paths.items() if path}
-    return Certificates(**texts, server_name=tls.server_name)

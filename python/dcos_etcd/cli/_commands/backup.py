@@ -5,7 +5,8 @@ import os
 import shutil
 import sys
 import tempfile
-from contextlib import redirect_stdout
+from collections.abc import Generator
+from contextlib import contextmanager, redirect_stdout
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -40,6 +41,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     add_ping_flag(parser)
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
+    shared.add_container_flags(parser)
     add_master_flags(parser, "cluster flags", with_masters_flag=False)
 
 
@@ -110,9 +112,10 @@ def _save(flags: argparse.Namespace) -> None:
 
 def _back_up(path: str, options: dict[str, Any], flags: argparse.Namespace) -> BackupReport:
     connection = read_connection(flags, os.environ)
-    master = read_master_flags(flags, given_connection_flags(connection))
+    master = _find_master(flags, connection)
     if master is None:
-        return api.backup(path, **options, **complete_connection(connection))
+        with _connect(flags, connection) as completed:
+            return api.backup(path, **options, **completed)
     from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master
 
     if (local_path := as_local_path(path)) and not is_repository(path):
@@ -125,10 +128,7 @@ def _print_plan(options: dict[str, Any], flags: argparse.Namespace) -> None:
     from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
 
     connection = read_connection(flags, os.environ)
-    master = read_master_flags(flags, given_connection_flags(connection))
-    if master is None:
-        connection = complete_connection(connection)
-    else:
+    if (master := _find_master(flags, connection)) is not None:
         from dcos_etcd._machine.dcos import local_master  # noqa: PLC0415 - slow, and needed only on a master
 
         if flags.path != "-" and (local_path := as_local_path(flags.path)) and not is_repository(flags.path):
@@ -138,7 +138,27 @@ def _print_plan(options: dict[str, Any], flags: argparse.Namespace) -> None:
     path = flags.path
     if path == "-":
         path = f"{tempfile.gettempdir()}/{os.urandom(8).hex()}.tar.gz{'.age' if options['recipients'] else ''}"
-    _plans.print_backup(flags, _plans.plan_backup(path, options, connection))
+    with _connect(flags, connection) as completed:
+        _plans.print_backup(flags, _plans.plan_backup(path, options, completed))
+
+
+def _find_master(flags: argparse.Namespace, connection: dict[str, Any]) -> dict[str, Any] | None:
+    containers = [f"--{name}" for name in shared.read_container_flags(flags)]
+    return read_master_flags(flags, [*given_connection_flags(connection), *containers])
+
+
+@contextmanager
+def _connect(flags: argparse.Namespace, connection: dict[str, Any]) -> Generator[dict[str, Any]]:
+    if not (containers := shared.read_container_flags(flags)):
+        yield complete_connection(connection)
+        return
+    from dcos_etcd._cluster.fleet import access, tunnel  # noqa: PLC0415 - slow, and mostly not needed
+
+    if hasattr(flags, "endpoints"):
+        raise UsageError(f"--endpoints cannot be used with --{next(iter(containers))}")
+    choice = access.Choice(**containers, tls=shared.read_client_files(flags))
+    with tunnel.open_tunnel(access.check_access(None, None, connection["user"], access.TIMEOUT, choice)) as reached:
+        yield connection | reached
 
 
 def _print_report(report: BackupReport, flags: argparse.Namespace) -> None:

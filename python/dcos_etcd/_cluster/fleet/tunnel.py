@@ -1,0 +1,96 @@
+"""Gives this machine an endpoint for the etcd of a container, which needs no published port for it."""
+
+from __future__ import annotations
+
+import itertools
+import select
+import socket
+import tempfile
+import threading
+from collections.abc import Generator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from dcos_etcd._calls.job import Caller
+from dcos_etcd._cluster.fleet import calls
+from dcos_etcd._cluster.fleet.hosts import Access, Fleet, Host, describe_failures
+from dcos_etcd._cluster.fleet.relay import Relay
+from dcos_etcd._cluster.fleet.wire import Channel, ChannelLostError
+from dcos_etcd._machine.hosting import TLS_FILES, Certificates
+from dcos_etcd.exceptions import NoEndpointAvailableError
+from dcos_etcd.models import Tls
+
+_POLL_INTERVAL = 0.1
+
+
+@contextmanager
+def open_tunnel(access: Access) -> Generator[dict[str, Any]]:
+    """Yield the arguments `endpoints`, `tls` and `user`. The socket and the certificates are in a private directory."""
+    with Fleet(access, Caller()) as fleet, tempfile.TemporaryDirectory(prefix="dcos-etcd-") as name:
+        host, found = _choose_member(fleet)
+        path = Path(name, host.name[-30:])  # the path of a socket has only about 100 bytes
+        tls = _write_certificates(found.certificates, Path(name)) if found.certificates else None
+        with _forward(host.channel, path):
+            yield {"endpoints": [f"{'unixs' if tls else 'unix'}://{path}"], "tls": tls, "user": access.login}
+
+
+def _choose_member(fleet: Fleet) -> tuple[Host, calls.Forwarding]:
+    """Prefer the cluster that most members serve. An emptied member can serve one of its own."""
+    found, failures = fleet.attempt(
+        fleet.access.choose_hosts(None) or (), lambda host: (host, host.call(calls.forward))
+    )
+    statuses = {name: forwarding.status for name, (_, forwarding) in found.items()}
+    answering = {name: status for name, status in statuses.items() if status.answers or status.denied}
+    if not answering:
+        failures |= {name: f"etcd does not answer ({status.error})" for name, status in statuses.items()}
+        raise NoEndpointAvailableError(describe_failures(failures), tried=tuple(failures.items()))
+
+    def rank(name: str) -> tuple[bool, int, int]:
+        own = answering[name]
+        followers = sum(
+            (other.cluster_id, other.leader) == (own.cluster_id, own.leader) for other in answering.values()
+        )
+        return own.has_quorum, followers, own.revision or 0
+
+    return found[max(answering, key=rank)]
+
+
+def _write_certificates(certificates: Certificates, directory: Path) -> Tls:
+    paths: dict[str, Any] = {name: directory / f".{name}" for name in TLS_FILES if getattr(certificates, name)}
+    for name, path in paths.items():
+        path.write_text(getattr(certificates, name), encoding="utf-8")
+    return Tls(**paths, server_name=certificates.server_name)
+
+
+@contextmanager
+def _forward(channel: Channel, path: Path) -> Generator[None]:
+    relay, is_over = Relay(channel), threading.Event()
+
+    def accept(listener: socket.socket) -> None:
+        numbers = itertools.count()
+        while not is_over.is_set():
+            if select.select([listener], [], [], _POLL_INTERVAL)[0]:
+                relay.add(next(numbers), listener.accept()[0])
+
+    def check() -> None:
+        if is_over.is_set():
+            raise ChannelLostError
+
+    def receive() -> None:
+        with suppress(ChannelLostError):
+            while True:
+                relay.deliver(*channel.receive(check))
+        relay.close()
+
+    with ExitStack() as stack:
+        listener = stack.enter_context(socket.socket(socket.AF_UNIX))
+        listener.bind(str(path))
+        listener.listen()
+        for thread in (threading.Thread(target=accept, args=(listener,)), threading.Thread(target=receive)):
+            thread.daemon = True
+            thread.start()
+            stack.callback(thread.join)
+        stack.callback(relay.close)
+        stack.callback(is_over.set)
+        yield
