@@ -54,7 +54,7 @@ def _run(flags: argparse.Namespace) -> int:
     given_flags = (
         given_connection_flags(connection) + ["--expect"] * bool(flags.expect) + ["--data-dir"] * bool(flags.data_dir)
     )
-    remote = {"hosts": ",".join(flags.hosts) or None, "without": ",".join(flags.without)}
+    remote: dict[str, Any] = {"hosts": ",".join(flags.hosts) or None, "without": ",".join(flags.without)}
     remote |= {name: getattr(flags, name) for name in ("unit", "ssh", "remote_command")}
     if containers := shared.read_container_flags(flags):
         flags.all_members = True
