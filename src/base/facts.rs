@@ -52,10 +52,13 @@ pub(crate) fn is_local(url: &str) -> bool {
 }
 
 impl Member {
-    /// Returns whether the member has a machine of its own, and advertises client URLs that only work there, as in k0s.
-    pub(crate) fn is_private(&self) -> bool {
-        let are_local = |urls: &[String]| urls.iter().all(|url| is_local(url));
-        !self.is_unstarted() && are_local(&self.client_urls) && !are_local(&self.peer_urls)
+    /// Returns whether the member has a machine of its own, but no client URL that leads other machines to it. k0s
+    /// advertises only loopback, and some clusters give all `members` the URL of one load balancer.
+    pub(crate) fn is_private(&self, members: &[&Self]) -> bool {
+        let is_shared =
+            |url: &String| members.iter().any(|other| other.id != self.id && other.client_urls.contains(url));
+        let has_own_url = self.client_urls.iter().any(|url| !is_local(url) && !is_shared(url));
+        !self.is_unstarted() && !has_own_url && !self.peer_urls.iter().all(|url| is_local(url))
     }
 
     /// Returns true if the member has never started in this cluster.

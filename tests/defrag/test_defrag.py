@@ -395,3 +395,12 @@ def test_a_diagnosis_advises_a_compaction_only_if_it_is_needed(version, etcd_clu
     connect(cluster).compact(connect(cluster).read_revision())
     wait_until(lambda: not advises_compaction())
     assert dcos_etcd.defrag(**cluster.access | PATIENT).alarm == "cleared"
+
+
+def test_refuses_to_overwrite_a_database_that_has_taken_the_place_of_its_own(start, tmp_path):
+    cluster = start()
+    member = cluster.members[0].data_dir / "member"
+    shutil.copytree(member.rename(tmp_path / "hidden") / "snap", member / "snap")
+
+    with pytest.raises(dcos_etcd.DefragError, match="would overwrite it"):
+        dcos_etcd.defrag(**(cluster.access | PATIENT), min_gain=0)

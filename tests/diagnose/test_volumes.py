@@ -39,3 +39,14 @@ def test_finds_the_data_above_the_given_directory(stopped):
     report.check_keeps_data()
     assert report.status != 0, report.text
     assert VOLUME in report.text.replace(f"{VOLUME}/data", ""), report.text
+
+
+def test_a_volume_that_is_not_mounted_comes_before_a_restore(stopped):
+    visitor = stopped.add_visitor()
+    visitor.write("/etc/fstab", "# data\n/dev/sdb /var/lib/disk ext4 nofail 0 2\n")
+    visitor.path("/var/lib/disk").mkdir()
+
+    report = diagnose(visitor, "--data-dir=/var/lib/disk")
+
+    assert "/etc/fstab mounts /dev/sdb at /var/lib/disk" in report.text
+    assert "dcos-etcdctl restore" not in report.text

@@ -27,7 +27,10 @@ class Traits(NamedTuple):
 
 FINDINGS = {
     "access-denied": Traits("{} denies access"),
-    "address-changed": Traits("{} has a new address, and the cluster lists the old one"),
+    "address-changed": Traits(
+        "{} has a new address, and the cluster lists the old one",
+        caution="etcd changes its list only with a quorum, so change the peer URL of one member at a time.",
+    ),
     "address-not-here": Traits(),
     "alarm-corrupt": Traits(),
     "alarm-nospace": Traits(),
@@ -130,6 +133,7 @@ FINDINGS = {
     "unexpected-member": Traits(is_judged=True),
     "unit-masked": Traits(),
     "version-loses-data": Traits(),
+    "volume-not-mounted": Traits(),
 }
 
 

@@ -58,7 +58,8 @@ pub(super) async fn gather_facts(connector: &EndpointConnector, options: &Diagno
 /// Tries the peer URLs of the members whose client URLs work only on their own machines.
 async fn try_private_members(endpoints: &mut Vec<EndpointFacts>) {
     let mut members = known_members(endpoints.iter());
-    members.retain(|id, member| member.is_private() && !is_reachable(endpoints, *id));
+    let listed: Vec<&Member> = members.values().copied().collect();
+    members.retain(|id, member| member.is_private(&listed) && !is_reachable(endpoints, *id));
     let mut tries = Vec::new();
     for (&id, member) in members.iter().take(MAX_ENDPOINTS) {
         if let Some(url) = member.peer_urls.first().cloned() {

@@ -140,7 +140,9 @@ class Adviser(Situation):
         first = "Its data needs no repair."
         if self.verdict.assumed:
             first = "Do not remove or add a member now."
-            if not self.verdict.serving:
+            if self.verdict.serving:
+                first += " It may be healthy, behind a firewall that closes its client port to this machine."
+            else:
                 first += f" {NEVER_START} Start etcd on all members that have their data."
         return Advice(
             f"{first} Check the network, the firewall and the peer certificates of {label([member])} and of the "
@@ -283,8 +285,8 @@ class Adviser(Situation):
     def _restore(self, _: Step) -> str:
         text = (
             "No member has data in its data directory, or near it. Has the data-dir setting changed, or is a volume "
-            "not mounted? Then correct that instead. A cluster that has never run is started by hand. For any other, "
-            "restore a BACKUP"
+            "not mounted? Then correct that instead. A cluster that has never run is started by hand.\n"
+            "Otherwise restore a BACKUP"
         )
         if self.verdict.assumed:
             text = "Unless the data-dir setting has changed or a volume is not mounted, restore a BACKUP"

@@ -71,12 +71,27 @@ class Plan:
         return self.request.compact and space.size - cluster.measure_keys(member) >= self.request.min_gain
 
     def check_files(self, cluster: Cluster, member: DefragMember, used: int) -> None:
-        """Refuse a defragmentation that could fill the disk, or reuse an old file."""
+        """Refuse a defragmentation that could fill the disk, reuse an old file, or overwrite other data."""
         if used and self.request.compact and self._find_shortage(member, used):
             # The pages of a new database are at least about half full.
             used = min(used, 2 * cluster.measure_keys(member))
-        if reason := self._find_leftover(member) or self._find_shortage(member, used):
+        if (
+            reason := self._find_other_database(member)
+            or self._find_leftover(member)
+            or self._find_shortage(member, used)
+        ):
             raise DefragError(reason)
+
+    def _find_other_database(self, member: DefragMember) -> str | None:
+        """Etcd replaces its database by path, whatever file has that path by now."""
+        with suppress(KeyError, OSError):
+            data_dir = self.data_dirs[member.id]
+            if (data_dir / "member/snap/db").exists() and not _core.find_lock_holder(str(data_dir), wal_dir=None):
+                return (
+                    f"{member.name} does not use the database in {data_dir}, and would overwrite it. Was a volume "
+                    "mounted there after etcd had started? Take a backup, and restart etcd"
+                )
+        return None
 
     def _find_shortage(self, member: DefragMember, used: int) -> str | None:
         """Etcd writes a second database, and older releases crash if the disk gets full."""

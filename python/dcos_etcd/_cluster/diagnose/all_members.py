@@ -156,7 +156,8 @@ class _Cluster:
         if (hosts := request.hosts or membership.find_masters(request.without)) is not None:
             return hosts
         if setup is None:
-            raise InvalidArgumentError(f"etcd does not run on this host; list its hosts with {option('hosts')}")
+            reason = membership.explain_absence(request.unit)
+            raise InvalidArgumentError(f"{reason}; list its hosts with {option('hosts')}")
         own = sources.from_setup(setup)
         listed = [
             one

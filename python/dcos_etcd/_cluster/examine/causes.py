@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._base.output.formats import format_size
-from dcos_etcd._cluster.examine import peers
+from dcos_etcd._cluster.examine import peers, search
 from dcos_etcd._cluster.examine.sources import parse_version
 from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd._machine import system
@@ -51,6 +51,26 @@ def check_cut_write(data: DataDirInspection) -> Finding | None:
     )
 
 
+def check_mount(setup: MemberSetup, own: Evidence) -> Finding | None:
+    """Report a volume of /etc/fstab that should hold the data directory."""
+    try:
+        entries = [line.split() for line in Path("/etc/fstab").read_text(errors="replace").splitlines()]
+    except OSError:
+        return None
+    for source, target, *rest in (fields for fields in entries if len(fields) > 1):
+        is_wanted = not source.startswith("#") and "noauto" not in " ".join(rest) and target != "/"
+        if is_wanted and setup.data_dir.is_relative_to(target) and not _core.is_mount_point(target):
+            return Finding(
+                id="volume-not-mounted",
+                severity="critical" if own.is_blank else "warning",
+                message="the volume for the data of etcd is not mounted",
+                evidence=f"/etc/fstab mounts {source} at {target}",
+                advice=f"Stop etcd first, and keep what it has written to {setup.data_dir} meanwhile. Then mount the "
+                f"volume. If it is gone for good, mount a new one at {target}, or remove its line.",
+            )
+    return None
+
+
 def check_stored_alarm(data: DataDirInspection) -> Finding | None:
     if "NOSPACE" not in data.alarms:
         return None
@@ -70,6 +90,11 @@ def check_new_start(setup: MemberSetup, own: Evidence) -> Finding | None:
     is_new_single = len(own.ids.members) == 1 and own.has_restored_revisions is False
     platform, since = find_platform(setup), time.time() - _LOG_AGE
     evidence = platform.find_empty_start(setup, own.ids.member, since, is_new_single=is_new_single)
+    if evidence is None and own.has_restored_revisions is False:
+        # etcd derives its ids from its settings, so a start in an empty directory has those of the real data.
+        found = search.find_data(setup, newer_than=own.known_revision, reads_log=False)
+        is_outdone = any(data.member == own.ids.member and data.revision for data in found)
+        evidence = f"it has only revision {own.revision} in {setup.data_dir}" if is_outdone else None
     if evidence is None:
         return None
     controls = platform.read_controls(setup)

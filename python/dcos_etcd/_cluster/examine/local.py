@@ -140,6 +140,8 @@ class Examiner:
         faults = [finding for finding in self._findings if traits_of(finding.id).is_fault]
         hosts = tuple(sorted({member.host for member in (own, *others)}))
         checks = list(self._platform.check(setup, Condition(own.is_running, own.answer == "serves", hosts)))
+        if self._is_here:
+            checks += filter(None, [causes.check_mount(setup, own)])
         self._findings += checks
         faults = [*(finding for finding in checks if finding.severity == "critical"), *faults]
         if isinstance(own.settings, Settings):

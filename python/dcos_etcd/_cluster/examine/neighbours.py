@@ -61,9 +61,12 @@ class Neighbours:
         if not (isinstance(own.ids, Ids) and own.ids.members):
             return []
         listed = {url for member in own.ids.members for url in member.peer_urls}
+        places = {url.partition(":")[2] for url in listed}  # another scheme is no other member
         return [
             url
-            for url, probe in self._probe(url for url in self.configured() if url not in listed).items()
+            for url, probe in self._probe(
+                url for url in self.configured() if url.partition(":")[2] not in places
+            ).items()
             if probe.cluster_id == own.ids.cluster or any(_is_at(one, own) for one in probe.members)
             if not any(set(one.peer_urls) & listed and url in one.peer_urls for one in probe.members)
         ]

@@ -20,10 +20,10 @@ _MAX_PLACES = 20
 """The number of directories whose data is read."""
 
 
-def find_data(setup: MemberSetup, *, newer_than: int = 1) -> tuple[Elsewhere, ...]:
+def find_data(setup: MemberSetup, *, newer_than: int = 1, reads_log: bool = True) -> tuple[Elsewhere, ...]:
     """Look where etcd has logged its data, near the data directory, and in the platform's default place."""
     platform = find_platform(setup)
-    logged = platform.list_logged_dirs(setup)
+    logged = platform.list_logged_dirs(setup) if reads_log else []
     places = [*logged]
     for start in (setup.data_dir, *map(Path, platform.default_dirs)):
         places += [start, *map(Path, _core.find_nearby(str(start.absolute())))]

@@ -12,7 +12,7 @@ from dcos_etcd._machine.data_dir import inspect
 from dcos_etcd._machine.journal import Target
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.system import is_loopback, url_hosts
-from dcos_etcd.exceptions import DcosError, EtcdError, InvalidArgumentError, RecoveryError
+from dcos_etcd.exceptions import DcosError, DiscoveryError, EtcdError, InvalidArgumentError, RecoveryError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -48,6 +48,18 @@ def find_own_member(unit: str | None) -> tuple[MemberSetup | None, DataDirInspec
         return setup, inspect(setup.data_dir, setup.wal_dir)
     except EtcdError:
         return setup, None
+
+
+def explain_absence(unit: str | None) -> str:
+    """Return why `find_own_member` finds none."""
+    from dcos_etcd._machine.discovery.api import discover_member  # noqa: PLC0415 - slow, and `aio` imports this module
+
+    try:
+        discover_member(unit=unit)
+    except (EtcdError, OSError) as error:
+        if not (isinstance(error, DiscoveryError) and error.is_absent):
+            return f"the cluster of this host is unknown ({error})"
+    return "etcd does not run on this host"
 
 
 def refuse_server(setup: MemberSetup | None, write_steps: Callable[[Platform, Controls], str]) -> None:

@@ -145,7 +145,7 @@ fn unasked_finding(endpoints: &[EndpointFacts], member: &Member) -> Finding {
             "member-private",
             format!("member {} runs, but was not checked", member.label()),
             format!("its peer port is open, and it advertises only {urls} to clients"),
-            "Run this diagnosis on its machine too.",
+            format!("Give the address of each member ({ENDPOINTS}), or run this diagnosis on its machine too."),
         );
     }
     Severity::Critical.for_cluster(
