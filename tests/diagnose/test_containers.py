@@ -121,6 +121,20 @@ def test_a_volume_without_variables_never_joins_with_the_defaults_of_etcd(cluste
     assert ("with their --endpoints" in alone.partition("Only if not")[0], "localhost:2380" in alone) == (True, False)
 
 
+def test_steps_by_hand_name_the_flags_and_their_exceptions(cluster, tmp_path):
+    first, _, member = cluster.members
+    member.kill()
+    shutil.rmtree(member.data_dir / "member")
+    (empty := tmp_path / "volume" / "data").mkdir(parents=True)
+    flags = f"--data-dir={member.data_dir}", f"--endpoints={first.client_url}"
+
+    rejoin = wait_for("data-dir-missing", *flags, **list_variables(cluster, member))
+    restore = wait_for("data-dir-missing", f"--data-dir={empty}")
+
+    assert re.search(r"--containers .* --statefulset .* Bitnami's Helm chart 11 or newer", rejoin)
+    assert re.search(r"--containers .* leave out --name and --initial-cluster", restore, re.DOTALL)
+
+
 def test_the_last_volume_is_given_to_all(cluster, tmp_path):
     survivor, *lost = cluster.members
     connect(cluster, survivor.client_url).read_keys()

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
 
 _BACKUP_DIR = "BACKUP_DIR must be a volume that outlives this container, and that each member can mount."
+_FLAGS = "--containers A,B,C or --statefulset NAMESPACE/NAME"
+_SHORTCUT = f"If you pass {_FLAGS}, this diagnosis prints one command instead of the following steps."
 
 
 class Container(Platform):
@@ -49,7 +51,7 @@ class Container(Platform):
         return known
 
     def examine(self, who: str) -> str:
-        return f"Run this diagnosis on the volume of {who}."
+        return f"Run this diagnosis on the volume of {who}. Or examine all members at once, with {_FLAGS}."
 
     def reach(self) -> str:
         return "Run this diagnosis again with --data-dir, and with its client URL in --endpoints."
@@ -70,9 +72,11 @@ class Container(Platform):
                 "ETCD_INITIAL_ADVERTISE_PEER_URLS of its container, which prints the steps."
             )
         return (
-            "Stop its container, and move any folder 'member' of its volume aside. Bitnami's image does the rest at "
-            f"its next start. With any other image, add the member again:\n  {relist(member)}\nStart it with the "
-            "variables that this prints, and run this diagnosis again. It then prints the command that gives it a vote."
+            f"{_SHORTCUT} Stop its container, and move any folder 'member' of its volume aside. Bitnami's Helm "
+            "chart 11 or newer does the rest if the data directory is empty. In all other cases, add the member "
+            f"again:\n  {relist(member)}\nStart it with the variables that this prints; in Bitnami's image, run 'etcd' "
+            "instead of the start script. Then run this diagnosis again, which prints the command that "
+            "gives it a vote."
         )
 
     def spread(self, controls: Controls, survivor: Survivor, cluster: str) -> str:
@@ -80,11 +84,13 @@ class Container(Platform):
         return f"{first}{_BACKUP_DIR} {super().spread(controls, survivor, cluster)}"
 
     def restore(self, controls: Controls, file: str, cluster: str) -> str:
-        command = restore_member(file, "DIR", controls.initial_cluster or cluster or "NAME=URL,...")
+        members = controls.initial_cluster or cluster
+        command = restore_member(file, "DIR", members or "NAME=URL,...")
+        note = "" if members else "\nFor a single member with etcd's defaults, leave out --name and --initial-cluster."
         return (
-            "With all containers stopped, run this on the volume of each member, with its NAME and its data directory "
-            f"DIR (here {controls.data_dir}). Then start all; with Bitnami's image, turn off ETCD_DISASTER_RECOVERY "
-            f"first, which would delete the data:\n  {command}"
+            f"{_SHORTCUT} With all containers stopped, run this on the volume of each member, with its NAME and its "
+            f"data directory DIR (here {controls.data_dir}). Then start all; with Bitnami's image, turn off "
+            f"ETCD_DISASTER_RECOVERY first, which would delete the data:\n  {command}{note}"
         )
 
     def place_only_copy(self, name: str) -> tuple[str, str]:
