@@ -29,7 +29,7 @@ def test_documentation_shows_or_names_these_files() -> None:
     shown = {block.file: block.text for page in PAGES for block in read_code_blocks(page) if block.file}
     text = "".join(page.read_text() for page in (ROOT / "docs" / "guide").glob("*.md"))
 
-    for path in DEPLOY.glob("*-etcd.*"):
+    for path in DEPLOY.glob("*.*"):
         if path.name in shown:
             assert shown[path.name] == path.read_text(), path.name
         else:
@@ -181,3 +181,89 @@ def test_deployment_records_changes_with_the_settings_of_the_backup_job() -> Non
     assert parse_command_line(recorder.pop("args")).path == "/backups/"
     assert {**recorder, "name": "backup"}.items() <= backup.items()
     assert pod.items() <= job.items()
+
+
+def read_stateful_set_job():
+    _claim, cron_job = yaml.safe_load_all((DEPLOY / "backup-statefulset.yaml").read_text())
+    return cron_job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+
+
+def read_compose_services():
+    return yaml.safe_load((DEPLOY / "compose-backup.yaml").read_text())["services"]
+
+
+def to_local(command, variables, volume):
+    """Returns the arguments for `subprocess` that run a container's command here, with `volume` as /backups."""
+    assert f'ENTRYPOINT ["{command[0]}"' in (DEPLOY / "Containerfile").read_text()
+    local = {name: value.replace("/backups", str(volume)) for name, value in variables.items() if value}
+    return {
+        "args": [sys.executable, *command[1:]],
+        "env": environment(**local, **LONG_TIMEOUT_VARIABLES),
+        "stdout": subprocess.PIPE,
+        "text": True,
+    }
+
+
+def test_the_stateful_set_job_logs_in_and_checks_even_after_a_failed_step(tmp_path):
+    [container] = read_stateful_set_job()["containers"]
+    command = container["command"] + container["args"]
+    variables = {variable["name"]: variable["value"] for variable in container["env"]}
+    with Cluster(1, auth=True) as cluster:
+        variables["ETCDCTL_ENDPOINTS"] = cluster.endpoints[0]
+        secret = dict(zip(("ETCDCTL_USER", "ETCDCTL_PASSWORD"), cluster.access["user"], strict=True))
+        done = subprocess.run(**to_local(command, secret | variables, tmp_path), check=True)
+        failed = subprocess.run(**to_local(command, variables, tmp_path), check=False)
+
+    assert re.search(r"valid.*KEPT BY.*\nhealthy", done.stdout, re.DOTALL)
+    assert (failed.returncode, failed.stdout.splitlines()[0]) == (1, "healthy")
+    assert len(Repository(tmp_path / "etcd").list().snapshots) == 1
+
+
+def test_the_stateful_set_job_is_restricted_and_gets_nothing_of_the_node():
+    pod = read_stateful_set_job()
+    context = pod["securityContext"] | pod["containers"][0]["securityContext"]
+
+    assert {key for volume in pod["volumes"] for key in volume} == {
+        "name",
+        "secret",
+        "persistentVolumeClaim",
+        "emptyDir",
+    }
+    assert [key for key in pod if key.startswith("host")] == []
+    assert pod["automountServiceAccountToken"] is context["allowPrivilegeEscalation"] is False
+    assert context["runAsNonRoot"]
+    assert (context["capabilities"], context["seccompProfile"]) == ({"drop": ["ALL"]}, {"type": "RuntimeDefault"})
+
+
+def test_the_user_of_the_image_gets_a_new_volume():
+    [(user, group)] = re.findall(r"USER (\d+):(\d+)", (DEPLOY / "Containerfile").read_text())
+
+    assert read_stateful_set_job()["securityContext"]["fsGroup"] == int(group)
+    assert f"chown('/backups', {user}, {group})" in read_compose_services()["prepare"]["command"][0]
+
+
+def run_compose_round(service, volume, endpoint):
+    """Returns the output of the first round, and then stops the service as Docker does."""
+    variables = service["environment"] | {"ETCDCTL_ENDPOINTS": endpoint}
+    output = ""
+    with subprocess.Popen(**to_local(service["entrypoint"] + service["command"], variables, volume)) as process:
+        try:
+            while "next backup" not in output and (line := process.stdout.readline()):
+                output += line
+        finally:
+            process.terminate()
+    assert process.returncode == 0
+    return output
+
+
+def test_the_compose_service_backs_up_and_outlives_a_failed_step(tmp_path, etcd_state):
+    service = read_compose_services()["backup"]
+    health_check = to_local(service["healthcheck"]["test"][1:], service["environment"], tmp_path)
+    assert subprocess.run(**health_check, check=False).returncode == 1
+
+    done = run_compose_round(service, tmp_path, etcd_state.endpoints[0])
+    failed = run_compose_round(service, tmp_path, "http://127.0.0.1:1")
+
+    assert re.search(r"valid.*KEPT BY.*\nhealthy.*in 60 minutes", done, re.DOTALL)
+    assert re.match(r"healthy.*in 10 minutes", failed, re.DOTALL)
+    assert subprocess.run(**health_check, check=False).returncode == 0
