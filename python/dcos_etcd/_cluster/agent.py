@@ -214,6 +214,8 @@ class Agent:
         setup, login = describe_hosted(container), find_login(container)
         hosting.enter(hosting.Hosting(container, self._control, find_state_dir(setup)))
         self._user = self._user or login
+        with suppress(OSError):  # the agent's own file system can be read-only
+            os.environ["TMPDIR"] = str(nearest_dir(setup.data_dir))
         owners = map(Machine(Path("/")).owner, (setup.data_dir, *setup.data_dir.parents))
         return session.Hosted(owner=next(filter(None, owners)), login=login)
 

@@ -67,7 +67,7 @@ def diagnose_all_members(
     command_timeout: Duration = COMMAND_TIMEOUT,
     progress: ProgressArgument = None,
 ) -> Job[Diagnosis]:
-    """Examine every member over SSH, as `dcos-etcdctl diagnostic --all-members` does. Nothing is changed.
+    """Examine every member, as `dcos-etcdctl diagnostic --all-members` does. Nothing is changed.
 
     The logs of the members are compared, and the first finding has the next step for the whole cluster. Its commands
     belong on `Finding.host`. A machine that can't be examined is a finding, and no exception.

@@ -17,7 +17,7 @@ from typing import Any
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.options import option
 from dcos_etcd._cluster.fleet.pod import AGENT_PREFIX, HELD, Pod
-from dcos_etcd._cluster.fleet.runtime import ENTRYPOINT, LOG_LINES, Runtime
+from dcos_etcd._cluster.fleet.runtime import ENTRYPOINT, LOG_LINES, Runtime, read_error
 from dcos_etcd._cluster.fleet.session import Greeting
 from dcos_etcd._machine.discovery.machine import dig, dig_list
 from dcos_etcd._machine.hosting import Container, ContainerState
@@ -83,7 +83,11 @@ class Kubectl(Runtime):
         if (agent := pod.find_agent(self.image, user)) is None:
             agent = f"{AGENT_PREFIX}{secrets.token_hex(6)}"
             patch = {"spec": {"ephemeralContainers": [pod.build_agent(agent, self.image, user)]}}
-            self._run(*self._patch(pod, patch), "--subresource=ephemeralcontainers")
+            if (added := self._try(*self._patch(pod, patch), "--subresource=ephemeralcontainers")).returncode != 0:
+                raise RecoveryError(
+                    f"the agent can't be added to the pod ({read_error(added)}); this needs kubectl 1.32 or newer, and "
+                    "admission policies that allow an ephemeral container"
+                )
         self._pods[host], self._agents[host] = self._wait_for_agent(pod, agent), agent
         return [self.program, "exec", "-i", self._namespace, host, f"--container={agent}", "--", *ENTRYPOINT, "agent"]
 

@@ -9,6 +9,7 @@ from dataclasses import replace
 from itertools import dropwhile
 from pathlib import Path
 
+from dcos_etcd._base.output.commands import Command
 from dcos_etcd._machine.data_dir import nearest_dir
 from dcos_etcd._machine.discovery.container import add_stored
 from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
@@ -37,7 +38,7 @@ def describe_hosted(container: Container) -> MemberSetup:
     """
     start = _to_launch(container)
     launch = _find_command(start)
-    settings = add_stored(_read_settings(container, launch or replace(start, words=("etcd",)), is_guess=launch is None))
+    settings = add_stored(_read_settings(container, launch or _guess_command(start), is_guess=launch is None))
     obstacles = [*container.obstacles]
     if not container.shares_network:
         urls = [url for url in settings.urls("listen-client-urls") if not all(map(is_loopback, url_hosts([url])))]
@@ -96,6 +97,12 @@ def _to_launch(container: Container) -> Launch:
         return launch
     config = launch.host_path(_BITNAMI_CONFIG)
     defaults = _BITNAMI_DEFAULTS | ({"ETCD_CONFIG_FILE": _BITNAMI_CONFIG} if config and _MACHINE.exists(config) else {})
+    # Older scripts ignore ETCD_DATA_DIR.
+    given, usual = (
+        launch.host_path(f"{values['ETCD_DATA_DIR']}/member") for values in (defaults | variables, defaults)
+    )
+    if usual and _MACHINE.exists(usual) and not (given and _MACHINE.exists(given)):
+        del variables["ETCD_DATA_DIR"]
     return replace(launch, variables=defaults | variables)
 
 
@@ -113,6 +120,11 @@ def _find_command(start: Launch) -> Launch | None:
     # Entrypoints such as tini run their arguments.
     words = tuple(dropwhile(lambda word: not is_etcd(word), start.words))
     return find_etcd(_MACHINE, start) or (replace(start, words=words) if words else None)
+
+
+def _guess_command(start: Launch) -> Launch:
+    """Start scripts usually pass their flags on to etcd."""
+    return replace(start, words=("etcd", *dropwhile(lambda word: not word.startswith("--"), start.words)))
 
 
 def _read_settings(container: Container, launch: Launch, *, is_guess: bool) -> Settings:
@@ -171,8 +183,11 @@ def _check_bitnami(setup: MemberSetup, launch: Launch) -> Iterator[str]:
             f"{setup.source} has ETCD_DISASTER_RECOVERY, with which its start script deletes restored data; turn it "
             "off (in the chart: disasterRecovery.enabled=false)"
         )
-    if setup.keep_dir is None:
+    # The script never deletes the data of a member that is alone under Docker.
+    may_delete = "," in launch.variables.get("ETCD_INITIAL_CLUSTER", "") or setup.kind == "statefulset"
+    if may_delete and setup.keep_dir is None:
+        top = str(setup.data_dir.parent)
         yield (
-            f"the start script of {setup.source} can delete all of {setup.data_dir}, and its volume has no other place "
-            f"for the old data; mount a volume that its user can write at {setup.data_dir.parent}"
+            f"the start script of {setup.source} can delete all of {setup.data_dir}, so the old data must be kept in "
+            f'{top}; mount the volume there, and run "{Command("chmod", "g+w", top)}" in it as root'
         )

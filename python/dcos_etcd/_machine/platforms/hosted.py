@@ -110,6 +110,8 @@ class _Container:
         self._control("stop")
 
     def start(self) -> None:
+        # Bitnami's script caches the member's id here, and fails with that of the data before.
+        (self._setup.data_dir / "member_id").unlink(missing_ok=True)
         self._control("start")
 
     def dependents(self) -> tuple[str, ...]:
