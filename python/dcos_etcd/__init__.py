@@ -12,8 +12,8 @@
   of a snapshot to a live cluster.
 - `log` lists the changes of a span of time, and `revert` undoes a mistake.
 - `Repository` keeps all backups of a cluster in one directory or bucket. `drill` tests a restore.
-- `diagnose_all_members` examines all members over SSH, and names the next step for a broken cluster.
-- `plan_recovery` restores all members of a cluster over SSH. `resume_recovery` and `undo_recovery` continue it.
+- `diagnose_all_members` examines all members, and names the next step for a broken cluster.
+- `plan_recovery` restores all members of a cluster. `resume_recovery` and `undo_recovery` continue it.
 - `replace_member` replaces one member while the others serve.
 - `discover_member` reads the settings of the etcd on this machine, and `diagnose_member` examines it.
 

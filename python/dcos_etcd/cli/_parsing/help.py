@@ -17,8 +17,8 @@ GROUPS = {
         "drill": "test whether a backup can be restored",
     },
     "restore": {
-        "recover": "restore all members of a cluster over SSH, or undo this",
-        "replace-member": "replace one broken member over SSH, while the others serve",
+        "recover": "restore all members of a cluster, or undo this",
+        "replace-member": "replace one broken member, while the others serve",
         "restore": "create the data directory of one member from a snapshot",
         "export": "save any point in time as a snapshot file for other tools",
     },
