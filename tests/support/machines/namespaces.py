@@ -44,7 +44,7 @@ SUITE = "bookworm" if platform.libc_ver()[1].split(".") <= ["2", "36"] else "tri
 """The default system. The machines run the Python of the host, so their C library must not be older."""
 
 NODE = "node"
-"""The newest system with a container runtime, which only `make test-kubeadm` builds."""
+"""The newest system with a container runtime, which only `make test-kubeadm` and `make test-containers` build."""
 
 START_TIMEOUT = 60.0
 """Seconds to wait until the mounts of a machine are ready."""

@@ -6,8 +6,10 @@ import hashlib
 import io
 import json
 import re
+import shutil
 import subprocess
 import tarfile
+import tempfile
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
@@ -19,7 +21,7 @@ PROGRAMS = ROOT / "target/kubernetes/bin"
 BUSYBOX = "localhost/busybox:1"
 """The image of all workloads, and of the sandboxes."""
 
-_BUSYBOX_FILE = IMAGES / NODE / "usr/bin/busybox"
+BUSYBOX_FILE = IMAGES / NODE / "usr/bin/busybox"
 
 
 def read_version() -> str:
@@ -31,7 +33,7 @@ def write_images(directory: Path, etcd: EtcdBinaries) -> Path:
     for name in ("kube-apiserver", "kube-controller-manager", "kube-scheduler"):
         pack(directory / f"{name}.tar", f"localhost/{name}:{read_version()}", with_libraries(PROGRAMS / name))
     pack(directory / "etcd.tar", f"localhost/etcd:{etcd.version}-0", with_libraries(etcd.etcd, etcd.etcdctl))
-    commands = dict.fromkeys(("bin/sleep", "bin/sh", "bin/mv"), _BUSYBOX_FILE)
+    commands = dict.fromkeys(("bin/sleep", "bin/sh", "bin/mv"), BUSYBOX_FILE)
     pack(directory / "busybox.tar", BUSYBOX, commands, {"Cmd": ["sleep", "inf"]})
     return directory
 
@@ -39,9 +41,15 @@ def write_images(directory: Path, etcd: EtcdBinaries) -> Path:
 def write_product(path: Path, name: str) -> None:
     """Write what `deploy/Containerfile` describes, with the files of `target/bundle`."""
     python = ROOT / "target/bundle/python"
-    files = {"usr": python, **list_libraries([python / "bin/python3", *python.rglob("*.so")], below=python)}
+    libraries = list_libraries([python / "bin/python3", *python.rglob("*.so")], below=python)
     settings = {"Entrypoint": ["/usr/bin/python3", "-I", "-m", "dcos_etcd"], "User": "65532:65532"}
-    pack(path, name, files, settings | {"WorkingDir": "/data"})
+    with tempfile.TemporaryDirectory() as scratch:
+        files = {part: Path(scratch, part) for part in ("usr", "tmp")}
+        # Unlike the bundle, the image has no OpenSSL.
+        shutil.copytree(python, files["usr"], ignore=shutil.ignore_patterns("_ssl.*", "_hashlib.*"))
+        files["tmp"].mkdir()
+        files["tmp"].chmod(0o1777)
+        pack(path, name, files | libraries, settings | {"WorkingDir": "/data", "Env": ["PATH=/usr/bin:/bin"]})
 
 
 def with_libraries(*programs: Path) -> dict[str, Path]:
@@ -56,7 +64,7 @@ def list_libraries(programs: Iterable[Path], below: Path | None = None) -> dict[
 
 
 def pack(path: Path, name: str, files: Mapping[str, Path], settings: Mapping[str, object] | None = None) -> None:
-    """Write an archive for `ctr images import`, with one layer."""
+    """Write an archive for `ctr images import` or `docker load`, with one layer."""
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w", dereference=True) as archive:
         for inside, source in files.items():

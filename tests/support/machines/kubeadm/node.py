@@ -1,7 +1,7 @@
 """A machine with containerd, the kubelet and kubeadm.
 
 It changes no setting of the kernel, and needs no controller of cgroups. So pods have no limits, and there is no
-kube-proxy, no DNS, and no network between the pods of two nodes.
+kube-proxy. Only the tests of StatefulSets add DNS, and a network between the pods of two nodes.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from support import waiting
-from support.machines.hosts import EtcdMachine
+from support.machines.hosts import EtcdMachine, Host
 from support.machines.kubeadm.images import BUSYBOX, PROGRAMS
 
 if TYPE_CHECKING:
@@ -91,6 +91,18 @@ KERNEL_VALUES = {
 """The kubelet starts only if it reads these. Plain files cover the real ones, inside of the machine."""
 
 
+def configure_runtime(host: Host) -> None:
+    host.write("/etc/containerd/config.toml", CONTAINERD)
+    host.write("/etc/systemd/system/containerd.service.d/machine.conf", CONTAINERD_UNIT)
+    host.write("/usr/local/bin/runc-without-limits", RUNC, 0o755)
+
+
+def hide_etcd_unit(host: Host) -> None:
+    """Cover the unit of Debian's etcd with the device that marks a deleted file in an overlay."""
+    host.host_path("/usr/lib/systemd/system").mkdir(parents=True)
+    os.mknod(host.host_path("/usr/lib/systemd/system/etcd.service"), stat.S_IFCHR)
+
+
 class Node(EtcdMachine):
     unit = "etcd"
     data_dir = "/var/lib/etcd"
@@ -103,21 +115,17 @@ class Node(EtcdMachine):
         servers = (f"10.0.0.{one}" for one, name in enumerate(cluster.names, 1) if name.startswith("cp"))
         with self.host_path("/etc/hosts").open("a") as file:
             file.writelines(f"{address} {API}\n" for address in servers)
-        self.write("/etc/containerd/config.toml", CONTAINERD)
-        self.write("/etc/systemd/system/containerd.service.d/machine.conf", CONTAINERD_UNIT)
+        configure_runtime(self)
         self.write("/etc/systemd/system/kubelet.service", KUBELET_UNIT)
-        self.write("/usr/local/bin/runc-without-limits", RUNC, 0o755)
-        addresses = {"type": "host-local", "subnet": f"10.88.{number}.0/24", "routes": [{"dst": f"{DNS}/32"}]}
-        bridge = {"type": "bridge", "ipam": addresses}
+        addresses = {"subnet": "10.88.0.0/16", "rangeStart": f"10.88.{number}.1", "rangeEnd": f"10.88.{number}.254"}
+        bridge = {"type": "bridge", "ipam": {"type": "host-local", "routes": [{"dst": f"{DNS}/32"}], **addresses}}
         network = {"cniVersion": "1.0.0", "name": "pods", "plugins": [bridge]}
         self.write("/etc/cni/net.d/pods.conflist", json.dumps(network))
         # After the boot, `/usr` is read-only.
         for directory in ("/root/.kube", "/usr/libexec/kubernetes/kubelet-plugins/volume/exec"):
             self.host_path(directory).mkdir(parents=True)
         if self.name != "etcd":
-            # In an overlay, this device hides the unit of Debian's etcd.
-            self.host_path("/usr/lib/systemd/system").mkdir(parents=True)
-            os.mknod(self.host_path("/usr/lib/systemd/system/etcd.service"), stat.S_IFCHR)
+            hide_etcd_unit(self)
         self.host_path("/root/.kube/config").symlink_to("/etc/kubernetes/admin.conf")
         programs = {f"/usr/bin/{name}": PROGRAMS / name for name in ("kubeadm", "kubectl", "kubelet")}
         self.boot(programs | {"/usr/bin/etcdctl": cluster.release.etcdctl, "/opt/images": cluster.images})

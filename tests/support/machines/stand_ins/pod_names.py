@@ -1,4 +1,7 @@
-"""Stands in for the DNS of a cluster: resolves `POD.SERVICE` for the pods of this node, from their `/etc/hosts`."""
+"""Stands in for the DNS of a cluster: resolves the names of pods from their `/etc/hosts`.
+
+Usage: pod_names.py ADDRESS ROOT..., with the root directory of each node.
+"""
 
 import socket
 import sys
@@ -11,7 +14,7 @@ HEADER_LEN, TYPE_A = 12, b"\0\1"
 def find_address(name: str) -> str | None:
     """Return the address of the newest pod with this name."""
     found = []
-    for path in Path("/var/lib/kubelet/pods").glob("*/etc-hosts"):
+    for path in (path for root in sys.argv[2:] for path in Path(root).glob("var/lib/kubelet/pods/*/etc-hosts")):
         with suppress(OSError):
             lines = (line.split() for line in path.read_text().splitlines() if ".svc." in line)
             found += [(path.stat().st_mtime, words[0]) for words in lines if words[1] == name]
