@@ -1,0 +1,1 @@
+"""etcd in real containers: under Docker Compose, and in StatefulSets."""
