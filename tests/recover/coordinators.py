@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from recover.sites import build_command
 from support.machines.hosts import TEMPORARY
-from support.waiting import wait_until
+from support.waiting import TIMEOUT, wait_until
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -53,6 +53,8 @@ class Coordinator:
         passed: The hosts that were allowed to carry out the call of the point.
     """
 
+    timeout = TIMEOUT
+
     def __init__(self, site: Site, point: Point, *words: str, on: Host | None = None, command: str = "recover") -> None:
         host = on or site.workstation
         self.steps: list[Step] = []
@@ -67,19 +69,23 @@ class Coordinator:
         self._listener.listen()
         threading.Thread(target=self._serve, daemon=True).start()
         host.install(RELAY, f"{TEMPORARY}/relay.py")
-        ssh = shlex.join(["/usr/lib/stand-ins/python", "-I", "-S", f"{TEMPORARY}/relay.py", address])
+        relay = shlex.join(["/usr/lib/stand-ins/python", "-I", "-S", f"{TEMPORARY}/relay.py", address])
         self._output, self._errors = (tempfile.TemporaryFile("w+") for _ in range(2))  # noqa: SIM115
         self._process = subprocess.Popen(
-            host.machine.enter(*build_command(host, command, *words, "--yes", "--ssh", ssh)),
+            host.machine.enter(*self.build_command(host, relay, command, *words, "--yes")),
             stdin=subprocess.DEVNULL,
             stdout=self._output,
             stderr=self._errors,
             env=host.machine.environment,
         )
 
+    def build_command(self, host: Host, relay: str, *words: str) -> list[str | Path]:
+        """Return the command line that reaches the agents through the relay."""
+        return build_command(host, *words, "--ssh", relay)
+
     def __enter__(self) -> Self:
         try:
-            wait_until(self._has_arrived)
+            wait_until(self._has_arrived, self.timeout)
         except BaseException:
             self.__exit__()
             raise

@@ -2,6 +2,7 @@
 
 Usage: relay.py SOCKET HOST COMMAND. The relay sends the line `HOST before CALL` or `HOST after CALL` to the socket. It
 goes on if the test sends a line break, and cuts the connection if the test closes the socket.
+If COMMAND is several arguments, such as those of `docker run`, it runs without ssh.
 """
 
 import json
@@ -18,10 +19,10 @@ HEARTBEAT_INTERVAL = 0.5
 
 
 class Relay:
-    def __init__(self, address: str, host: str, command: str) -> None:
+    def __init__(self, address: str, host: str, *command: str) -> None:
         self.host, self.address, self.call = host, address, ""
-        words = ["ssh", "-T", "-oBatchMode=yes", "-oConnectTimeout=10", host, command]
-        self.ssh = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        words = command if command[1:] else ("ssh", "-T", "-oBatchMode=yes", "-oConnectTimeout=10", host, *command)
+        self.transport = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
     def ask(self, moment: str, waiting: BinaryIO) -> None:
         """Wait for the test. Meanwhile, the side that waits for the message gets heartbeats."""
@@ -32,7 +33,7 @@ class Relay:
                 waiting.write(b"\n")
                 waiting.flush()
             if not test.recv(1):
-                self.ssh.kill()
+                self.transport.kill()
                 os._exit(255)
 
     def copy(self, source: BinaryIO, target: BinaryIO) -> None:
@@ -51,6 +52,6 @@ class Relay:
 
 if __name__ == "__main__":
     relay = Relay(*sys.argv[1:])
-    threading.Thread(target=relay.copy, args=(sys.stdin.buffer, relay.ssh.stdin), daemon=True).start()
-    relay.copy(relay.ssh.stdout, sys.stdout.buffer)
-    os._exit(relay.ssh.wait())
+    threading.Thread(target=relay.copy, args=(sys.stdin.buffer, relay.transport.stdin), daemon=True).start()
+    relay.copy(relay.transport.stdout, sys.stdout.buffer)
+    os._exit(relay.transport.wait())

@@ -1,0 +1,102 @@
+"""`--containers` with a real Docker. No set-up publishes a port."""
+
+import json
+
+import pytest
+
+from containers import steps
+from recover.coordinators import Point
+from support.machines.containers.compose import Project, start_docker
+from support.machines.containers.images import PRODUCT
+from support.machines.containers.set_up import PASSWORD
+from support.waiting import wait_until
+
+
+@pytest.fixture(scope="module")
+def host(tmp_path_factory):
+    with start_docker(tmp_path_factory.mktemp("docker")) as started:
+        yield started
+
+
+def test_a_single_member_with_a_removal_note_is_recovered(host):
+    with Project(host, "bitnami") as project:
+        backup = steps.back_up(project)
+        note = steps.write_removal_note(project.members[0])
+
+        steps.recover(project, backup)
+
+        assert not note.exists()
+
+
+@pytest.mark.parametrize("name", ["milvus", "bitnami", "trio"])
+def test_recover_undo_and_recover_corrupt_data(host, name):
+    with Project(host, name) as project:
+        backup = steps.back_up(project)
+        steps.recover_and_undo(project, backup)
+        steps.recover_from_corruption(project, backup)
+
+
+def test_salvage(host):
+    with Project(host, "milvus") as project:
+        steps.salvage(project)
+
+
+def test_replace_a_member_and_recover_from_a_survivor(host):
+    with Project(host, "trio") as project:
+        steps.replace_member(project)
+        steps.recover_from_survivor(project)
+
+
+@pytest.mark.parametrize(
+    ("name", "phases"), [("trio", steps.PHASES), ("bitnami", steps.PHASES[2:3])], ids=["trio", "bitnami"]
+)
+def test_diagnostic_says_how_to_end_a_killed_recovery(host, name, phases):
+    with Project(host, name) as project:
+        backup = steps.back_up(project)
+        for point, flag in phases:
+            steps.kill_and_go_on(project, backup, point, flag)
+
+
+def test_the_start_script_deletes_neither_the_old_data_nor_the_journal(host):
+    with Project(host, "bitnami") as project:
+        [member] = project.members
+        steps.recover(project, steps.back_up(project))
+
+        note = steps.write_removal_note(member)
+        member.crash()
+        wait_until(lambda: not note.exists())
+
+        assert project.read() == {""}
+        assert any(steps.LATER.encode() in path.read_bytes() for path in steps.list_databases(member))
+        assert list(host.machine.path(member.volume / ".dcos-etcd").rglob("recovery.json"))
+
+
+def test_the_agent_has_only_the_rights_of_etcd_and_shows_no_password(host):
+    with Project(host, "bitnami") as project:
+        with steps.HeldRecovery(project, Point("begin"), steps.back_up(project)):
+            [agent] = host.inspect(f"ancestor={PRODUCT}", "status=running")
+            arguments = host.machine.run_checked("ps", "-eww", "-o", "args")
+
+        assert PASSWORD not in json.dumps(agent) + arguments
+        assert agent["Config"]["User"].partition(":")[0] == "1001"
+        assert {mount["Destination"] for mount in agent["Mounts"] if mount["Type"] != "tmpfs"} == {"/bitnami/etcd"}
+        assert (agent["HostConfig"]["Privileged"], agent["HostConfig"]["CapAdd"]) == (False, None)
+        assert agent["HostConfig"]["LogConfig"]["Type"] == "none"
+
+
+def test_refuses_a_missing_image_and_data_outside_a_volume(host):
+    with Project(host, "milvus") as project:
+        words = ["recover", steps.back_up_with_etcdctl(project)]
+        steps.check_refusal(project, [*words, "--image=localhost/missing:1"], "localhost/missing:1", "--image")
+
+        project.compose("run", "--detach", "--name=bare", "etcd", "etcd", "--data-dir=/elsewhere")
+        project.flags = ["--containers", "bare"]
+        [before] = host.inspect("name=bare")
+        steps.check_refusal(project, words, "/elsewhere", "volume")
+        assert host.inspect("name=bare")[0]["State"] == before["State"]
+
+
+def test_refuses_disaster_recovery(host):
+    override = {"services": {"etcd": {"environment": {"ETCD_DISASTER_RECOVERY": "yes"}}}}
+    with Project(host, "bitnami", override) as project:
+        steps.check_refusal(project, ["recover", steps.back_up_with_etcdctl(project)], "ETCD_DISASTER_RECOVERY")

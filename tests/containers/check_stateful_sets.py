@@ -1,0 +1,115 @@
+"""`--statefulset` on a real cluster of two nodes, from a workstation with only the documented RBAC rights."""
+
+import json
+import shlex
+from contextlib import contextmanager
+
+import pytest
+
+from containers import steps
+from support.machines.containers.set_up import PASSWORD
+from support.machines.containers.stateful_sets import StatefulSet, start_cluster
+from support.machines.kubeadm.node import ETCDCTL
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with start_cluster(tmp_path_factory.mktemp("kubeadm")) as started:
+        yield started
+
+
+@contextmanager
+def running(stateful_set):
+    """Start a StatefulSet. At the end it must have the same pods, images and PVCs, and show no secret."""
+
+    def look():
+        return [(item["metadata"]["uid"], item["spec"].get("containers")) for item in stateful_set.get("pods,pvc")]
+
+    with stateful_set:
+        before = look()
+        yield stateful_set
+        assert look() == before
+        for member, pod in zip(stateful_set.members, stateful_set.get("pods"), strict=True):
+            assert "dcos-etcd/image" not in pod["metadata"].get("annotations", {})
+            shown = json.dumps(pod)
+            for agent in pod["spec"].get("ephemeralContainers", []):
+                assert "serviceaccount" not in json.dumps(agent.get("volumeMounts"))
+                logs = member.host.host_path("/var/log/pods").glob(f"*_{pod['metadata']['uid']}/{agent['name']}/*")
+                shown += "".join(log.read_text(errors="replace") for log in logs)
+            assert not [secret for secret in (PASSWORD, "PRIVATE KEY", steps.SAVED) if secret in shown]
+
+
+@pytest.mark.parametrize("kind", ["kamaji", "chart"])
+def test_recover_undo_and_recover_corrupt_data(cluster, kind):
+    with running(StatefulSet(cluster, kind)) as stateful_set:
+        backup = steps.back_up(stateful_set)
+        steps.recover_and_undo(stateful_set, backup)
+        steps.recover_from_corruption(stateful_set, backup)
+
+
+def test_salvage(cluster):
+    with running(StatefulSet(cluster, "chart", replicas=1)) as stateful_set:
+        steps.salvage(stateful_set)
+
+
+def test_replace_a_member_and_recover_from_a_survivor(cluster):
+    with running(StatefulSet(cluster, "kamaji")) as stateful_set:
+        steps.replace_member(stateful_set)
+        steps.recover_from_survivor(stateful_set)
+
+
+def test_diagnostic_says_how_to_end_a_killed_recovery(cluster):
+    with running(StatefulSet(cluster, "chart")) as stateful_set:
+        backup = steps.back_up(stateful_set)
+        for point, flag in steps.PHASES:
+            steps.kill_and_go_on(stateful_set, backup, point, flag)
+
+
+def test_refuses_a_missing_image_an_active_operator_and_missing_rights(cluster):
+    with running(StatefulSet(cluster, "chart", replicas=1)) as stateful_set:
+        words = ["recover", steps.back_up_with_etcdctl(stateful_set)]
+        steps.check_refusal(stateful_set, [*words, "--image=localhost/missing:1"], "localhost/missing:1", "--image")
+
+        uid = stateful_set.kubectl("create", "configmap", "owner", "--output=jsonpath={.metadata.uid}")
+        owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid, "controller": True}
+        stateful_set.kubectl("patch", "sts/etcd", "--patch", json.dumps({"metadata": {"ownerReferences": [owner]}}))
+        steps.check_refusal(stateful_set, words, "dcos-etcd/operator-paused=true")
+        stateful_set.kubectl("annotate", "sts/etcd", "dcos-etcd/operator-paused=true")
+        stateful_set.run(*words, "--dry-run")
+
+        # Only the stop of a member needs this right, so nothing before it fails by itself.
+        [role] = stateful_set.get("roles")
+        next(rule for rule in role["rules"] if rule["resources"] == ["pods"])["verbs"].remove("patch")
+        stateful_set.apply(role)
+        steps.check_refusal(stateful_set, words, "patch", "pods")
+
+
+def test_refuses_a_hook_that_removes_the_member(cluster):
+    stateful_set = StatefulSet(cluster, "chart", replicas=1)
+    stateful_set.container["lifecycle"] = {"preStop": {"exec": {"command": ["/opt/bitnami/scripts/etcd/prestop.sh"]}}}
+    with running(stateful_set):
+        words = ["recover", steps.back_up_with_etcdctl(stateful_set)]
+        steps.check_refusal(stateful_set, words, "preStop", "removeMemberOnContainerTermination=false")
+
+
+def test_refuses_an_empty_dir(cluster):
+    stateful_set = StatefulSet(cluster, "chart", replicas=1)
+    del stateful_set.manifest["spec"]["volumeClaimTemplates"]
+    stateful_set.pod["volumes"] = [{"name": "data", "emptyDir": {}}]
+    try:
+        stateful_set.create()
+        stateful_set.kubectl("rollout", "status", "sts/etcd")
+        steps.check_refusal(stateful_set, ["recover", "--from-member=etcd-0"], "emptyDir")
+        assert stateful_set.get("pods")[0]["status"]["containerStatuses"][0]["restartCount"] == 0
+    finally:
+        stateful_set.remove()
+
+
+def test_refuses_the_etcd_of_the_api_server(cluster):
+    """No API server uses this member, but it stores its own objects, as such an etcd would."""
+    with running(StatefulSet(cluster, "chart", replicas=1)) as stateful_set:
+        namespace, etcdctl = stateful_set.name, shlex.join(stateful_set.enter(stateful_set.members[0]))
+        for key in (f"/registry/statefulsets/{namespace}/etcd", f"/registry/pods/{namespace}/etcd-0"):
+            stateful_set.admin.run(f"{ETCDCTL} get --print-value-only {key} | head --bytes=-1 | {etcdctl} put {key}")
+
+        steps.check_refusal(stateful_set, ["recover", steps.back_up_with_etcdctl(stateful_set)], "API server")
