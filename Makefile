@@ -182,12 +182,18 @@ test-kubeadm: $(TOOLS) $(MODULE) etcd-binaries machines target/kubernetes $(CPYT
 	$(BIN)/python tools/portable.py trial $(CPYTHON)
 	$(PYTEST) --timeout=1800 $(ARGS) tests/kubeadm/check_*.py
 
+# One process, because the tests share one machine with Docker, and then one cluster.
+test-containers: $(TOOLS) $(MODULE) etcd-binaries machines target/docker target/kubernetes $(CPYTHON) ## Test etcd under Docker Compose and in StatefulSets
+	tools/machine_images.sh node
+	$(BIN)/python tools/portable.py trial $(CPYTHON)
+	$(PYTEST) --timeout=1800 $(ARGS) tests/containers/check_*.py
+
 campaign: $(TOOLS) $(MODULE) etcd-binaries machines ## Run ROUNDS recoveries and ROUNDS repairs, with random faults
 	DCOS_ETCD_TEST_ROUNDS=$(ROUNDS) $(PYTEST) --numprocesses=$(WORKERS) -rP $(ARGS) tests/recover/test_campaign.py
 
 test-all: ## Run .ci/run, which installs Debian packages, and all other tests. Takes hours
 	RELEASE_TESTS=all .ci/run
-	@NO_SKIPS=1 tools/timed_make.sh test-machines test-patroni test-kubeadm campaign test-wheels test-portable
+	@NO_SKIPS=1 tools/timed_make.sh test-machines test-patroni test-kubeadm test-containers campaign test-wheels test-portable
 
 ##@ Packages
 
@@ -310,6 +316,11 @@ bench-recovery: $(TOOLS) $(RELEASE_MODULE) etcd-binaries machines target/kuberne
 	tools/machine_images.sh node
 	$(BENCH) benches/control_plane.py $(ARGS)
 
+bench-containers: $(TOOLS) $(RELEASE_MODULE) etcd-binaries machines target/docker $(CPYTHON) ## Measure the same under Docker Compose. Needs root
+	tools/machine_images.sh node
+	$(BIN)/python tools/portable.py trial $(CPYTHON)
+	$(BENCH) benches/compose.py $(ARGS)
+
 bench-libraries: $(TOOLS) ## Compare codecs and checksums on the database in FILE
 	cargo run --release --quiet --target-dir target --manifest-path benches/libraries/Cargo.toml -- $(FILE)
 
@@ -392,6 +403,9 @@ target/centos7:
 
 # A directory without rclone is installed again.
 .PHONY: $(if $(wildcard target/stores/bin/rclone),,target/stores)
+target/docker:
+	tools/docker_programs.sh $@
+
 target/stores:
 	rm -rf $@ $@.new
 	$(MICROMAMBA) --prefix $(CURDIR)/$@.new libfaketime minio-server nodejs rclone

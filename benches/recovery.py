@@ -67,17 +67,17 @@ START_PAUSE = 1.5
 class Client:
     """Writes a key through each member again and again, and records the times of the successes in nanoseconds."""
 
-    def __init__(self, host: Host, masters: list[Master]) -> None:
+    def __init__(self, host: Host, urls: list[str]) -> None:
         self.host = host
-        self.masters = masters
+        self.urls = urls
         self.successes: list[int] = []
         self.ended = threading.Event()
 
     @contextmanager
     def running(self) -> Generator[None, None, None]:
         """Write from before the block until after it."""
-        with ThreadPoolExecutor(len(self.masters)) as pool:
-            writers = [pool.submit(self.write, master) for master in self.masters]
+        with ThreadPoolExecutor(len(self.urls)) as pool:
+            writers = [pool.submit(self.write, url) for url in self.urls]
             try:
                 self.wait_for_success()
                 yield
@@ -87,11 +87,11 @@ class Client:
         for writer in writers:
             writer.result()
 
-    def write(self, master: Master) -> None:
+    def write(self, url: str) -> None:
         """Write to one member until the end, with a new connection after each failure."""
         while not self.ended.wait(PUT_PAUSE):
             with suppress(OSError, http.client.HTTPException, GatewayError, ValueError):
-                gateway = Gateway(self.host.machine.open_connection(master.client_url, timeout=PUT_TIMEOUT))
+                gateway = Gateway(self.host.machine.open_connection(url, timeout=PUT_TIMEOUT))
                 while not self.ended.is_set():
                     gateway.call("kv/txn", {"success": [put_op(b"/bench/client", b"value")]}, retries=0)
                     self.successes.append(time.time_ns())
@@ -148,7 +148,7 @@ class RecoveryBenchmark:
         """Record the time without service during a procedure, and check its result on every member."""
         self.bed.leader.connect().put(MARKER, b"value")
         os.sync()
-        client = Client(self.workstation, self.bed.masters)
+        client = Client(self.workstation, [master.client_url for master in self.bed.masters])
         with client.running():
             procedure()
             self.bed.wait()
