@@ -62,7 +62,7 @@ def _serve_names(cluster: KubeadmCluster) -> Iterator[None]:
     """Run the name server in the network of the first node, but with the files of all nodes."""
     gateway = cluster.nodes[0]
     gateway.run(f"ip address add {DNS}/32 dev lo")
-    words = ["nsenter", f"--target={gateway.machine.pid}", "--net", sys.executable, "-IS"]
+    words = ["/usr/bin/nsenter", f"--target={gateway.machine.pid}", "--net", sys.executable, "-IS"]
     words += [str(STAND_INS / "pod_names.py"), DNS, *(str(node.directory) for node in cluster.nodes)]
     server = spawn_process(words, cluster.directory / "names.log")
     try:

@@ -5,20 +5,23 @@ Usage: pod_names.py ADDRESS ROOT..., with the root directory of each node.
 
 import socket
 import sys
+import time
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 
 HEADER_LEN, TYPE_A = 12, b"\0\1"
 
 
-def find_address(name: str) -> str | None:
-    """Return the address of the newest pod with this name."""
+@lru_cache(maxsize=1)
+def read_addresses(_second: int) -> dict[str, str]:
+    """Return the address of the newest pod of each name. Members without peers ask too often to read it each time."""
     found = []
     for path in (path for root in sys.argv[2:] for path in Path(root).glob("var/lib/kubelet/pods/*/etc-hosts")):
         with suppress(OSError):
             lines = (line.split() for line in path.read_text().splitlines() if ".svc." in line)
-            found += [(path.stat().st_mtime, words[0]) for words in lines if words[1] == name]
-    return max(found)[1] if found else None
+            found += [(path.stat().st_mtime, words[1], words[0]) for words in lines]
+    return {name: address for _, name, address in sorted(found)}
 
 
 def answer(query: bytes) -> bytes:
@@ -26,7 +29,7 @@ def answer(query: bytes) -> bytes:
     while length := query[end]:
         labels.append(query[end + 1 : end + 1 + length].decode())
         end += 1 + length
-    question, address = query[HEADER_LEN : end + 5], find_address(".".join(labels))
+    question, address = query[HEADER_LEN : end + 5], read_addresses(int(time.monotonic())).get(".".join(labels))
     record = b""
     if address and question[-4:-2] == TYPE_A:
         # A pointer to the name in the question, the type, the class, one second to live, and four bytes.
