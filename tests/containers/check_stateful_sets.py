@@ -109,6 +109,7 @@ def test_refuses_the_etcd_of_the_api_server(cluster):
     """No API server uses this member, but it stores its own objects, as such an etcd would."""
     with running(StatefulSet(cluster, "chart", replicas=1)) as stateful_set:
         namespace, etcdctl = stateful_set.name, shlex.join(stateful_set.enter(stateful_set.members[0]))
+        stateful_set.run("diagnostic")  # adds the agent, which such an etcd would store at once
         for key in (f"/registry/statefulsets/{namespace}/etcd", f"/registry/pods/{namespace}/etcd-0"):
             stateful_set.admin.run(f"{ETCDCTL} get --print-value-only {key} | head --bytes=-1 | {etcdctl} put {key}")
 

@@ -77,7 +77,7 @@ def list_databases(member):
 def follow_advice(set_up, text, *, status=1):
     """Paste the first command with this text that `diagnostic` prints, and add `--yes`."""
     report = set_up.run("diagnostic", status=status)
-    commands = [command for command in re.findall(r"(?m)^\s+(dcos-etcdctl .*)", report) if text in command]
+    commands = [command for command in re.findall(r"(?m)^ +run: +(dcos-etcdctl .*)", report) if text in command]
     assert commands, report
     set_up.paste(f"{commands[0]} --yes")
 

@@ -53,8 +53,8 @@ def describe_hosted(container: Container) -> MemberSetup:
     volume = _find_volume(container, setup.data_dir)
     if volume is None or not volume.is_lasting:
         reason = (
-            f"{container.label} keeps {setup.data_dir} outside of a lasting volume, so its data ends with it; take a "
-            "backup, give it a volume there, and then recover from the backup"
+            f"{container.label} keeps {setup.data_dir} outside of a volume, or in an emptyDir or tmpfs, so its data "
+            "ends with it; take a backup, give it a lasting volume, and then recover from the backup"
         )
         return replace(setup, obstacles=(reason, *obstacles))
     setup = replace(setup, keep_dir=_choose_keep_dir(setup.data_dir, volume))
