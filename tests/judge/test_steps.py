@@ -354,9 +354,10 @@ def test_members_start_together_unless_those_that_lack_writes_would_be_a_majorit
 
 
 @pytest.mark.parametrize(("process", "action"), [("running", "stop"), ("stopped", "replace")])
-def test_a_clone_is_stopped_and_then_replaced_under_its_own_entry(process, action):
+@pytest.mark.parametrize("address", ["m3", "new"])
+def test_a_clone_is_stopped_and_then_replaced_under_its_own_entry(process, action, address):
     first, second, third = see("running", "running", "stopped")
-    clone = replace(third, ids=first.ids, process=process)
+    clone = replace(third, ids=first.ids, process=process, peer_urls=(address,))
 
     verdict = judge([first, second, clone])
 

@@ -48,7 +48,7 @@ pub(super) fn settle(
     report.warnings.extend(warn_about_foreign(inputs));
     match retire_removal_note(inputs.destination.data_dir.absolute_path()) {
         Ok(note) => {
-            report.steps.extend(note.map(|note| format!("rename Bitnami's removal note to {}", note.display())))
+            report.steps.extend(note.map(|note| format!("rename Bitnami's removal note to {}", note.display())));
         }
         Err(error) => report.warnings.push(format!("{error}; delete it, or Bitnami's start script deletes the data")),
     }

@@ -255,14 +255,16 @@ class Evidence:
 
     @property
     def has_foreign_data(self) -> bool:
-        """True if its own data lists its name and address under the id of another member."""
-        listed = self.find_at(self.ids) if isinstance(self.ids, Ids) else None
-        return (
-            isinstance(self.ids, Ids)
-            and listed is not None
-            and listed.name == self.name
-            and listed.id != self.ids.member
-        )
+        """True if its data is listed at another address, and lists its name under the id of another member."""
+        if not isinstance(self.ids, Ids):
+            return False
+        here, named = self.find_at(self.ids), self._find_named(self.ids)
+        return named is not None and named.id != self.ids.member and (here is None or here is named)
+
+    def _find_named(self, ids: Ids) -> Member | None:
+        """Several members can have etcd's default name."""
+        named = [member for member in ids.members if member.name == self.name]
+        return named[0] if len(named) == 1 else None
 
     def has_ids_of(self, other: Evidence) -> bool:
         if not (isinstance(self.ids, Ids) and isinstance(other.ids, Ids)):
@@ -271,7 +273,9 @@ class Evidence:
 
     def find_in(self, ids: Ids) -> Member | None:
         """Return this member in the list of another. Without ids of its own, the address counts."""
-        if isinstance(self.ids, Ids) and not self.has_foreign_data:
+        if self.has_foreign_data:
+            return self.find_at(ids) or self._find_named(ids)
+        if isinstance(self.ids, Ids):
             return next(
                 (member for member in ids.members if member.id == self.ids.member and ids.lists(self.ids)), None
             )
