@@ -62,3 +62,7 @@ def test_the_log_of_a_pod_under_docker_is_read(tmp_path, monkeypatch):
     monkeypatch.setattr(server_log, "list_pod_logs", lambda _: [log])
 
     assert server_log.find_pod_cause(0) == OUT_OF_RANGE
+
+
+def test_a_crash_on_a_shorter_raft_log_was_about_other_data():
+    assert [server_log.is_crash(OUT_OF_RANGE, last_index) for last_index in (3, 9)] == [True, False]

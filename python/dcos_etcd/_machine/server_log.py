@@ -103,9 +103,13 @@ def _find_directories(lines: list[str]) -> list[Path]:
     return [*map(Path, dict.fromkeys(path for line in reversed(lines) for path in _DIRECTORY.findall(line)))]
 
 
-def is_crash(line: str | None) -> bool:
-    """Return whether a line is a known error of etcd's storage or of raft."""
-    return line is not None and bool(_DATA_ERRORS.search(line))
+def is_crash(line: str | None, last_index: int = 0) -> bool:
+    """Return whether a line is a known error of storage or raft about the data whose raft log ends at `last_index`."""
+    if line is None or not _DATA_ERRORS.search(line):
+        return False
+    # After a start in a wrong, empty directory, the error stays in the log when the right data is back.
+    crashed_at = re.search(r"lastIndex\((\d+)\)", line)
+    return crashed_at is None or int(crashed_at[1]) >= last_index
 
 
 def list_pod_logs(since: float) -> list[Path]:

@@ -77,7 +77,7 @@ class MemberExaminer:
             process=process,
             version=version,
             settings=settings,
-            has_crashed=not is_alive and server_log.is_crash(line),
+            has_crashed=not is_alive and server_log.is_crash(line, own.log_end[1]),
             state=f"{state}; its log says: {line}" if line else state,
         )
 
