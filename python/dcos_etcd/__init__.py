@@ -67,6 +67,7 @@ _MODULE_OF_NAME = {
     **dict.fromkeys(("ReplacementPlan", "diagnose_all_members", "plan_replacement", "plan_resume"), "recovering"),
     **dict.fromkeys(("Repository", "ping"), "repository"),
     **dict.fromkeys(("RevertPlan", "plan_revert", "revert"), "reverting"),
+    "open_tunnel": "recovering",
     "replace_member": "recovering",
     **dict.fromkeys(("PutBackPlan", "plan_put_back", "put_back"), "putting_back"),
 }

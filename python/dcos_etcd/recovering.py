@@ -19,7 +19,7 @@ The functions share these arguments:
 * `statefulset`: `"NAMESPACE/NAME"`, instead of `hosts`. Its pods are reached with the `kubectl` of this machine.
 * `image`: the image of dcos-etcd that runs next to these containers. The default is `$DCOS_ETCD_IMAGE`, or else
   `localhost/dcos-etcd:VERSION`.
-* `tls`: a client certificate on this machine, if those in the containers lack the role root.
+* `client_tls`: a client certificate on this machine, if those in the containers lack the role root.
 * `user`: name and password of a user with the role root, if etcd has authentication enabled.
 * `timeout`: the timeout for the stop of etcd, and again for its start. It is a duration, see `dcos_etcd.api`.
 * `progress`: `True` draws a line if stderr is a terminal. A function is called with each `RecoveryProgress`, on the
@@ -31,6 +31,7 @@ again. A note of the exception says what is left to do.
 
 from dcos_etcd._cluster.diagnose.all_members import diagnose_all_members
 from dcos_etcd._cluster.fleet.access import TIMEOUT
+from dcos_etcd._cluster.fleet.tunnel import open_tunnel
 from dcos_etcd._cluster.recover.api import (
     RecoveryPlan,
     plan_recovery,
@@ -45,6 +46,7 @@ __all__ = [
     "RecoveryPlan",
     "ReplacementPlan",
     "diagnose_all_members",
+    "open_tunnel",
     "plan_recovery",
     "plan_replacement",
     "plan_resume",

@@ -29,7 +29,12 @@ def test_coroutines_have_the_same_arguments_and_documentation(name: str) -> None
 def test_every_blocking_function_has_a_coroutine() -> None:
     functions = {name for name in dcos_etcd.__all__ if hasattr(getattr(dcos_etcd, name), "__wrapped__")}
 
-    assert {*aio.__all__} == {*functions, "apply", "Repository"} - {"open", "discover_access", "discover_member"}
+    assert {*aio.__all__} == {*functions, "apply", "Repository"} - {
+        "open",
+        "open_tunnel",
+        "discover_access",
+        "discover_member",
+    }
 
 
 def test_repositories_have_the_same_methods() -> None:

@@ -116,7 +116,12 @@ def test_a_type_checker_knows_every_argument():
 
 
 def test_each_slow_function_is_also_a_coroutine():
-    blocking = {name for name in FUNCTIONS if "." not in name} - {"open", "discover_access", "discover_member"}
+    blocking = {name for name in FUNCTIONS if "." not in name} - {
+        "open",
+        "open_tunnel",
+        "discover_access",
+        "discover_member",
+    }
 
     assert blocking == set(aio.__all__) - {"Repository", "apply"}
     assert [name for name in blocking if inspect.signature(getattr(aio, name)).parameters != PARAMETERS[name]] == []
@@ -366,7 +371,7 @@ def test_each_table_has_its_columns_even_without_rows(name, table):
 
 # The functions that do the work of each command.
 COUNTERPARTS = {
-    "backup": "backup dcos.backup",
+    "backup": "open_tunnel backup dcos.backup",
     "check": "Repository.check",
     "defrag": "defrag",
     "diagnostic": "diagnose diagnose_member diagnose_all_members dcos.diagnostic",
@@ -398,6 +403,7 @@ OTHER_NAMES = {
     "all": "all_backups",
     "all_members": "diagnose_all_members",
     "all_namespaces": "namespace",
+    **dict.fromkeys(("cacert", "cert", "key"), "client_tls"),
     "expect": "expected_members",
     "history": "Snapshot.history",
     "html": "Diagnosis.to_html",

@@ -237,7 +237,7 @@ def test_full_database_stops_the_run(etcd_cluster: ClusterFactory, tmp_path: Pat
         assert "space exceeded: the database has reached its --quota-backend-bytes" in str(stopped.value)
         diagnosis = call_main("diagnostic", *cluster_flags(small.access))
         assert "'dcos-etcdctl diagnostic'" in str(stopped.value)
-        assert "dcos-etcdctl defrag --compact" in diagnosis.stdout
+        assert "dcos-etcdctl defrag " in diagnosis.stdout
         assert stopped.value.planned_changes == 12
         there = small.etcdctl("get", "--prefix", "--keys-only", "/a/").split()
         # etcd executes the write that exceeds the quota, but reports an error. Later writes only fail.

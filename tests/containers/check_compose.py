@@ -1,6 +1,9 @@
 """`--containers` with a real Docker. No set-up publishes a port."""
 
 import json
+import shlex
+import sys
+from functools import partial
 
 import pytest
 
@@ -9,7 +12,8 @@ from recover.coordinators import Point
 from support.machines.containers.compose import Project, start_docker
 from support.machines.containers.images import PRODUCT
 from support.machines.containers.set_up import PASSWORD
-from support.waiting import wait_until
+from support.paths import ROOT
+from support.waiting import repeat_until, wait_until
 
 
 @pytest.fixture(scope="module")
@@ -100,3 +104,31 @@ def test_refuses_disaster_recovery(host):
     override = {"services": {"etcd": {"environment": {"ETCD_DISASTER_RECOVERY": "yes"}}}}
     with Project(host, "bitnami", override) as project:
         steps.check_refusal(project, ["recover", steps.back_up_with_etcdctl(project)], "ETCD_DISASTER_RECOVERY")
+
+
+def test_the_shipped_schedule_backs_up_after_one_edit(host):
+    with Project(host, "milvus") as project:
+        project.put(steps.SAVED)
+        shipped = (ROOT / "deploy/compose-backup.yaml").read_text()
+        host.write("/srv/schedule.yaml", shipped.replace("etcd_default", "milvus_default"))
+        compose = partial(host.docker, "compose", "--file=/srv/schedule.yaml")
+        try:
+            compose("up", "--detach")
+            log = repeat_until(lambda: compose("logs"), lambda text: "next backup" in text)
+            compose("exec", "-T", "backup", "/usr/bin/python3", "-m", "dcos_etcd", "check", "--max-age=2h")
+        finally:
+            compose("down", "--timeout=0")
+
+        assert "next backup in 60 minutes" in log
+
+
+def test_python_takes_containers_too(host):
+    with Project(host, "milvus") as project:
+        backup, chosen = steps.back_up(project), f"containers=[{project.members[0].container!r}]"
+        program = (
+            f"import dcos_etcd; dcos_etcd.plan_recovery({backup!r}, {chosen}).apply(); "
+            f"assert dcos_etcd.diagnose_all_members({chosen}).healthy"
+        )
+        project.paste(shlex.join([sys.executable, "-c", program]))
+
+        assert project.read() == {steps.SAVED}

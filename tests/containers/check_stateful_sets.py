@@ -3,13 +3,16 @@
 import json
 import shlex
 from contextlib import contextmanager
+from dataclasses import replace
 
 import pytest
+import yaml
 
 from containers import steps
 from support.machines.containers.set_up import PASSWORD
 from support.machines.containers.stateful_sets import StatefulSet, start_cluster
 from support.machines.kubeadm.node import ETCDCTL
+from support.paths import ROOT
 
 
 @pytest.fixture(scope="module")
@@ -114,3 +117,21 @@ def test_refuses_the_etcd_of_the_api_server(cluster):
             stateful_set.admin.run(f"{ETCDCTL} get --print-value-only {key} | head --bytes=-1 | {etcdctl} put {key}")
 
         steps.check_refusal(stateful_set, ["recover", steps.back_up_with_etcdctl(stateful_set)], "API server")
+
+
+def test_the_shipped_cron_job_backs_up_with_the_login_of_a_secret(cluster):
+    with StatefulSet(cluster, "chart", replicas=1) as stateful_set:
+        [member] = stateful_set.members
+        stateful_set.put(steps.SAVED)
+        url = f"http://etcd-0.etcd.{stateful_set.name}.svc.cluster.local:2379"
+        shipped = (ROOT / "deploy/backup-statefulset.yaml").read_text().replace("http://etcd:2379", url)
+        backups = member.volume.with_name("backups")
+        volume, _ = stateful_set.provide_volume(replace(member, name="backups", volume=backups))
+        login = ("--from-literal=ETCDCTL_USER=root", f"--from-literal=ETCDCTL_PASSWORD={PASSWORD}")
+        stateful_set.kubectl("create", "secret", "generic", "etcd-backup", *login)
+        stateful_set.apply(volume, *yaml.safe_load_all(shipped.replace("10Gi", "1Gi")))
+
+        stateful_set.kubectl("create", "job", "first", "--from=cronjob/etcd-backup")
+
+        stateful_set.kubectl("wait", "--for=condition=Complete", "--timeout=100s", "job/first")
+        assert list(member.host.machine.path(backups).glob("etcd/snapshots/*.tar.zst"))

@@ -41,7 +41,7 @@ def read_access(flags: argparse.Namespace) -> dict[str, Any]:
     """Return the arguments that say how the members are reached."""
     access = {name: getattr(flags, name) for name in ("ssh", "remote_command", "timeout")}
     if containers := shared.read_container_flags(flags):
-        access |= containers | {"tls": shared.read_client_files(flags)}
+        access |= containers | {"client_tls": shared.read_client_files(flags)}
     else:
         given = (name for name in ("cacert", "cert", "key") if hasattr(flags, name))
         print_warnings(f"--{name} is ignored: the members have their own certificates" for name in given)

@@ -63,6 +63,7 @@ NOT_CALLED = {
     "diagnose_member",
     "discover_access",
     "discover_member",
+    "open_tunnel",
     "plan_recovery",
     "plan_replacement",
     "plan_resume",

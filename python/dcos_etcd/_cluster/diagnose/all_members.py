@@ -61,7 +61,7 @@ def diagnose_all_members(
     containers: str | Iterable[str] | None = None,
     statefulset: str | None = None,
     image: str | None = None,
-    tls: Tls | None = None,
+    client_tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     dial_timeout: Duration = DIAL_TIMEOUT,
     command_timeout: Duration = COMMAND_TIMEOUT,
@@ -81,7 +81,7 @@ def diagnose_all_members(
         containers: See `dcos_etcd.recovering`.
         statefulset: See `dcos_etcd.recovering`.
         image: See `dcos_etcd.recovering`.
-        tls: See `dcos_etcd.recovering`.
+        client_tls: See `dcos_etcd.recovering`.
         user: See `dcos_etcd.recovering`.
         dial_timeout: As in `diagnose`.
         command_timeout: As in `diagnose`.
@@ -95,7 +95,9 @@ def diagnose_all_members(
         "command_timeout": to_seconds("command_timeout", command_timeout),
     }
     request = _Request(hosts=check_hosts(hosts), without=to_list(without), unit=unit, timeouts=timeouts)
-    access = check_access(ssh, remote_command, user, TIMEOUT, Choice(hosts, unit, containers, statefulset, image, tls))
+    access = check_access(
+        ssh, remote_command, user, TIMEOUT, Choice(hosts, unit, containers, statefulset, image, client_tls)
+    )
     return Job(partial(_diagnose, access, request), open_progress(progress))
 
 

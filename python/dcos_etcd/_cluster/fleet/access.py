@@ -33,7 +33,7 @@ class Choice(NamedTuple):
     containers: str | Iterable[str] | None = None
     statefulset: str | None = None
     image: str | None = None
-    tls: Tls | None = None
+    client_tls: Tls | None = None
 
 
 def check_hosts(hosts: str | Iterable[str] | None) -> list[str] | None:
@@ -61,7 +61,7 @@ def check_access(
 def _choose_runtime(choice: Choice, ssh: Transport, timeout: float) -> Runtime | None:
     given = [name for name in ("containers", "statefulset") if getattr(choice, name) is not None]
     if not given:
-        if unused := [name for name in ("image", "tls") if getattr(choice, name)]:
+        if unused := [name for name in ("image", "client_tls") if getattr(choice, name)]:
             raise InvalidArgumentError(f"{option(unused[0])} needs {option('containers')} or {option('statefulset')}")
         return None
     others = {"hosts": choice.hosts, "unit": choice.unit, "ssh": ssh.ssh, "remote_command": ssh.remote_command}
@@ -70,10 +70,10 @@ def _choose_runtime(choice: Choice, ssh: Transport, timeout: float) -> Runtime |
     if choice.statefulset is not None:
         from dcos_etcd._cluster.fleet.kubectl import Kubectl  # noqa: PLC0415 - slow, and mostly not needed
 
-        return Kubectl(choice.statefulset, choice.image, choice.tls, timeout)
+        return Kubectl(choice.statefulset, choice.image, choice.client_tls, timeout)
     from dcos_etcd._cluster.fleet.docker import Docker  # noqa: PLC0415 - slow, and mostly not needed
 
-    return Docker(to_list(choice.containers or ()), choice.image, choice.tls, timeout)
+    return Docker(to_list(choice.containers or ()), choice.image, choice.client_tls, timeout)
 
 
 @contextmanager

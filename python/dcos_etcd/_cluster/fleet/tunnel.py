@@ -7,26 +7,46 @@ import select
 import socket
 import tempfile
 import threading
-from collections.abc import Generator
+from collections.abc import Generator, Iterable
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.job import Caller
 from dcos_etcd._cluster.fleet import calls
-from dcos_etcd._cluster.fleet.hosts import Access, Fleet, Host, describe_failures
+from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access
+from dcos_etcd._cluster.fleet.hosts import Fleet, Host, describe_failures
 from dcos_etcd._cluster.fleet.relay import Relay
 from dcos_etcd._cluster.fleet.wire import Channel, ChannelLostError
 from dcos_etcd._machine.hosting import TLS_FILES, Certificates
-from dcos_etcd.exceptions import NoEndpointAvailableError
+from dcos_etcd.exceptions import InvalidArgumentError, NoEndpointAvailableError
 from dcos_etcd.models import Tls
 
 _POLL_INTERVAL = 0.1
 
 
 @contextmanager
-def open_tunnel(access: Access) -> Generator[dict[str, Any]]:
-    """Yield the arguments `endpoints`, `tls` and `user`. The socket and the certificates are in a private directory."""
+def open_tunnel(
+    *,
+    containers: str | Iterable[str] | None = None,
+    statefulset: str | None = None,
+    image: str | None = None,
+    client_tls: Tls | None = None,
+    user: tuple[str, str] | None = None,
+) -> Generator[dict[str, Any]]:
+    """Reach one member in a container, without a published port, for the time of a `with` block.
+
+    The block gets the arguments `endpoints`, `tls` and `user`, as in `dcos_etcd.backup("backups/", **access)`. The
+    socket and a copy of the certificates are in a private directory. `dcos_etcd.recovering` describes the arguments.
+
+    Raises:
+        NoEndpointAvailableError: No member answers.
+    """
+    choice = Choice(containers=containers, statefulset=statefulset, image=image, client_tls=client_tls)
+    access = check_access(None, None, user, TIMEOUT, choice)
+    if access.runtime is None:
+        raise InvalidArgumentError(f"give {option('containers')} or {option('statefulset')}")
     with Fleet(access, Caller()) as fleet, tempfile.TemporaryDirectory(prefix="dcos-etcd-") as name:
         host, found = _choose_member(fleet)
         path = Path(name, host.name[-30:])  # the path of a socket has only about 100 bytes

@@ -142,7 +142,7 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
     containers: str | Iterable[str] | None = None,
     statefulset: str | None = None,
     image: str | None = None,
-    tls: Tls | None = None,
+    client_tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
@@ -173,7 +173,7 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
         containers: See `dcos_etcd.recovering`.
         statefulset: See `dcos_etcd.recovering`.
         image: See `dcos_etcd.recovering`.
-        tls: See `dcos_etcd.recovering`.
+        client_tls: See `dcos_etcd.recovering`.
         user: See `dcos_etcd.recovering`.
         timeout: See `dcos_etcd.recovering`.
         progress: See `dcos_etcd.recovering`.
@@ -204,7 +204,9 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
         skip_peer_check=skip_peer_check,
         salvage=check_salvage(salvage),
     )
-    access = check_access(ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, tls))
+    access = check_access(
+        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls)
+    )
     return Job(partial(_plan_new, access, request), open_progress(progress))
 
 
@@ -220,7 +222,7 @@ def resume_recovery(
     containers: str | Iterable[str] | None = None,
     statefulset: str | None = None,
     image: str | None = None,
-    tls: Tls | None = None,
+    client_tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
@@ -235,7 +237,9 @@ def resume_recovery(
         RecoveryError: A step has failed, or the recovery can only end with the old data, for example because the new
             data had not reached all members.
     """
-    access = check_access(ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, tls))
+    access = check_access(
+        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls)
+    )
     plan = _prepare(hosts, without, recovery_id, access, is_undo=False, unit=unit)
     return Job(lambda caller: plan(caller)._work(caller), open_progress(progress))
 
@@ -252,7 +256,7 @@ def undo_recovery(
     containers: str | Iterable[str] | None = None,
     statefulset: str | None = None,
     image: str | None = None,
-    tls: Tls | None = None,
+    client_tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
@@ -264,7 +268,9 @@ def undo_recovery(
     Raises:
         RecoveryError: A step has failed, or the old data was deleted.
     """
-    access = check_access(ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, tls))
+    access = check_access(
+        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls)
+    )
     plan = _prepare(hosts, without, recovery_id, access, is_undo=True, unit=unit)
     return Job(lambda caller: plan(caller)._work(caller), open_progress(progress))
 
@@ -281,7 +287,7 @@ def plan_undo(
     containers: str | Iterable[str] | None = None,
     statefulset: str | None = None,
     image: str | None = None,
-    tls: Tls | None = None,
+    client_tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
@@ -291,7 +297,9 @@ def plan_undo(
     Raises:
         RecoveryError: A host can't be reached, or the old data was deleted.
     """
-    access = check_access(ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, tls))
+    access = check_access(
+        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls)
+    )
     return Job(_prepare(hosts, without, recovery_id, access, is_undo=True, unit=unit), open_progress(progress))
 
 
@@ -307,7 +315,7 @@ def plan_resume(
     containers: str | Iterable[str] | None = None,
     statefulset: str | None = None,
     image: str | None = None,
-    tls: Tls | None = None,
+    client_tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
@@ -317,7 +325,9 @@ def plan_resume(
     Raises:
         RecoveryError: A host can't be reached, or the recovery can only end with the old data.
     """
-    access = check_access(ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, tls))
+    access = check_access(
+        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls)
+    )
     return Job(_prepare(hosts, without, recovery_id, access, is_undo=False, unit=unit), open_progress(progress))
 
 

@@ -103,7 +103,7 @@ def plan_replacement(
     containers: str | Iterable[str] | None = None,
     statefulset: str | None = None,
     image: str | None = None,
-    tls: Tls | None = None,
+    client_tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
@@ -125,7 +125,7 @@ def plan_replacement(
         containers: See `dcos_etcd.recovering`.
         statefulset: See `dcos_etcd.recovering`.
         image: See `dcos_etcd.recovering`.
-        tls: See `dcos_etcd.recovering`.
+        client_tls: See `dcos_etcd.recovering`.
         user: See `dcos_etcd.recovering`.
         timeout: The timeout for each step.
         progress: See `dcos_etcd.recovering`.
@@ -145,7 +145,9 @@ def plan_replacement(
         drop_writes=drop_writes,
         skip_peer_check=skip_peer_check,
     )
-    access = check_access(ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, tls))
+    access = check_access(
+        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls)
+    )
     return Job(partial(_plan, access, request), open_progress(progress))
 
 

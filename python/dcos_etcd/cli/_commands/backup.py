@@ -152,12 +152,11 @@ def _connect(flags: argparse.Namespace, connection: dict[str, Any]) -> Generator
     if not (containers := shared.read_container_flags(flags)):
         yield complete_connection(connection)
         return
-    from dcos_etcd._cluster.fleet import access, tunnel  # noqa: PLC0415 - slow, and mostly not needed
+    from dcos_etcd._cluster.fleet.tunnel import open_tunnel  # noqa: PLC0415 - slow, and mostly not needed
 
     if hasattr(flags, "endpoints"):
         raise UsageError(f"--endpoints cannot be used with --{next(iter(containers))}")
-    choice = access.Choice(**containers, tls=shared.read_client_files(flags))
-    with tunnel.open_tunnel(access.check_access(None, None, connection["user"], access.TIMEOUT, choice)) as reached:
+    with open_tunnel(**containers, client_tls=shared.read_client_files(flags), user=connection["user"]) as reached:
         yield connection | reached
 
 

@@ -58,7 +58,7 @@ def _run(flags: argparse.Namespace) -> int:
     remote |= {name: getattr(flags, name) for name in ("unit", "ssh", "remote_command")}
     if containers := shared.read_container_flags(flags):
         flags.all_members = True
-        remote |= containers | {"tls": shared.read_client_files(flags)}
+        remote |= containers | {"client_tls": shared.read_client_files(flags)}
     if not flags.all_members and (given := [name for name, value in remote.items() if value]):
         raise UsageError(f"--{given[0].replace('_', '-')} needs --all-members")
     if flags.data_dir and (flags.all_members or flags.expect):

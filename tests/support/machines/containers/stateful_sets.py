@@ -129,7 +129,7 @@ class StatefulSet(SetUp):
         else:
             self.kubectl("create", "secret", "generic", "login", f"--from-literal=password={PASSWORD}")
             self.kubectl("label", "namespace", self.name, "pod-security.kubernetes.io/enforce=restricted")
-        volumes = [part for member in self.members for part in self._provide_volume(member)]
+        volumes = [part for member in self.members for part in self.provide_volume(member)]
         self.apply(*volumes, *yaml.safe_load_all((SET_UPS / "rights.yaml").read_text()), self.manifest)
         self._write_kubeconfig()
 
@@ -141,7 +141,7 @@ class StatefulSet(SetUp):
             self.etcdctl(self.members[0], "auth", "enable")
         self.kubectl("wait", "--for=condition=Ready", "--timeout=100s", "pods", "--all")
 
-    def _provide_volume(self, member: Member) -> list[dict[str, object]]:
+    def provide_volume(self, member: Member) -> list[dict[str, object]]:
         """Create a folder, and return its PV and PVC. The PVC names the PV, so that it is bound at once."""
         member.host.host_path(str(member.volume)).mkdir(parents=True)
         name, size, modes = f"{self.name}-{member.name}", {"storage": "1Gi"}, ["ReadWriteOnce"]
