@@ -258,6 +258,7 @@ FOLLOWED_BY_OTHER_TESTS = {"certificate-unreadable", "data-dir-unreadable", "mas
 """The ids of the findings whose advice `test_enterprise.py` or `test_ghosts.py` follows."""
 
 SAME_AS_ON_OTHER_CLUSTERS = {
+    "member-private",
     "access-denied",
     "alarm-corrupt",
     "alarm-nospace",
