@@ -41,10 +41,12 @@ class Relay:
             for line in source:
                 message = json.loads(line) if line.startswith(b"{") else {}
                 payload = source.read(message.get("bytes", 0))
-                if "call" in message:
+                # The agent of a container sends calls too, which are part of the coordinator's call.
+                is_coordinator = source is sys.stdin.buffer
+                if is_coordinator and "call" in message:
                     self.call = message.get("step") or message["call"]
                     self.ask("before", target)
-                elif message.keys() & {"result", "error"}:
+                elif not is_coordinator and message.keys() & {"result", "error"}:
                     self.ask("after", target)
                 target.write(line + payload)
                 target.flush()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import replace
@@ -17,6 +18,7 @@ from dcos_etcd._machine.service import MAX_RESTARTS, Service
 from dcos_etcd.models import MemberSetup, Tls
 
 _BLOCK_SIZE = 4 << 20
+_SCRIPT_TIME = 10.0
 
 
 class Hosted(Platform):
@@ -51,6 +53,17 @@ class Hosted(Platform):
 
     def read_log(self, setup: MemberSetup, since: float) -> str | None:
         return server_log.find_cause(hosting.current().control("log").log)
+
+    def wait_for_manager(self, setup: MemberSetup) -> bool:
+        """A start script can run for seconds before etcd does, and Bitnami's starts and stops etcd once before."""
+        service, deadline, has_waited = self.service(setup), time.monotonic() + _SCRIPT_TIME, False
+        with suppress(OSError):
+            while not service.list_users() and hosting.current().control("state").text == "running":
+                if time.monotonic() > deadline:
+                    break
+                has_waited = True
+                time.sleep(0.5)
+        return has_waited
 
     def read_controls(self, setup: MemberSetup, *, has_failed: bool = False) -> Controls:
         container = hosting.current().container
