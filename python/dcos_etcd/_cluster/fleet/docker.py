@@ -21,6 +21,8 @@ from dcos_etcd.models import Tls
 _NAME = re.compile(r"[a-zA-Z0-9][\w.-]*", re.ASCII)
 _STOPPED = (0, 137, 143)
 """The exit statuses after `docker stop`."""
+_GRACE = 2
+"""Seconds until SIGKILL. etcd can wait long for clients and peers, and its WAL has each write that it has confirmed."""
 _MANAGERS = {"com.docker.swarm.task.id": "Docker Swarm", "io.kubernetes.pod.name": "the kubelet"}
 """The labels of the programs that replace a container when it stops."""
 
@@ -145,7 +147,7 @@ class Docker(Runtime):
         return (done.stdout + done.stderr).decode(errors="replace")
 
     def _stop(self, host: str) -> None:
-        self._run("stop", self._found[host]["Id"])
+        self._run("stop", "-t", str(_GRACE), self._found[host]["Id"])
 
     def _start(self, host: str) -> None:
         self._run("start", self._found[host]["Id"])

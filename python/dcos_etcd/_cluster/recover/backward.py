@@ -138,4 +138,5 @@ def _prove(run: Run, surveys: Mapping[str, Survey]) -> tuple[str | None, str]:
     found = wait_for_quorum(run.fleet, serving, first.cluster_id, first.voters // 2 + 1, needs_user=False)
     if found.failures:
         raise RecoveryError(f"the old cluster does not serve. {describe_failures(found.failures)}")
-    return first.cluster_id, f"the members have their old data, and {', '.join(serving)} answer with the old cluster id"
+    verb = "answers" if len(serving) == 1 else "answer"
+    return first.cluster_id, f"the members have their old data, and {', '.join(serving)} {verb} with the old cluster id"
