@@ -25,7 +25,7 @@ from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Tls
 
 _PAUSED = "dcos-etcd/operator-paused"
-_AGENT_RIGHTS = ("get pods", "patch pods/ephemeralcontainers", "create pods/exec")
+_AGENT_RIGHTS = ("get pods/ephemeralcontainers", "patch pods/ephemeralcontainers", "create pods/exec")
 _IMAGE_ERRORS = ("ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull")
 _POLL_INTERVAL = 0.3
 

@@ -20,7 +20,7 @@ from dcos_etcd._cluster.fleet.hosts import Fleet, Host, describe_failures
 from dcos_etcd._cluster.fleet.relay import Relay
 from dcos_etcd._cluster.fleet.wire import Channel, ChannelLostError
 from dcos_etcd._machine.hosting import TLS_FILES, Certificates
-from dcos_etcd.exceptions import InvalidArgumentError, NoEndpointAvailableError
+from dcos_etcd.exceptions import InvalidArgumentError, NoEndpointAvailableError, RecoveryError
 from dcos_etcd.models import Tls
 
 _POLL_INTERVAL = 0.1
@@ -42,6 +42,7 @@ def open_tunnel(
 
     Raises:
         NoEndpointAvailableError: No member answers.
+        RecoveryError: No agent can be started.
     """
     choice = Choice(containers=containers, statefulset=statefulset, image=image, client_tls=client_tls)
     access = check_access(None, None, user, TIMEOUT, choice)
@@ -60,6 +61,8 @@ def _choose_member(fleet: Fleet) -> tuple[Host, calls.Forwarding]:
     found, failures = fleet.attempt(
         fleet.access.choose_hosts(None) or (), lambda host: (host, host.call(calls.forward))
     )
+    if not found:
+        raise RecoveryError(describe_failures(failures))
     statuses = {name: forwarding.status for name, (_, forwarding) in found.items()}
     answering = {name: status for name, status in statuses.items() if status.answers or status.denied}
     if not answering:

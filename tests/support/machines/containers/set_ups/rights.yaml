@@ -9,7 +9,7 @@ metadata: {name: operator}
 rules:
   - {apiGroups: [apps], resources: [statefulsets], verbs: [get]}
   - {apiGroups: [""], resources: [pods], verbs: [get, patch]}
-  - {apiGroups: [""], resources: [pods/ephemeralcontainers], verbs: [patch]}
+  - {apiGroups: [""], resources: [pods/ephemeralcontainers], verbs: [get, patch]}
   - {apiGroups: [""], resources: [pods/exec], verbs: [create, get]}
   - {apiGroups: [""], resources: [pods/log], verbs: [get]}
 ---
