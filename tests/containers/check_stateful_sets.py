@@ -51,7 +51,9 @@ def test_recover_undo_and_recover_corrupt_data(cluster, kind):
 
 
 def test_salvage(cluster):
-    with running(StatefulSet(cluster, "chart", replicas=1)) as stateful_set:
+    stateful_set = StatefulSet(cluster, "kamaji", replicas=1)
+    stateful_set.enables_auth = False  # only the WAL is left, from which users can't be saved
+    with running(stateful_set):
         steps.salvage(stateful_set)
 
 

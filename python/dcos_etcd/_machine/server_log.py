@@ -60,10 +60,10 @@ def find_unit_cause(unit: str, since: float) -> str | None:
 
 def find_pod_cause(since: float) -> str | None:
     """Do the same for the static pod of etcd."""
-    return find_cause(_read_pod(since))
+    return find_output_cause(_read_pod(since))
 
 
-def find_cause(lines: Iterable[str]) -> str | None:
+def find_output_cause(lines: Iterable[str]) -> str | None:
     """Do the same for the output of a container."""
     return _choose_cause([_parse(line, 0) for line in lines])
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import tempfile
 import time
 from collections.abc import Collection, Iterable
 from contextlib import suppress
@@ -52,7 +53,7 @@ class Hosted(Platform):
         return ServiceState(state.name, f"{setup.source} is {state.text}")
 
     def read_log(self, setup: MemberSetup, since: float) -> str | None:
-        return server_log.find_cause(hosting.current().control("log").log)
+        return server_log.find_output_cause(hosting.current().control("log").log)
 
     def wait_for_manager(self, setup: MemberSetup) -> bool:
         """A start script can run for seconds before etcd does, and Bitnami's starts and stops etcd once before."""
@@ -81,10 +82,11 @@ class Hosted(Platform):
 
 @cache
 def _to_file(content: str) -> str:
-    """Return the path of a file that exists only in the memory of this process."""
-    descriptor = os.memfd_create("certificate")
-    os.write(descriptor, content.encode())
-    return f"/proc/self/fd/{descriptor}"
+    """Return the path of a file in memory that has no name, and ends with this process."""
+    # The Python of the image has no `memfd_create`.
+    with tempfile.TemporaryFile(dir="/dev/shm") as file:
+        file.write(content.encode())
+        return f"/proc/self/fd/{os.dup(file.fileno())}"
 
 
 class _Container:

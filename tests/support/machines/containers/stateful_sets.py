@@ -84,6 +84,7 @@ class StatefulSet(SetUp):
         assert cluster.workstation
         super().__init__(cluster.workstation, f"{kind}-{secrets.token_hex(2)}")
         self.admin, self.has_tls = cluster.planes[0], kind == "kamaji"
+        self.enables_auth = self.has_tls  # the start script of `chart` does this itself
         for number in range(replicas):
             pod, node = f"etcd-{number}", cluster.nodes[number % len(cluster.nodes)]
             volume = Path(self.directory, pod)
@@ -136,7 +137,7 @@ class StatefulSet(SetUp):
     def start(self) -> None:
         self.create()
         self.read()
-        if self.has_tls:
+        if self.enables_auth:
             self.etcdctl(self.members[0], "user", "add", "root", "--no-password")
             self.etcdctl(self.members[0], "auth", "enable")
         self.kubectl("wait", "--for=condition=Ready", "--timeout=100s", "pods", "--all")
