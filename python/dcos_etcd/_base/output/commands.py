@@ -127,7 +127,12 @@ def flag(name: str, value: object) -> list[str]:
 
 def hosts_flag(hosts: Iterable[str]) -> list[str]:
     """Return `--hosts`, unless the flags for `Need.MEMBERS` name the members already."""
-    return [] if {"--containers", "--statefulset"} & {*USER_FLAGS.get().members} else ["--hosts", ",".join(hosts)]
+    return ["--hosts", ",".join(hosts)] if name_members_option() == "hosts" else []
+
+
+def name_members_option() -> str:
+    """Return the name of the option with which the user chooses the members."""
+    return next((name for name in ("containers", "statefulset") if f"--{name}" in USER_FLAGS.get().members), "hosts")
 
 
 def path_word(path: str) -> str:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from dcos_etcd._base.output.commands import USER_FLAGS, hosts_flag, using
+from dcos_etcd._base.output.commands import USER_FLAGS, hosts_flag, name_members_option, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, to_list, to_seconds
 from dcos_etcd._calls.job import Job
@@ -268,7 +268,7 @@ class _Cluster:
                     (text for host, text in self._failures.items() if host.rpartition("@")[2] in (one.host, one.name)),
                     None,
                 )
-                reason = failure or f"it is not in {option('hosts')}"
+                reason = failure or f"it is not in {option(name_members_option())}"
                 # It has never started, and its machine is set up for another peer URL.
                 is_mistake = not one.name and one.host in self._found
                 is_gone = is_mistake or (self._is_gone(one) and not one.is_running)
