@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime, timezone
@@ -18,6 +19,8 @@ from dcos_etcd.models import DataDirInspection, MemberSetup
 
 _MAX_PLACES = 20
 """The number of directories whose data is read."""
+_SET_ASIDE = re.compile(r"before-(start-)?\d{8}T\d{6}Z$")
+"""The names under which the advised commands keep old data. The core leaves out those of its own restores."""
 
 
 def find_data(setup: MemberSetup, *, newer_than: int = 1, reads_log: bool = True) -> tuple[Elsewhere, ...]:
@@ -27,6 +30,7 @@ def find_data(setup: MemberSetup, *, newer_than: int = 1, reads_log: bool = True
     places = [*logged]
     for start in (setup.data_dir, *map(Path, platform.default_dirs)):
         places += [start, *map(Path, _core.find_nearby(str(start.absolute())))]
+    places = [place for place in places if place in logged or not _SET_ASIDE.search(place.name)]
     found = []
     for place in list(dict.fromkeys(places))[:_MAX_PLACES]:
         with suppress(EtcdError, OSError):
