@@ -3,6 +3,7 @@
 import re
 
 from recover.following import DIAGNOSTIC, Operator
+from support.machines.hosts import OPERATOR_HOME
 from support.waiting import repeat_until
 
 ALL_MEMBERS = f"{DIAGNOSTIC} --all-members"
@@ -62,8 +63,10 @@ def test_a_stopped_member_says_whether_the_others_serve_and_all_starts_come_toge
 
 def test_a_refused_login_leads_to_the_workstation_and_gives_up_no_member(own_site):
     stop_all(own_site)
+    for member in own_site.members[1:]:
+        member.host_path(f"{OPERATOR_HOME}/.ssh/authorized_keys").unlink()
 
-    finding = wait_for_finding(own_site, "quorum-lost", f"{ALL_MEMBERS} --ssh 'ssh -oPubkeyAuthentication=no'")
+    finding = wait_for_finding(own_site, "quorum-lost")
 
     assert f"--all-members --hosts {','.join(member.ip for member in own_site.members)}" in finding["advice"]
     assert "--without" not in finding["advice"]
@@ -71,8 +74,10 @@ def test_a_refused_login_leads_to_the_workstation_and_gives_up_no_member(own_sit
 
 def test_with_passwords_a_lost_quorum_needs_only_starts(own_site):
     first, *others = own_site.members
-    first.etcdctl("user", "add", "root:pw")
-    first.etcdctl("auth", "enable")
+    gateway = first.connect()
+    gateway.call("auth/user/add", {"name": "root", "password": "pw"})
+    gateway.call("auth/user/grant", {"user": "root", "role": "root"})
+    gateway.call("auth/enable")
     for member in others:
         member.systemctl("stop", member.unit)
 
