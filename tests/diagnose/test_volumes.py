@@ -50,3 +50,11 @@ def test_a_volume_that_is_not_mounted_comes_before_a_restore(stopped):
 
     assert "/etc/fstab mounts /dev/sdb at /var/lib/disk" in report.text
     assert "dcos-etcdctl restore" not in report.text
+
+
+def test_a_disk_without_inodes_is_full(stopped):
+    visitor = stopped.add_visitor()
+    visitor.path("/var/lib/disk").mkdir()
+    visitor.run("mount", "-t", "tmpfs", "-o", "nr_inodes=1", "tmpfs", "/var/lib/disk")
+
+    assert "has used all its 1 inodes" in diagnose(visitor, "--data-dir=/var/lib/disk").text

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 import stat
@@ -157,7 +158,7 @@ def check_machine(
     setup: MemberSetup, data: DataDirInspection | None, version: tuple[int, ...] | Unknown, line: str | None
 ) -> Iterator[Finding]:
     """Report the causes that can be repaired in place. `line` is from the log of etcd."""
-    yield from filter(None, [_check_pause(setup), check_space(setup, 0), _check_owner(setup)])
+    yield from filter(None, [_check_pause(setup), check_space(setup, 0) or _check_inodes(setup), _check_owner(setup)])
     for fault in peers.check_addresses(setup):
         yield Finding(
             id="address-not-here",
@@ -205,6 +206,23 @@ def check_space(setup: MemberSetup, database_size: int) -> Finding | None:
         return Finding(id="disk-full", severity="critical", message=message, evidence=evidence, advice=advice)
     message = "the disk of etcd on this machine is nearly full"
     return Finding(id="disk-nearly-full", severity="warning", message=message, evidence=evidence, advice=advice)
+
+
+def _check_inodes(setup: MemberSetup) -> Finding | None:
+    """A disk without inodes has free bytes, so "no space left" would send the operator the wrong way."""
+    try:
+        disk = os.statvfs(directory := nearest_dir(setup.data_dir))
+    except OSError:
+        return None
+    if not disk.f_files or disk.f_favail:
+        return None
+    return Finding(
+        id="disk-full",
+        severity="critical",
+        message="the disk of etcd on this machine can't hold another file",
+        evidence=f"the file system of {directory} has used all its {disk.f_files} inodes",
+        advice=f"Delete other files there. Never delete a file in {setup.data_dir / 'member'}.",
+    )
 
 
 def _check_pause(setup: MemberSetup) -> Finding | None:
