@@ -74,7 +74,7 @@ class Hosted(Platform):
         return _Container(setup)
 
     def start(self, controls: Controls, where: str) -> str:
-        return "The kubelet keeps restarting it. To try at once, delete its pod."
+        return "The kubelet starts it again by itself, within five minutes."
 
     def reach(self) -> str:
         return "It may still be starting, or wait for the other members."
