@@ -2,7 +2,7 @@
 
 use hashbrown::{HashMap, HashSet};
 
-use super::runs::WRITE_PAUSE;
+use super::runs::{DELETION_PAUSE, Pause, WRITE_PAUSE};
 use super::source::{Change, Stamp};
 
 /// Number of changed keys above which no rare change is searched.
@@ -11,19 +11,47 @@ const MAX_KEYS: usize = 50_000;
 /// If a folder has more other keys than this beside its heartbeats, their changes are not rare.
 const MAX_RARE: usize = 20;
 
+/// Changes that go on for longer than this are a program's normal work, even if they end later.
+const LONGEST_BURST: Pause = Pause::new(300_000, 5000);
+
+/// Number of beats that can be missing before a heartbeat counts as ended.
+const MISSED_BEATS: u64 = 3;
+
 /// Counts changes that have no long pause between them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Pulse {
+    first: Stamp,
     last: Stamp,
-    count: u8,
-    highest: u8,
+    count: u32,
+    highest: u32,
+    /// True if some of its changes have gone on for longer than a burst.
+    has_lasted: bool,
 }
 
 impl Pulse {
     /// Counts a change.
     pub fn add(&mut self, stamp: Stamp) {
-        self.count = if WRITE_PAUSE.is_between(self.last, stamp) { 1 } else { self.count.saturating_add(1) };
+        if self.count == 0 || WRITE_PAUSE.is_between(self.last, stamp) {
+            (self.first, self.count) = (stamp, 0);
+        }
+        self.count = self.count.saturating_add(1);
         (self.last, self.highest) = (stamp, self.highest.max(self.count));
+        self.has_lasted |= LONGEST_BURST.is_between(self.first, stamp);
+    }
+
+    /// Returns whether the changes are more than a burst: they have lasted long, or still go on at `end`, which is the
+    /// last change that was read. A program that destroys a value in a loop also writes often, but then stops.
+    pub fn goes_on(self, end: Stamp) -> bool {
+        if self.has_lasted {
+            return true;
+        }
+        let Some(((first, last), end_time)) = self.first.time.zip(self.last.time).zip(end.time) else {
+            return !DELETION_PAUSE.is_between(self.last, end);
+        };
+        let interval = last.saturating_sub(first) / u64::from(self.count.max(2) - 1);
+        let is_recent =
+            !DELETION_PAUSE.is_between(self.last, end) || end_time.saturating_sub(last) <= MISSED_BEATS * interval;
+        is_recent && DELETION_PAUSE.is_between(self.first, self.last)
     }
 
     /// Returns whether the changes are probably the work of a program.

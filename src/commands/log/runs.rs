@@ -43,6 +43,10 @@ const MAX_SPARE: usize = 2048;
 const REMEMBERED_KEYS: usize = 200_000;
 
 impl Pause {
+    pub(super) const fn new(millis: u64, revisions: i64) -> Self {
+        Self(millis, revisions)
+    }
+
     /// Returns whether two changes are further apart than this.
     pub fn is_between(self, earlier: Stamp, later: Stamp) -> bool {
         match earlier.time.zip(later.time) {

@@ -268,11 +268,13 @@ impl Span {
         let since = self.bounds.0.time.map_or(0, |time| (time / 1000).saturating_sub(LEADS[0]));
         let window = Window { since, ..Window::ALL };
         let mut pulses: BTreeMap<_, _> = keys.into_iter().map(|key| (key, Pulse::default())).collect();
+        let mut end = Stamp::default();
         Source::open(&self.location, window, &self.identities, progress)?.scan(
             window,
             window,
             progress,
             &mut |change| {
+                end = change.stamp;
                 if let Some(pulse) = pulses.get_mut(change.kv.key).filter(|_| !change.is_deletion && !change.is_own)
                     && counts(change)
                 {
@@ -281,7 +283,8 @@ impl Span {
                 Ok(())
             },
         )?;
-        Ok(pulses.into_iter().filter(|(_, pulse)| pulse.is_heartbeat()).map(|(key, _)| key).collect())
+        pulses.retain(|_, pulse| pulse.is_heartbeat() && pulse.goes_on(end));
+        Ok(pulses.into_keys().collect())
     }
 
     /// Notes in the repository that `keys` were written during `revisions`. Does nothing without recorded changes.
