@@ -41,6 +41,9 @@ use crate::storage::encryption::Identities;
 /// Seconds before the window that are read too, one after the other, as long as a [`Namer`] misses a start.
 const LEADS: [u64; 2] = [15 * 60, 24 * 3600];
 
+/// Revisions before the window that are always read, like the first of [`LEADS`], to learn what is routine.
+const LEAD_REVISIONS: i64 = 5000;
+
 /// Maximum number of steps of an [`Activity`].
 const MAX_STEPS: u64 = 240;
 
@@ -175,7 +178,8 @@ pub fn log(
     let window = options.window;
     let mut source = Source::open(location, window, &options.identities, progress)?;
     // All of a snapshot is read anyway.
-    let mut lead = if source.snapshot().is_some() { Window { first: 0, ..window } } else { window };
+    let first = if source.snapshot().is_some() { 0 } else { (window.first - LEAD_REVISIONS).max(0) };
+    let mut lead = Window { since: window.since.saturating_sub(LEADS[0]), first, ..window };
     let mut log = collect(&mut source, options, lead, HashSet::new(), namer, on_change, progress)?;
     for seconds in LEADS {
         let mut groups = log.groups.iter().filter(|group| group.is_finding() && namer.misses_start(group));
