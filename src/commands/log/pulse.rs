@@ -42,16 +42,12 @@ impl Pulse {
     /// Returns whether the changes are more than a burst: they have lasted long, or still go on at `end`, which is the
     /// last change that was read. A program that destroys a value in a loop also writes often, but then stops.
     pub fn goes_on(self, end: Stamp) -> bool {
-        if self.has_lasted {
+        if self.has_lasted || !DELETION_PAUSE.is_between(self.last, end) {
             return true;
         }
-        let Some(((first, last), end_time)) = self.first.time.zip(self.last.time).zip(end.time) else {
-            return !DELETION_PAUSE.is_between(self.last, end);
-        };
+        let Some(((first, last), end)) = self.first.time.zip(self.last.time).zip(end.time) else { return false };
         let interval = last.saturating_sub(first) / u64::from(self.count.max(2) - 1);
-        let is_recent =
-            !DELETION_PAUSE.is_between(self.last, end) || end_time.saturating_sub(last) <= MISSED_BEATS * interval;
-        is_recent && DELETION_PAUSE.is_between(self.first, self.last)
+        end.saturating_sub(last) <= MISSED_BEATS * interval
     }
 
     /// Returns whether the changes are probably the work of a program.
