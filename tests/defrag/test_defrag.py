@@ -227,6 +227,7 @@ def test_revisions_from_before_a_restore_do_not_count_as_saved(start, tmp_path):
     early = dcos_etcd.backup(tmp_path / "early.db", **cluster.access).path
     with record(repository, cluster.endpoints) as recorder:
         recorder.wait_for(write_versions(cluster, 3))
+        wait_until(lambda: dcos_etcd.Repository(repository).list().changes_saved_until)
     cluster.stop()
     shutil.rmtree(cluster.members[0].data_dir)
     cluster.restore(early)
