@@ -192,7 +192,7 @@ impl Divider<'_> {
                         && (folder.is_empty() || parts.namespace_key().as_ref() == Some(&parent_key))
                 };
                 let is_content = str::from_utf8(&key).is_ok_and(|key| key.contains(&folder))
-                    && self.span.prefixes.iter().any(|prefix| key.starts_with(prefix))
+                    && self.span.filter.contains(&key)
                     && self.parse(&key).is_some_and(is_inside);
                 if is_content {
                     let touch = candidates.get(&key).map(|known| known.touch).unwrap_or_default();

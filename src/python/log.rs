@@ -14,7 +14,7 @@ use super::location::PySource;
 use super::read::PySnapshotReader;
 use super::results::dict;
 use super::work::PyStartableTask;
-use crate::commands::log::{Change, Group, Log, LogOptions, Stamp, Window, log, recorded_times};
+use crate::commands::log::{Change, Group, KeyFilter, Log, LogOptions, Stamp, Window, log, recorded_times};
 use crate::kubernetes::{Mistake, ObjectNamer};
 use crate::repository::Repository;
 use crate::storage::Location;
@@ -35,21 +35,29 @@ pub(super) fn to_window((since, until, first, last): PyWindow) -> Window {
     }
 }
 
+/// The prefixes, and the whole keys.
+pub(super) type PyFilter = (Vec<Vec<u8>>, Vec<Vec<u8>>);
+
+pub(super) fn to_filter((prefixes, keys): PyFilter) -> KeyFilter {
+    KeyFilter { prefixes, keys: keys.into_iter().collect() }
+}
+
 /// Creates a task that lists changes. With `with_changes`, it sends each of them in events called `found`.
 #[pyfunction]
-#[pyo3(signature = (path, *, window, prefixes, only_deleted, limit, with_changes, decoder, identities))]
+#[pyo3(signature = (path, *, window, filter, only_deleted, limit, with_changes, decoder, identities))]
 #[expect(clippy::too_many_arguments, reason = "each by its name")]
 pub(super) fn list_changes(
     path: PySource,
     window: PyWindow,
-    prefixes: Vec<Vec<u8>>,
+    filter: PyFilter,
     only_deleted: bool,
     limit: usize,
     with_changes: bool,
     decoder: &PyDecoder,
     identities: PyIdentities,
 ) -> PyStartableTask {
-    let options = LogOptions { window: to_window(window), prefixes, only_deleted, limit, identities: identities.0 };
+    let (window, filter) = (to_window(window), to_filter(filter));
+    let options = LogOptions { window, filter, only_deleted, limit, identities: identities.0 };
     let mut namer = ObjectNamer::new(Arc::clone(&decoder.0), only_deleted);
     PyStartableTask::blocking(move |reporter| {
         let mut batch = Vec::new();

@@ -9,7 +9,7 @@ use pythonize::pythonize;
 use super::access::{PyAccess, PyIdentities};
 use super::kubernetes::PyDecoder;
 use super::location::PySource;
-use super::log::{PyWindow, to_window};
+use super::log::{PyFilter, PyWindow, to_filter, to_window};
 use super::put_back::{CLEANUP_TIME, PyPutBackPlan};
 use super::read::PySnapshotReader;
 use super::results::dict;
@@ -30,11 +30,11 @@ pub(super) struct PySpan {
 
 /// Creates a task that returns a `Span`.
 #[pyfunction]
-#[pyo3(signature = (path, *, window, prefixes, only_deleted, decoder, identities))]
+#[pyo3(signature = (path, *, window, filter, only_deleted, decoder, identities))]
 pub(super) fn find_span(
     path: PySource,
     window: PyWindow,
-    prefixes: Vec<Vec<u8>>,
+    filter: PyFilter,
     only_deleted: bool,
     decoder: &PyDecoder,
     identities: PyIdentities,
@@ -42,7 +42,7 @@ pub(super) fn find_span(
     let decoder = Arc::clone(&decoder.0);
     PyStartableTask::blocking(move |reporter| {
         let location = path.locate(&identities.0, reporter)?;
-        let mut span = Span::find(&location, to_window(window), prefixes, &identities.0, reporter)?;
+        let mut span = Span::find(&location, to_window(window), to_filter(filter), &identities.0, reporter)?;
         let division = Division::new(&mut span, only_deleted, &decoder, reporter)?;
         Ok(PySpan { span: Arc::new(span), division, decoder })
     })

@@ -142,17 +142,35 @@ def test_a_write_after_the_plan_is_kept_and_named(cluster, tmp_path):
 def test_the_way_on_of_a_conflict_leaves_other_keys_alone(cluster, tmp_path):
     gateway = connect(cluster)
     gateway.put(b"/a b", b"good")
-    gateway.put(b"/theirs", b"old")
+    gateway.put(b"/a b2", b"old")
     revision = gateway.put(b"/a b", b"bad")
     gateway.put(b"/a b", b"worse")
-    gateway.put(b"/theirs", b"new")
+    gateway.put(b"/a b2", b"new")
     path = dcos_etcd.backup(tmp_path / "a.db", **cluster.access).path
     flags = ("--revisions", str(revision), "--yes", "-w", "json", *cluster_flags(cluster.access))
 
     [left] = json.loads(call_main("revert", str(path), *flags).stdout)["result"]["left"]
     followed = call_main(*shlex.split(left["detail"].partition(": dcos-etcdctl ")[2]), "--yes")
 
-    assert (followed.returncode, read_values(gateway)) == (0, {b"/a b": b"good", b"/theirs": b"new"})
+    assert (followed.returncode, read_values(gateway)) == (0, {b"/a b": b"good", b"/a b2": b"new"})
+
+
+def test_an_exact_key_leaves_longer_keys_alone(cluster, tmp_path):
+    gateway, keys = connect(cluster), (b"/routes/1", b"/routes/10", b"/services/1")
+    first = [gateway.put(key, b"good") for key in keys][-1] + 1
+    for key in keys:
+        gateway.put(key, b"bad")
+    backup = dcos_etcd.backup(tmp_path / "a.db", **cluster.access).path
+    command = ("revert", backup, f"--revisions={first}-", "--yes", *cluster_flags(cluster.access))
+
+    mistaken = call_main(*command, "--key=/routes/1")
+    assert mistaken.returncode == 2
+    assert "use --exact-key" in mistaken.stderr
+    assert "is empty" in call_main(*command, "--exact-key=").stderr
+    assert call_main(*command, "--exact-key=/routes/1", "--prefix=/services/").returncode == 0
+
+    assert read_values(gateway) == {b"/routes/1": b"good", b"/routes/10": b"bad", b"/services/1": b"good"}
+    assert [group.prefix for group in dcos_etcd.log(backup, exact_key="/routes/1").groups] == [b"/routes/1"]
 
 
 def test_the_command_writes_only_with_yes(cluster, tmp_path):

@@ -244,6 +244,18 @@ def encode_prefixes(prefix: Key | Iterable[Key]) -> list[bytes]:
     return disjoint
 
 
+def encode_filter(
+    prefix: Key | Iterable[Key] | None, exact_key: Key | Iterable[Key] | None
+) -> tuple[list[bytes], list[bytes]]:
+    """Return the prefixes and the whole keys that are chosen. Without both arguments, all keys are."""
+    if exact_key is None:
+        return encode_prefixes(b"" if prefix is None else prefix), []
+    keys = encode_keys("exact_key", exact_key)
+    if not all(keys) or (not keys and prefix is None):
+        raise InvalidArgumentError(f"{option('exact_key')} is empty; name a key, or omit it to choose all keys")
+    return [] if prefix is None else encode_prefixes(prefix), keys
+
+
 def check_revision(revision: object, argument_name: str = "revision") -> int:
     """Check a revision. 0 is rejected: etcd uses it for the newest revision, but this package uses `None`."""
     return check_integer(argument_name, revision, minimum=1)

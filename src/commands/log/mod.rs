@@ -4,6 +4,7 @@
 //! A [`Namer`] can group the keys of a program in its own way. `span` and `versions` find the same changes and
 //! their values for `revert`.
 
+mod filter;
 mod group;
 mod notes;
 mod pulse;
@@ -20,6 +21,7 @@ use std::path::PathBuf;
 
 use hashbrown::HashSet;
 
+pub use self::filter::KeyFilter;
 pub use self::group::{Group, Kind, Role};
 pub use self::pulse::Pulse;
 use self::runs::Runs;
@@ -52,8 +54,8 @@ const MAX_STEPS: u64 = 240;
 pub struct LogOptions {
     /// The times and revisions that are listed.
     pub window: Window,
-    /// Only keys with one of these prefixes are listed.
-    pub prefixes: Vec<Vec<u8>>,
+    /// The keys that are listed.
+    pub filter: KeyFilter,
     /// True if only deletions are listed.
     pub only_deleted: bool,
     /// Number of groups above which similar ones are summed up, or 0 for no limit.
@@ -84,7 +86,7 @@ pub struct Label {
 /// Recognizes the keys of a program.
 pub trait Namer {
     /// Returns the group of a change, or `None` for other keys. Gets all changes in order, also those that the window
-    /// and the prefixes have not chosen.
+    /// and the filter have not chosen.
     fn label(&mut self, change: &Change<'_>, is_chosen: bool) -> Option<&Label>;
 
     /// Returns the keys whose value from before the changes that were read would have mattered, by history.
@@ -309,14 +311,15 @@ fn collect(
     on_change: &mut dyn FnMut(&Change<'_>) -> Result<()>,
     progress: &dyn Progress,
 ) -> Result<Log> {
-    let (mut runs, mut activity) = (Runs::new(&options.prefixes, options.limit, rare.clone()), Activity::default());
+    let (mut runs, mut activity) =
+        (Runs::new(&options.filter.prefixes, options.limit, rare.clone()), Activity::default());
     let mut starts = Vec::<Stamp>::new();
     namer.reset(lead);
     source.scan(options.window, lead, progress, &mut |change| {
         starts.extend(starts.last().is_none_or(|start| start.history != change.stamp.history).then_some(change.stamp));
-        let has_prefix = options.prefixes.iter().any(|prefix| change.kv.key.starts_with(prefix));
-        let label = namer.label(change, has_prefix && change.is_wanted);
-        if !has_prefix {
+        let is_chosen = options.filter.contains(change.kv.key);
+        let label = namer.label(change, is_chosen && change.is_wanted);
+        if !is_chosen {
             return Ok(());
         }
         let is_listed = change.is_wanted && (change.is_deletion || !options.only_deleted);

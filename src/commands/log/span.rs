@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::source::{Change, Source, Stamp};
-use super::{LEADS, Pulse, Versions, Window};
+use super::{KeyFilter, LEADS, Pulse, Versions, Window};
 use crate::base::clock::{format_rfc3339, now_seconds};
 use crate::base::error::{Error, Result};
 use crate::base::option::{REVISIONS, SINCE, UNTIL};
@@ -56,8 +56,8 @@ pub struct Span {
     pub first: i64,
     /// The last revision.
     pub last: i64,
-    /// Only keys with one of these prefixes count.
-    pub prefixes: Vec<Vec<u8>>,
+    /// The keys that count.
+    pub filter: KeyFilter,
     /// The keys that were created, changed or deleted.
     pub keys: BTreeMap<Vec<u8>, Touch>,
     /// Their values.
@@ -100,7 +100,7 @@ struct Collector {
 }
 
 impl Collector {
-    fn add(&mut self, change: &Change<'_>, prefixes: &[Vec<u8>], window: Window) {
+    fn add(&mut self, change: &Change<'_>, filter: &KeyFilter, window: Window) {
         let (stamp, key) = (change.stamp, change.kv.key);
         if let Some((_, last)) = self.bounds.filter(|(_, last)| last.history != stamp.history) {
             *self = Self { earlier: Some(last), ..Self::default() };
@@ -121,7 +121,7 @@ impl Collector {
             is_bulk = revision == stamp.revision;
             self.keys.get_mut(&before).into_iter().for_each(|touch| touch.is_bulk |= is_bulk);
         }
-        if !prefixes.iter().any(|prefix| key.starts_with(prefix)) {
+        if !filter.contains(key) {
             return;
         }
         if is_left_out && (change.is_deletion || !self.keys.contains_key(key)) {
@@ -191,7 +191,7 @@ impl Span {
     pub fn find(
         location: &Location,
         window: Window,
-        prefixes: Vec<Vec<u8>>,
+        filter: KeyFilter,
         identities: &Identities,
         progress: &dyn Progress,
     ) -> Result<Self> {
@@ -199,7 +199,7 @@ impl Span {
         let mut found = Collector::default();
         source.scan(window, window, progress, &mut |change| {
             if change.is_wanted {
-                found.add(change, &prefixes, window);
+                found.add(change, &filter, window);
             }
             Ok(())
         })?;
@@ -231,7 +231,7 @@ impl Span {
             path,
             first,
             last,
-            prefixes,
+            filter,
             keys,
             versions,
             warnings,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Literal
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import either, option
 from dcos_etcd._base.paths import expand_path
-from dcos_etcd._calls.arguments import check_integer, core_path, encode_prefixes, list_identities, read_identities
+from dcos_etcd._calls.arguments import check_integer, core_path, encode_filter, list_identities, read_identities
 from dcos_etcd._calls.moments import choose_window
 from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
 from dcos_etcd._commands.log.groups import build_groups
@@ -35,6 +35,7 @@ def log(
     until: Time = None,
     revisions: Revisions | None = None,
     prefix: Key | Iterable[Key] | None = None,
+    exact_key: Key | Iterable[Key] | None = None,
     deleted: bool = False,
     limit: int | None = DEFAULT_LIMIT,
     on_change: Callable[[LoggedChange], object] | None = None,
@@ -54,6 +55,7 @@ def log(
         until: The last second.
         revisions: The first and the last revision, as a pair or as text such as `"38-45"`. `"38-"` has no end.
         prefix: List only keys that begin with this prefix, or with one of a list.
+        exact_key: List only this key, or those of a list. With `prefix`, the keys of both are listed.
         deleted: List only deletions.
         limit: The number of groups above which similar ones are summed up. The largest and the newest deletions stay.
             With `None` or 0, nothing is summed up, and the memory is not limited.
@@ -70,13 +72,13 @@ def log(
             is corrupt. `ChangeLog.gaps` and `ChangeLog.damaged` contain the same texts.
     """
     window, notes = choose_window(since, until, revisions)
-    prefixes = encode_prefixes(b"" if prefix is None else prefix)
+    prefixes, keys = encode_filter(prefix, exact_key)
     key_files = list_identities(identity)
     config = None if encryption_config is None else expand_path(encryption_config)
     core_task = _core.list_changes(
         core_path(path),
         window=window,
-        prefixes=prefixes,
+        filter=(prefixes, keys),
         only_deleted=deleted,
         limit=0 if limit is None else check_integer("limit", limit),
         with_changes=on_change is not None,
@@ -85,7 +87,7 @@ def log(
     )
 
     def build_log(found: Log) -> ChangeLog:
-        request = Request(found["path"], prefixes, key_files, config, found["has_locked"])
+        request = Request(found["path"], prefixes + keys, key_files, config, found["has_locked"])
         return _build_log(found, request, notes)
 
     handlers = {"found": None if on_change is None else partial(_pass_changes, on_change)}

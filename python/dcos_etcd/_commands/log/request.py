@@ -27,7 +27,7 @@ class Request:
 
     Attributes:
         path: The repository or the backup.
-        prefixes: The prefixes that were listed.
+        prefixes: The prefixes and the whole keys that were listed.
         key_files: The files with private keys.
         encryption_config: The file with the keys of Kubernetes.
         has_locked: True if some Kubernetes objects could not be decrypted.
@@ -54,7 +54,8 @@ class Request:
         words = ["--revisions", _span(arguments["revisions"][0], found)]
         kind, get = arguments.get("kind"), arguments.get
         words += [f"{kind}/{name}" for name in get("name", ())] or ([kind] if kind else [])
-        words += ["--deleted"] * get("deleted", False) + prefix_flags(get("prefix", ()))
+        words += ["--deleted"] * get("deleted", False) + prefix_flags(get("prefix") or ())
+        words += key_flags(get("exact_key") or ())
         words += (word for one in get("object", ()) for word in flag("--object", one))
         words += ["--delete-created"] * get("delete_created", False)
         for name, spelling in (
@@ -90,8 +91,12 @@ def prefix_flags(prefixes: Iterable[bytes]) -> list[str]:
     return [word for one in prefixes for word in flag("--prefix", _format_prefix(one))]
 
 
+def key_flags(keys: Iterable[bytes]) -> list[str]:
+    return [word for key in keys for word in flag("--exact-key", _format_prefix(key))]
+
+
 def _format_prefix(prefix: bytes) -> str:
-    """Return an argument for `--prefix` that has only one meaning."""
+    """Return an argument for `--prefix` or `--exact-key` that has only one meaning."""
     text = escape_bytes(prefix)
     is_literal = text.encode() == prefix and text.isprintable() and unescape_bytes(prefix) is None
     return text if is_literal else encode_base64(prefix)

@@ -21,8 +21,8 @@ from dcos_etcd._calls.arguments import (
     DIAL_TIMEOUT,
     ClusterAccess,
     core_path,
+    encode_filter,
     encode_key,
-    encode_prefixes,
     read_identities,
     to_names,
     to_seconds,
@@ -127,6 +127,7 @@ def plan_revert(
     since: Time = None,
     until: Time = None,
     prefix: Key | Iterable[Key] | None = None,
+    exact_key: Key | Iterable[Key] | None = None,
     deleted: bool = False,
     namespace: str | Iterable[str] | None = None,
     kind: str | None = None,
@@ -160,6 +161,7 @@ def plan_revert(
         since: The first second, as in `log`.
         until: The last second.
         prefix: Undo only keys that begin with this prefix, or with one of a list.
+        exact_key: Undo only this key, or those of a list. With `prefix`, the keys of both are undone.
         deleted: Undo only deletions, each with the value from just before it.
         namespace: Undo only the objects of this namespace, or of a list, with their volumes.
         kind: Undo only objects of these types, such as `deploy,svc`.
@@ -189,13 +191,13 @@ def plan_revert(
     """
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     if isinstance(path, Mistake):
-        if any((revisions, since, until, prefix, deleted, namespace, kind, name, object)):
+        if any((revisions, since, until, prefix, exact_key, deleted, namespace, kind, name, object)):
             raise InvalidArgumentError(
                 "a Mistake chooses its changes itself; to choose others, pass the path of the log"
             )
         given = path._choose()
         source, revisions, until, deleted = (given[one] for one in ("path", "revisions", "until", "deleted"))
-        prefix = given.get("prefix")
+        prefix, exact_key = given.get("prefix"), given.get("exact_key")
         namespace, kind, objects, etcd_prefix = (
             given.get(one) for one in ("namespace", "kind", "object", "etcd_prefix")
         )
@@ -234,7 +236,7 @@ def plan_revert(
         _core.find_span,
         core_path(source),
         window=window,
-        prefixes=encode_prefixes(b"" if prefix is None else prefix),
+        filter=encode_filter(prefix, exact_key),
         only_deleted=deleted,
         decoder=request.decoder,
         identities=read_identities(identity),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd._base.output.options import switch
-from dcos_etcd._commands.log.request import prefix_flags
+from dcos_etcd._commands.log.request import key_flags
 from dcos_etcd._commands.put_back import PutBackPlan
 from dcos_etcd._commands.revert.judge import HEARTBEAT, describe_creation, describe_later
 from dcos_etcd._commands.revert.request import run_core
@@ -55,8 +55,8 @@ def plan_keys(span: _core.Span, request: Request, caller: Caller, rescued: list[
     first, created = span.properties()["first"], ["--delete-created"] * request.delete_created
     for key, (why, lease) in exempt:
         if why in _LATER and key not in heartbeats:
-            command = request.widen(first, *prefix_flags([key]), *created)
-            detail = describe_later(_LATER[why], command, " (affects all keys with this prefix)")
+            command = request.widen(first, *key_flags([key]), *created)
+            detail = describe_later(_LATER[why], command)
             steps.append(RevertStep(key=key, action="conflict", detail=detail))
         else:
             action, detail = exemptions["heartbeat" if key in heartbeats else why]

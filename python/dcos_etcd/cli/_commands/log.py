@@ -83,7 +83,10 @@ def _run(flags: argparse.Namespace) -> int:
 
 
 def _warn_empty(flags: argparse.Namespace) -> None:
-    place = f" of keys that start with {' or '.join(map(escape_bytes, flags.prefix))}" if flags.prefix else ""
+    chosen = [escape_bytes(key) for key in flags.exact_key or ()]
+    if flags.prefix:
+        chosen.append(f"keys that start with {' or '.join(map(escape_bytes, flags.prefix))}")
+    place = f" of {' or '.join(chosen)}" if chosen else ""
     span = " in this span" if flags.since or flags.until or flags.revisions else ""
     print_stderr("warning", f"no {'deletions' if flags.deleted else 'changes'}{place} were found{span}")
 

@@ -60,7 +60,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(flags: argparse.Namespace) -> int:
-    connection = read_connection(flags, os.environ)
+    span, connection = read_span(flags), read_connection(flags, os.environ)
 
     @functools.cache
     def find_etcd(_default: object) -> ClusterAccess:
@@ -70,7 +70,7 @@ def _run(flags: argparse.Namespace) -> int:
     kind, names = _read_words(flags.words)
     plan = plan_revert(
         flags.path,
-        **read_span(flags),
+        **span,
         namespace=flags.namespace,
         kind=kind,
         name=names or None,

@@ -1,0 +1,24 @@
+//! Chooses the keys that `log` lists and `revert` undoes.
+
+use std::collections::BTreeSet;
+
+/// Keys that are chosen by a prefix or by their whole name.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct KeyFilter {
+    /// An empty prefix chooses all keys.
+    pub prefixes: Vec<Vec<u8>>,
+    /// Whole keys.
+    pub keys: BTreeSet<Vec<u8>>,
+}
+
+impl KeyFilter {
+    /// Returns whether a key is chosen.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        self.find_prefix(key).is_some() || self.keys.contains(key)
+    }
+
+    /// Returns the prefix that chooses a key.
+    pub(super) fn find_prefix(&self, key: &[u8]) -> Option<&[u8]> {
+        self.prefixes.iter().map(Vec::as_slice).find(|prefix| key.starts_with(prefix))
+    }
+}
