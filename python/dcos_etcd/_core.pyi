@@ -477,6 +477,7 @@ class Span:
         access: ClusterAccess,
         rescued: list[tuple[bytes, int, int]] | None,
         delete_created: bool,
+        force: bool,
         allow_other_cluster: bool,
         shown_path: str,
     ) -> StartableTask[tuple[PutBackPlan, list[tuple[bytes, tuple[str, int]]], int]]: ...

@@ -120,12 +120,13 @@ impl PySpan {
     ///
     /// The plan is that of the plain keys, or else of `rescued`: keys with the revision of their value, and the
     /// `mod_revision` that they must have.
-    #[pyo3(signature = (*, access, rescued, delete_created, allow_other_cluster, shown_path))]
+    #[pyo3(signature = (*, access, rescued, delete_created, force, allow_other_cluster, shown_path))]
     fn plan_keys(
         &self,
         access: PyAccess,
         rescued: Option<Vec<(Vec<u8>, i64, i64)>>,
         delete_created: bool,
+        force: bool,
         allow_other_cluster: bool,
         shown_path: String,
     ) -> PyResult<PyStartableTask> {
@@ -139,6 +140,7 @@ impl PySpan {
             versions: Arc::clone(&self.span.versions),
             keys,
             delete_created,
+            force,
             allow_other_cluster,
             is_moving,
         };
@@ -168,6 +170,7 @@ impl<'py> IntoPyObject<'py> for Exemption {
             Self::Renewed => ("renewed", 0),
             Self::Passed => ("passed", 0),
             Self::Taken(lease) => ("taken", lease),
+            Self::Overwritten(lease) => ("overwritten", lease),
             Self::Leased(Obstacle::Held(lease)) => ("held", lease),
             Self::Leased(Obstacle::Ended) => ("ended", 0),
             Self::Leased(Obstacle::Released) => ("released", 0),

@@ -1,5 +1,7 @@
 """A key with a lease belongs to a running program, for `revert` and for `put-back`."""
 
+import shlex
+
 import pytest
 
 import dcos_etcd
@@ -107,6 +109,17 @@ def test_a_lock_stays_with_its_new_holder(cluster, gateway, tmp_path):
     assert (done.returncode, f"/leader (lease {new:x})" in done.stderr, read(gateway)) == (1, True, expected)
     assert call_main(*command, "--force", *cluster_flags(cluster.access)).returncode == 0
     assert read(gateway) == {b"/config": (b"good", 0), b"/leader": (b"pg1", new)}
+
+
+def test_a_bad_value_with_a_new_lease_is_not_restored_without_force(cluster, gateway, tmp_path):
+    gateway.put(b"/token", b"good", gateway.grant_lease(600))
+    first = gateway.put(b"/token", b"bad", lease := gateway.grant_lease(600))
+
+    [left] = plan_since(first, cluster, tmp_path).apply().left
+
+    assert read(gateway) == {b"/token": (b"bad", lease)}
+    assert call_main(*shlex.split(left.detail.partition(": dcos-etcdctl ")[2]), "--yes").returncode == 0
+    assert read(gateway) == {b"/token": (b"good", lease)}
 
 
 def test_a_deleted_lock_goes_only_to_its_last_holder(cluster, gateway, tmp_path):

@@ -70,6 +70,8 @@ pub enum Exemption {
     Passed,
     /// It had no lease, and this one holds it now.
     Taken(i64),
+    /// The span has overwritten it with this other lease, and the key still has that value.
+    Overwritten(i64),
     /// A lease forbids the change.
     Leased(Obstacle),
 }
@@ -83,6 +85,8 @@ pub struct Selection {
     pub keys: Vec<Wanted>,
     /// True if created keys are deleted.
     pub delete_created: bool,
+    /// True if a key that the span has overwritten with another lease gets its old value. It keeps the new lease.
+    pub force: bool,
     /// True if the cluster may be another one than that of the data.
     pub allow_other_cluster: bool,
     /// See [`Span::is_moving`].
@@ -145,7 +149,14 @@ impl Selection {
                 Err(Exemption::Passed)
             }
             (Some(_), Some(_)) if old_lease != 0 && lease != 0 && lease != old_lease => {
-                Err(Exemption::Leased(Obstacle::Held(lease)))
+                // A lock is free before it gets a new holder. A client that sets a time to live just overwrites.
+                if wanted.deletion.is_some() || !is_expected {
+                    Err(Exemption::Leased(Obstacle::Held(lease)))
+                } else if self.force {
+                    change(PlannedChangeKind::Update, lease).map(|update| Leased { old: lease, ..update })
+                } else {
+                    Err(Exemption::Overwritten(lease))
+                }
             }
             (Some(_), Some(_)) if old_lease != 0 && lease != 0 && !is_expected => Err(Exemption::Renewed),
             (_, Some(_)) if !is_expected => Err(Exemption::Changed),

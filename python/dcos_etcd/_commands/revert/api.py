@@ -134,6 +134,7 @@ def plan_revert(
     name: str | Iterable[str] | None = None,
     object: str | Iterable[str] | None = None,  # noqa: A002 - the name of the flag
     delete_created: bool = False,
+    force: bool = False,
     new_addresses: bool = False,
     kubeconfig: StrPath | None = None,
     context: str | None = None,
@@ -169,6 +170,8 @@ def plan_revert(
         object: Undo only this object, or a list, as `KIND/NAME` or `KIND/NAMESPACE/NAME`. A deleted namespace or
             CRD brings its content.
         delete_created: Also delete what the span has created, except for namespaces, CRDs, and what has a disk.
+        force: Also restore a key that the span has overwritten with another lease. It keeps the new lease, so never
+            use this for a lock.
         new_addresses: Create Services with new cluster IPs and node ports, because others have taken the old ones.
         kubeconfig: The file for kubectl. `None` leaves the choice to it.
         context: The context in that file.
@@ -226,6 +229,7 @@ def plan_revert(
         names=to_names("name", name),
         objects=tuple(map(_split_object, to_names("object", objects))),
         delete_created=delete_created,
+        force=force,
         new_addresses=new_addresses,
         allow_other_cluster=allow_other_cluster,
         find_etcd=partial(ETCD_FINDER.get(), access),

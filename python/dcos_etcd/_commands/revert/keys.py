@@ -24,6 +24,10 @@ Rescue = tuple[bytes, int, int]
 """A key, the revision of the value that it gets, and the revision that it must have now."""
 
 _RENEWED = "it has a lease, and its application has changed it since"
+_OVERWRITTEN = (
+    "it was overwritten with the lease {:x}, so it can be a lock with a new holder. If it is no lock, this gives it "
+    "the old value and keeps the new lease: {}"
+)
 _LATER = {"changed": "changed again", "deleted": "deleted"}
 
 
@@ -41,6 +45,7 @@ def plan_keys(span: _core.Span, request: Request, caller: Caller, rescued: list[
         access=request.find_etcd(),
         rescued=rescued,
         delete_created=request.delete_created,
+        force=request.force,
         # The revision of a rescued key comes from the API server, so it proves that this is its etcd.
         allow_other_cluster=request.allow_other_cluster or rescued is not None,
         shown_path=request.source,
@@ -58,6 +63,9 @@ def plan_keys(span: _core.Span, request: Request, caller: Caller, rescued: list[
             command = request.widen(first, *key_flags([key]), *created)
             detail = describe_later(_LATER[why], command)
             steps.append(RevertStep(key=key, action="conflict", detail=detail))
+        elif why == "overwritten":
+            command = request.widen(first, *key_flags([key]), "--force")
+            steps.append(RevertStep(key=key, action="conflict", detail=_OVERWRITTEN.format(lease, command)))
         else:
             action, detail = exemptions["heartbeat" if key in heartbeats else why]
             steps.append(RevertStep(key=key, action=action, detail=detail.replace("LEASE", f"{lease:x}")))

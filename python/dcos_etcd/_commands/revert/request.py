@@ -46,6 +46,7 @@ class Request:
     names: tuple[str, ...]
     objects: tuple[tuple[str, str | None, str], ...]
     delete_created: bool
+    force: bool
     new_addresses: bool
     allow_other_cluster: bool
     find_etcd: Callable[[], ClusterAccess]
@@ -54,8 +55,12 @@ class Request:
 
     def widen(self, first: int, *choice: str) -> str:
         """Return the command that also undoes all later changes of a choice. Those of others must stay."""
+        return self.command(f"{first}-", *choice)
+
+    def command(self, revisions: str, *choice: str) -> str:
+        """Return the `revert` command for other changes of the same source and cluster."""
         flags = (*self.reading, *self.kubectl.flags, *["--allow-other-cluster"] * self.allow_other_cluster)
-        words = Command("--revisions", f"{first}-", *choice, *flags, Need.ENV_FILES, Need.CLUSTER)
+        words = Command("--revisions", revisions, *choice, *flags, Need.ENV_FILES, Need.CLUSTER)
         return f"{PROGRAM} revert {self.source} {words}"
 
 

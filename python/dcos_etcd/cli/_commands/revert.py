@@ -39,6 +39,9 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--new-addresses", action="store_true", help="create Services with new IPs and node ports")
     parser.add_argument("--delete-created", action="store_true", help="also delete what these changes have created")
+    parser.add_argument(
+        "--force", action="store_true", help="also restore keys that were overwritten with another lease"
+    )
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
     parser.add_argument("--kubeconfig", metavar="FILE", help="the configuration for kubectl (default: its own choice)")
     parser.add_argument("--context", metavar="NAME", help="the context in this configuration")
@@ -76,6 +79,7 @@ def _run(flags: argparse.Namespace) -> int:
         name=names or None,
         object=flags.object,
         delete_created=flags.delete_created,
+        force=flags.force,
         new_addresses=flags.new_addresses,
         kubeconfig=flags.kubeconfig,
         context=flags.context,
