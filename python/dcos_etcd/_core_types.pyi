@@ -3,7 +3,7 @@
 This module does not exist at run time: import it under `TYPE_CHECKING`. The paths below are relative to `src`.
 """
 
-from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar
+from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar, overload
 
 from dcos_etcd import models
 from dcos_etcd._cluster.examine.sources import Details
@@ -19,9 +19,12 @@ class Data(Generic[_Model]):
     def __len__(self) -> int: ...
 
 class MemberProbe(Data[Status]):
-    """A command can read `answers` without the slow import of `Status`."""
+    """A command can read these keys without the slow import of `Status`."""
 
+    @overload
     def __getitem__(self, key: Literal["answers"]) -> bool: ...
+    @overload
+    def __getitem__(self, key: Literal["revision"]) -> int | None: ...
 
 class StatusReport(Data[models.SnapshotStatus]):
     """The warnings are no field of the model."""

@@ -14,7 +14,7 @@ use super::put_back::{CLEANUP_TIME, PyPutBackPlan};
 use super::read::PySnapshotReader;
 use super::results::dict;
 use super::work::PyStartableTask;
-use crate::commands::log::Span;
+use crate::commands::log::{self, Span};
 use crate::commands::put_back::{Exemption, Expected, Obstacle, PutBackPlan, Selection, Wanted};
 use crate::kubernetes::put_back::{CheckOptions, CheckedPlan};
 use crate::kubernetes::{Decoder, Division, Layout};
@@ -45,6 +45,15 @@ pub(super) fn find_span(
         let mut span = Span::find(&location, to_window(window), to_filter(filter), &identities.0, reporter)?;
         let division = Division::new(&mut span, only_deleted, &decoder, reporter)?;
         Ok(PySpan { span: Arc::new(span), division, decoder })
+    })
+}
+
+/// Creates a task for [`log::is_recorded`].
+#[pyfunction]
+#[pyo3(signature = (path, revision, *, identities))]
+pub(super) fn is_recorded(path: PySource, revision: i64, identities: PyIdentities) -> PyStartableTask {
+    PyStartableTask::blocking(move |reporter| {
+        log::is_recorded(&path.locate(&identities.0, reporter)?, revision, &identities.0, reporter)
     })
 }
 
@@ -95,12 +104,6 @@ impl PySpan {
     fn open(&self, revision: i64) -> PyStartableTask {
         let versions = Arc::clone(&self.span.versions);
         PyStartableTask::blocking(move |reporter| Ok(PySnapshotReader::new(versions.open(revision, reporter)?, None)))
-    }
-
-    /// Creates a task for [`Span::is_recorded`].
-    fn is_recorded(&self, revision: i64) -> PyStartableTask {
-        let span = Arc::clone(&self.span);
-        PyStartableTask::blocking(move |reporter| span.is_recorded(revision, reporter))
     }
 
     /// Creates a task that returns those of `keys` that a program writes all the time. A status does not count.

@@ -1,13 +1,16 @@
 """`revert` meets its own earlier writes, heartbeats, and the end of the recording."""
 
 import shutil
+from contextlib import ExitStack
 
 import pytest
 
 import dcos_etcd
+from dcos_etcd._commands.revert.changes import Changes
 from support.command_line import call_main, cluster_flags
 from support.etcd.gateway import connect, delete_op
 from support.etcd.recording import record
+from support.processes import pause_process
 
 pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
 
@@ -139,3 +142,33 @@ def test_changes_after_the_recording_are_named(cluster, gateway, tmp_path):
 
     assert (done.returncode, read(gateway)) == (1, {b"/a": b"1"})
     assert f"ends with revision {last}, so the later changes up to {last + 1} are missing" in done.stdout
+
+
+@pytest.mark.parametrize("choice", [{"revisions": "3-"}, {"since": "10m", "prefix": "/a"}])
+def test_a_span_without_a_recorded_change_waits_for_the_recorder(choice, cluster, gateway, tmp_path, monkeypatch):
+    gateway.put(b"/a", b"good")
+    wait_for = Changes.wait_for
+    with record(tmp_path / "repository", cluster.endpoints) as recorder, ExitStack() as paused:
+
+        def resume_and_wait(changes, revision, caller):
+            paused.close()
+            recorder.wait_for(revision)
+            return wait_for(changes, revision, caller)
+
+        monkeypatch.setattr(Changes, "wait_for", resume_and_wait)
+        paused.enter_context(pause_process(recorder.process.pid))
+        gateway.transact([delete_op(b"/a")])
+
+        assert dcos_etcd.revert(recorder.repository, **choice, **cluster.access).complete
+
+    assert read(gateway) == {b"/a": b"good"}
+
+
+def test_an_empty_span_says_that_the_recording_is_behind(cluster, gateway, tmp_path):
+    gateway.put(b"/a", b"good")
+    with dcos_etcd.Repository(tmp_path / "stopped").record_in_background(**cluster.access):
+        gateway.put(b"/other", b"1")
+    revision = gateway.transact([delete_op(b"/a")])
+
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match=f"has not reached the cluster's revision {revision}"):
+        dcos_etcd.plan_revert(tmp_path / "stopped", revisions=f"{revision}-", **cluster.access)

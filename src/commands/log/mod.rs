@@ -27,7 +27,7 @@ pub use self::pulse::Pulse;
 use self::runs::Runs;
 pub use self::runs::{DELETION_PAUSE, JOB_AGE, Pause, WRITE_PAUSE};
 use self::source::Source;
-pub use self::source::{Change, Stamp};
+pub use self::source::{Change, Stamp, is_recorded};
 pub use self::span::{MANAGER, Span, Touch};
 pub use self::times::recorded_times;
 pub use self::versions::Versions;

@@ -182,6 +182,20 @@ impl<'a> Source<'a> {
     }
 }
 
+/// Returns whether a repository has the changes up to a revision by now, or `None` if the path is no repository.
+pub fn is_recorded(
+    location: &Location,
+    revision: i64,
+    identities: &Identities,
+    progress: &dyn Progress,
+) -> Result<Option<bool>> {
+    let Some(repository) = Repository::detect(location) else { return Ok(None) };
+    let survey = Survey::new(&repository, identities, now_seconds(), progress)?;
+    let timeline = survey.timeline();
+    // A cluster that nobody writes to stays at the revision of its last backup.
+    Ok(Some(timeline.has_file_with(revision) || timeline.highest_revision() == Some(revision)))
+}
+
 /// Returns the time that selects the history of `last`, or `None` if both revisions exist in only one.
 fn find_time(timeline: &Timeline, before: i64, last: Stamp) -> Option<u64> {
     let is_plain = timeline.is_unambiguous(before) && timeline.is_unambiguous(last.revision);

@@ -250,13 +250,6 @@ impl Span {
         touch.restored.unwrap_or_default().max(self.first - 1)
     }
 
-    /// Returns whether the changes are recorded up to a revision by now.
-    pub fn is_recorded(&self, revision: i64, progress: &dyn Progress) -> Result<bool> {
-        let source =
-            Source::open(&self.location, Window { since: now_seconds(), ..Window::ALL }, &self.identities, progress)?;
-        Ok(matches!(source, Source::Recorded { survey, .. } if survey.timeline().has_file_with(revision)))
-    }
-
     /// Returns those of `keys` that a program writes all the time, from shortly before the span on. `counts` gets
     /// their puts in order.
     pub fn find_heartbeats(

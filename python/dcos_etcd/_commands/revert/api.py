@@ -34,6 +34,7 @@ from dcos_etcd._calls.progress import forward_progress
 from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._commands.put_back import format_source
 from dcos_etcd._commands.revert.cases import CLAIMS, VOLUMES
+from dcos_etcd._commands.revert.changes import Changes
 from dcos_etcd._commands.revert.kubectl import Kubectl
 from dcos_etcd._commands.revert.request import ETCD_FINDER, Request
 from dcos_etcd._commands.revert.work import make_work
@@ -236,16 +237,15 @@ def plan_revert(
         kubectl=Kubectl(None if kubeconfig is None else expand_path(kubeconfig), context),
         timeout=to_seconds("timeout", timeout, allow_zero=True),
     )
-    find_span = partial(
-        _core.find_span,
-        core_path(source),
+    changes = Changes(
+        path=core_path(source),
         window=window,
         filter=encode_filter(prefix, exact_key),
         only_deleted=deleted,
         decoder=request.decoder,
         identities=read_identities(identity),
     )
-    return _start(with_flags(access.to_flags(), partial(_plan, find_span, request, notes)), progress)
+    return _start(with_flags(access.to_flags(), partial(_plan, changes, request, notes)), progress)
 
 
 revert = apply_at_once(
@@ -264,10 +264,8 @@ def _start(work: Callable[[Caller], R], progress: ProgressArgument) -> Job[R]:
     return Job(lambda caller: context.run(work, caller), forward_progress(progress))
 
 
-def _plan(
-    find_span: Callable[[], _core.StartableTask[_core.Span]], request: Request, notes: tuple[str, ...], caller: Caller
-) -> RevertPlan:
-    work = make_work(find_span, request, caller)
+def _plan(changes: Changes, request: Request, notes: tuple[str, ...], caller: Caller) -> RevertPlan:
+    work = make_work(changes, request, caller)
     found = work.span.properties()
     return RevertPlan(
         path=found["path"],

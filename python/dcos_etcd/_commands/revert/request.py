@@ -53,6 +53,11 @@ class Request:
     kubectl: Kubectl
     timeout: float
 
+    @property
+    def is_only_objects(self) -> bool:
+        """True if the arguments choose no plain keys."""
+        return bool(self.namespaces or self.kind or self.objects)
+
     def widen(self, first: int, *choice: str) -> str:
         """Return the command that also undoes all later changes of a choice. Those of others must stay."""
         return self.command(f"{first}-", *choice)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import cache
 from typing import TYPE_CHECKING
 
+from dcos_etcd import _core
 from dcos_etcd._base.output.formats import format_large_count
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._commands.revert.casebook import Casebook
@@ -17,7 +17,7 @@ from dcos_etcd._commands.revert.ledger import Ledger
 from dcos_etcd._commands.revert.request import run_core
 from dcos_etcd._commands.revert.run import Run
 from dcos_etcd._commands.revert.scene import Scene
-from dcos_etcd.exceptions import EtcdError, InvalidArgumentError, ObjectNotFoundError
+from dcos_etcd.exceptions import EtcdError, FutureRevisionError, InvalidArgumentError, ObjectNotFoundError
 from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.kubernetes._manifests.rules import rank
 from dcos_etcd.models import RevertStep
@@ -26,16 +26,17 @@ from dcos_etcd.models.revert import advise_repeating
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from dcos_etcd import _core
     from dcos_etcd._calls.job import Caller
     from dcos_etcd._commands.revert.cases import Case
+    from dcos_etcd._commands.revert.changes import Changes
     from dcos_etcd._commands.revert.keys import KeyPlan
     from dcos_etcd._commands.revert.kubectl import Api
     from dcos_etcd._commands.revert.request import Request
     from dcos_etcd.models import RevertReport
 
-# A recorder saves a change within two seconds.
-_RECORDER_WAIT, _RECORDER_PAUSE = 6, 0.25
+_EMPTY_SPAN = (FutureRevisionError, InvalidArgumentError, ObjectNotFoundError)
+"""The errors for a span whose changes are not recorded yet."""
+_RECORD_AGAIN = "Start 'dcos-etcdctl record' again, or pass a new backup"
 
 
 @dataclass
@@ -63,7 +64,7 @@ class Work:
     def plan(self, connect: Callable[[], Api], caller: Caller) -> None:
         found, request = self.span.properties(), self.request
         self.warnings += found["warnings"]
-        is_only_objects = bool(request.namespaces or request.kind or request.objects)
+        is_only_objects = request.is_only_objects
         if found["objects"]:
             self._plan_objects(connect, caller)
         if is_only_objects and found["raw"] and not request.objects:
@@ -155,32 +156,58 @@ class Work:
         return f"a later run with {option('since')} could undo these writes, because no note of them was saved: {cause}"
 
 
-def make_work(find_span: Callable[[], _core.StartableTask[_core.Span]], request: Request, caller: Caller) -> Work:
+def make_work(changes: Changes, request: Request, caller: Caller) -> Work:
     """Make the plan. If its span ends now, wait until the changes up to now are recorded."""
     with ExitStack() as stack:
         connect = cache(lambda: stack.enter_context(request.kubectl.connect(caller.check)))
 
         def plan() -> Work:
-            work = Work(run_core(find_span(), caller), request)
+            work = Work(changes.find_span(caller), request)
             work.plan(connect, caller)
+            work.refuse_empty()
             return work
 
-        work = plan()
-        found, now = work.span.properties(), work.revision
         # Another cluster has other revisions.
-        if found["is_open"] and not request.allow_other_cluster and now and now > found["last"]:
-            deadline = time.monotonic() + _RECORDER_WAIT
-            while not run_core(work.span.is_recorded(now), caller) and time.monotonic() < deadline:
-                time.sleep(_RECORDER_PAUSE)
+        if request.allow_other_cluster:
+            return plan()
+        try:
             work = plan()
-            if (last := work.span.properties()["last"]) < now:
-                work.gap = (
-                    f"the recording ends with revision {last}, so the later changes up to {now} are missing. Start "
-                    "'dcos-etcdctl record' again, or pass a new backup"
-                )
-                work.warnings.append(work.gap)
-    work.refuse_empty()
+        except _EMPTY_SPAN:
+            if not changes.can_grow(caller):
+                raise
+            now = None
+        else:
+            found, now = work.span.properties(), work.revision
+            if not found["is_open"] or (now is not None and now <= found["last"]):
+                return work
+        return _plan_again(plan, changes, now or _read_revision(request, caller), caller)
+
+
+def _plan_again(plan: Callable[[], Work], changes: Changes, now: int | None, caller: Caller) -> Work:
+    """Plan once the revision `now` is recorded, or say that it is not."""
+    if changes.wait_for(now, caller):
+        return plan()
+    try:
+        work = plan()
+    except _EMPTY_SPAN as error:
+        error.message += f"; the recording has not reached the cluster's revision {now}. {_RECORD_AGAIN}"
+        raise
+    last = work.span.properties()["last"]
+    if now and last < now:
+        missing = f"the later changes up to {now} are missing"
+        work.gap = f"the recording ends with revision {last}, so {missing}. {_RECORD_AGAIN}"
+        work.warnings.append(work.gap)
     return work
+
+
+def _read_revision(request: Request, caller: Caller) -> int | None:
+    """Ask etcd for its revision. Kubernetes objects need no access to etcd, so a failure is no error."""
+    if request.is_only_objects:
+        return None
+    try:
+        return run_core(_core.request_status(access=request.find_etcd()), caller)["revision"]
+    except EtcdError:
+        return None
 
 
 def _describe_short_lived(count: int) -> str:

@@ -1,0 +1,66 @@
+"""Reads the changes that `revert` undoes, and waits for a recorder that has not saved them yet."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from dcos_etcd import _core
+from dcos_etcd._commands.revert.request import run_core
+
+if TYPE_CHECKING:
+    from dcos_etcd._calls.job import Caller
+    from dcos_etcd._calls.moments import Window
+
+_RECORDER_DELAY = 2
+"""The seconds within which a recorder saves a change."""
+_RECORDER_WAIT, _RECORDER_PAUSE = 6, 0.25
+
+
+@dataclass(frozen=True, kw_only=True)
+class Changes:
+    """The chosen changes of a repository or a backup.
+
+    Attributes:
+        filter: The prefixes and the whole keys.
+    """
+
+    path: str
+    window: Window
+    filter: tuple[list[bytes], list[bytes]]
+    only_deleted: bool
+    decoder: _core.KubernetesDecoder
+    identities: _core.Identities
+
+    def find_span(self, caller: Caller) -> _core.Span:
+        task = _core.find_span(
+            self.path,
+            window=self.window,
+            filter=self.filter,
+            only_deleted=self.only_deleted,
+            decoder=self.decoder,
+            identities=self.identities,
+        )
+        return run_core(task, caller)
+
+    def can_grow(self, caller: Caller) -> bool:
+        """Return whether a recorder can still add changes to the window."""
+        _, until, _, last = self.window
+        is_open = last is None and (until is None or until >= int(time.time()))
+        return is_open and self._is_recorded(0, caller) is not None
+
+    def wait_for(self, revision: int | None, caller: Caller) -> bool:
+        """Give the recorder time to save the cluster's revision. Return false if it is known to be behind."""
+        if revision is None:
+            time.sleep(_RECORDER_DELAY)
+            return True
+        deadline = time.monotonic() + _RECORDER_WAIT
+        while not self._is_recorded(revision, caller):
+            if time.monotonic() > deadline:
+                return False
+            time.sleep(_RECORDER_PAUSE)
+        return True
+
+    def _is_recorded(self, revision: int, caller: Caller) -> bool | None:
+        return run_core(_core.is_recorded(self.path, revision, identities=self.identities), caller)
