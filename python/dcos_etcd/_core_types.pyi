@@ -36,6 +36,8 @@ EntryFields: TypeAlias = tuple[bytes, bytes, int, int, int, int]
 ObjectName: TypeAlias = tuple[int, str | None, str]
 # The time in milliseconds, whether it is late, the revision, the key, its version, and the size of the value.
 ChangeFields: TypeAlias = tuple[int | None, bool, int, bytes, int, int]
+# The key, its first and last change as a revision and a time, and whether it was changed and deleted.
+MemberFields: TypeAlias = tuple[bytes, tuple[int, int | None], tuple[int, int | None], bool, bool]
 
 class RewriteOptions(TypedDict):
     """See `ChangesFromPython` in `python/restore.rs`."""
@@ -162,23 +164,22 @@ class Subject(TypedDict):
     teardown: Teardown | None
 
 class Found(TypedDict):
-    """The keys that a group and a mistake share."""
+    """The keys that a group, an operation and a mistake share."""
 
     first_revision: int
     last_revision: int
     started_at: int | None
+    ended_at: int | None
     at: int | None
     obstacle: str | None
-    taken_back: int | None
 
 class FoundGroup(Found):
     """See `convert_group` in `python/log.rs`."""
 
     kind: Literal["write", "deletion", "leased", "transient", "routine"]
-    role: Literal["usual", "rare", "beat", "own"]
+    role: Literal["usual", "routine", "beat", "own"]
     history: int
     began: int
-    ended_at: int | None
     is_late: bool
     prefix: bytes
     is_one_key: bool
@@ -210,11 +211,29 @@ class MistakeObjects(TypedDict):
 class FoundMistake(Found):
     """See `convert_mistake` in `python/log.rs`."""
 
+    taken_back: int | None
     objects: MistakeObjects
+
+class FoundOperation(Found):
+    """See `convert_operation` in `python/log.rs`."""
+
+    taken_back: int | None
+    members: list[MemberFields]
+    prefix: bytes
+    changed: int
+    deleted: int
+    has_writes: bool
+    is_among_heartbeats: bool
+    prefixes: list[bytes]
+    keys: list[bytes]
+    is_crowded: bool
 
 class Log(TypedDict):
     """See `NamedLog` in `python/log.rs`."""
 
+    operations: list[FoundOperation]
+    hidden_operations: list[int]
+    strays: list[MemberFields]
     mistakes: list[FoundMistake]
     hidden: int
     subjects: list[Subject]

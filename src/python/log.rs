@@ -1,6 +1,6 @@
 //! The Python functions that list changes, and find the times of revisions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -14,7 +14,9 @@ use super::location::PySource;
 use super::read::PySnapshotReader;
 use super::results::dict;
 use super::work::PyStartableTask;
-use crate::commands::log::{Change, Group, KeyFilter, Log, LogOptions, Stamp, Window, log, recorded_times};
+use crate::commands::log::{
+    Change, Group, KeyFilter, Log, LogOptions, Member, Operation, Stamp, Window, log, recorded_times,
+};
 use crate::kubernetes::{Mistake, ObjectNamer};
 use crate::repository::Repository;
 use crate::storage::Location;
@@ -44,20 +46,21 @@ pub(super) fn to_filter((prefixes, keys): PyFilter) -> KeyFilter {
 
 /// Creates a task that lists changes. With `with_changes`, it sends each of them in events called `found`.
 #[pyfunction]
-#[pyo3(signature = (path, *, window, filter, only_deleted, limit, with_changes, decoder, identities))]
+#[pyo3(signature = (path, *, window, key_filter, only_deleted, limit, with_changes, with_strays, decoder, identities))]
 #[expect(clippy::too_many_arguments, reason = "each by its name")]
 pub(super) fn list_changes(
     path: PySource,
     window: PyWindow,
-    filter: PyFilter,
+    key_filter: PyFilter,
     only_deleted: bool,
     limit: usize,
     with_changes: bool,
+    with_strays: bool,
     decoder: &PyDecoder,
     identities: PyIdentities,
 ) -> PyStartableTask {
-    let (window, filter) = (to_window(window), to_filter(filter));
-    let options = LogOptions { window, filter, only_deleted, limit, identities: identities.0 };
+    let (window, filter) = (to_window(window), to_filter(key_filter));
+    let options = LogOptions { window, filter, only_deleted, limit, with_strays, identities: identities.0 };
     let mut namer = ObjectNamer::new(Arc::clone(&decoder.0), only_deleted);
     PyStartableTask::blocking(move |reporter| {
         let mut batch = Vec::new();
@@ -109,8 +112,12 @@ impl<'py> IntoPyObject<'py> for NamedLog {
         let (mistakes, hidden) = namer.mistakes();
         let mistakes = mistakes.iter().zip(&log.addresses).zip(&log.taken_back);
         let mistakes = mistakes.map(|((one, address), taken_back)| convert_mistake(py, one, address, *taken_back));
+        let operations = log.plain.operations.iter().map(|operation| convert_operation(py, operation));
         Ok(dict!(
             py,
+            operations: operations.collect::<PyResult<Vec<_>>>()?,
+            hidden_operations: log.plain.hidden,
+            strays: convert_members(&log.plain.strays),
             mistakes: mistakes.collect::<PyResult<Vec<_>>>()?,
             hidden: hidden,
             subjects: pythonize(py, namer.subjects())?,
@@ -139,6 +146,7 @@ fn convert_mistake<'py>(
         first_revision: mistake.first.revision,
         last_revision: mistake.last.revision,
         started_at: mistake.first.time,
+        ended_at: mistake.last.time,
         at: address.as_ref().ok().copied().flatten(),
         obstacle: address.as_ref().err(),
         taken_back: taken_back,
@@ -146,12 +154,45 @@ fn convert_mistake<'py>(
     ))
 }
 
+fn convert_operation<'py>(py: Python<'py>, operation: &Operation) -> PyResult<Bound<'py, PyDict>> {
+    let address = operation.address.as_ref();
+    Ok(dict!(
+        py,
+        first_revision: operation.first.revision,
+        last_revision: operation.last.revision,
+        started_at: operation.first.time,
+        ended_at: operation.last.time,
+        at: address.and_then(|address| *address.as_ref().ok()?),
+        obstacle: address.and_then(|address| address.as_ref().err()),
+        taken_back: operation.taken_back,
+        members: convert_members(&operation.members),
+        prefix: &operation.prefix[..],
+        changed: operation.changed,
+        deleted: operation.deleted,
+        has_writes: operation.has_writes,
+        is_among_heartbeats: operation.is_among_heartbeats,
+        prefixes: &operation.filter.prefixes,
+        keys: Vec::from_iter(&operation.filter.keys),
+        is_crowded: operation.is_crowded,
+    ))
+}
+
+/// The key, the first and the last change as a revision and a time, and whether the key was changed and deleted.
+type PyMember<'a> = (&'a [u8], (i64, Option<u64>), (i64, Option<u64>), bool, bool);
+
+fn convert_members(members: &BTreeMap<Vec<u8>, Member>) -> Vec<PyMember<'_>> {
+    let moment = |stamp: Stamp| (stamp.revision, stamp.time);
+    let convert = |(key, member): (_, &Member)| {
+        (Vec::as_slice(key), moment(member.first), moment(member.last), member.is_changed, member.is_deleted)
+    };
+    members.iter().map(convert).collect()
+}
+
 fn convert_group<'py>(py: Python<'py>, group: &Group, namer: &ObjectNamer) -> PyResult<Bound<'py, PyDict>> {
     Ok(dict!(
         py,
         kind: group.kind.name(),
         role: pythonize(py, &group.role)?,
-        taken_back: group.taken_back,
         history: group.first.history,
         first_revision: group.first.revision,
         last_revision: group.last.revision,

@@ -30,11 +30,11 @@ pub(super) struct PySpan {
 
 /// Creates a task that returns a `Span`.
 #[pyfunction]
-#[pyo3(signature = (path, *, window, filter, only_deleted, decoder, identities))]
+#[pyo3(signature = (path, *, window, key_filter, only_deleted, decoder, identities))]
 pub(super) fn find_span(
     path: PySource,
     window: PyWindow,
-    filter: PyFilter,
+    key_filter: PyFilter,
     only_deleted: bool,
     decoder: &PyDecoder,
     identities: PyIdentities,
@@ -42,7 +42,7 @@ pub(super) fn find_span(
     let decoder = Arc::clone(&decoder.0);
     PyStartableTask::blocking(move |reporter| {
         let location = path.locate(&identities.0, reporter)?;
-        let mut span = Span::find(&location, to_window(window), to_filter(filter), &identities.0, reporter)?;
+        let mut span = Span::find(&location, to_window(window), to_filter(key_filter), &identities.0, reporter)?;
         let division = Division::new(&mut span, only_deleted, &decoder, reporter)?;
         Ok(PySpan { span: Arc::new(span), division, decoder })
     })
@@ -67,6 +67,7 @@ impl PySpan {
             path: span.path.as_os_str(),
             first: span.first,
             last: span.last,
+            times: span.bounds.0.time.zip(span.bounds.1.time),
             keys: division.keys.len(),
             objects: division.objects.len(),
             raw: division.raw.len(),

@@ -224,10 +224,10 @@ def test_a_rare_change_among_heartbeats_has_its_own_command(cluster, tmp_path):
 
     found = dcos_etcd.log(backup, revisions="4-", prefix="/service/")
 
-    summaries = ["/service/demo/status changed 11 times", "/service/demo/config changed"]
+    summaries = ["/service/demo/status changed 11 times (routine)", "/service/demo/config changed"]
     assert [group.summary for group in found.groups] == summaries
     [mistake] = found.mistakes
-    assert mistake.revert == f"dcos-etcdctl revert {backup} --revisions {revision} --prefix /service/demo/config"
+    assert mistake.revert == f"dcos-etcdctl revert {backup} --revisions {revision} --exact-key /service/demo/config"
     assert "its revisions and the same `prefix`" in str(found)
     paste(f"{mistake.revert} --endpoints {cluster.endpoints[0]}")
     assert read_values(gateway) == {b"/service/demo/config": b"good", b"/service/demo/status": b"11"}

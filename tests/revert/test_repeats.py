@@ -144,7 +144,7 @@ def test_changes_after_the_recording_are_named(cluster, gateway, tmp_path):
     assert f"ends with revision {last}, so the later changes up to {last + 1} are missing" in done.stdout
 
 
-@pytest.mark.parametrize("choice", [{"revisions": "3-"}, {"since": "10m", "prefix": "/a"}])
+@pytest.mark.parametrize("choice", [{"revisions": "3-"}, {"since": "10m", "prefix": "/a", "deleted": True}])
 def test_a_span_without_a_recorded_change_waits_for_the_recorder(choice, cluster, gateway, tmp_path, monkeypatch):
     gateway.put(b"/a", b"good")
     wait_for = Changes.wait_for

@@ -12,6 +12,7 @@ from dcos_etcd._base.output.formats import (
     escape_bytes,
     format_age,
     format_large_count,
+    format_span,
     format_time,
 )
 from dcos_etcd._base.output.frames import table_frame
@@ -93,7 +94,9 @@ class _Revertible:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Mistake(_Revertible):
-    """What one author has done without a pause of 10 seconds. `plan_revert` takes it in place of a path.
+    """One operation: what was changed and deleted in one place, without a pause of 10 seconds.
+
+    `plan_revert` takes it in place of a path.
 
     Attributes:
         summary: A text such as `namespace shop deleted with 51 objects`.
@@ -166,7 +169,10 @@ class ChangeLog(ReportDisplay):
         path: The repository, or the backup that was read.
         has_times: True for recorded changes. A backup has no times.
         groups: The changes, in the order in which the groups begin.
-        mistakes: What can be undone with one command each: first the changes, then the deletions.
+        operations: What is not routine, and can be undone with one command each, oldest first.
+        hidden_operations: The number of further ones, above the limit.
+        mistakes: The `operations` without those that only overwrite plain keys, unless there are heartbeats next to
+            these keys: first the changes, then the deletions.
         hidden_mistakes: The number of further ones, above the limit.
         undo: A command as in `ChangeGroup` that undoes the last deletion, if there is one.
         step: The length of each item of `counts`, in seconds. Without times, it is in revisions.
@@ -189,6 +195,8 @@ class ChangeLog(ReportDisplay):
     warnings: tuple[str, ...]
     mistakes: tuple[Mistake, ...] = ()
     hidden_mistakes: int = 0
+    operations: tuple[Mistake, ...] = ()
+    hidden_operations: int = 0
     _hints: tuple[str, ...] = field(default=(), repr=False, compare=False, metadata={"json": False})
 
     @property
@@ -197,7 +205,7 @@ class ChangeLog(ReportDisplay):
         return not self.damaged
 
     def to_pandas(self, table: str | None = None) -> Any:  # noqa: ANN401 - pandas has no types
-        """Return `groups`, `counts` or `mistakes` as a `pandas.DataFrame`. The default is `groups`.
+        """Return `groups`, `counts`, `operations` or `mistakes` as a `pandas.DataFrame`. The default is `groups`.
 
         The prefixes are text, as `dcos-etcdctl keys` prints keys.
         """
@@ -223,10 +231,11 @@ class ChangeLog(ReportDisplay):
         return ReportTable("Changes", ("TIME", "REVISION", "CHANGES")[start:], (row[start:] for row in rows))
 
     def _advice(self) -> list[tuple[str, str | None]]:
-        """Return a text and a command for each mistake, after the texts about what has no command."""
+        """Return a text and a command for each operation, after the texts about what has no command."""
         advice: list[tuple[str, str | None]] = [(text, None) for text in _explain_others(self)]
-        for one in self.mistakes:
-            name = f'"{one.summary}" (revision {_span(one)})'
+        for one in self.operations:
+            time = f"{format_time(one.started_at)}, " if one.started_at else ""
+            name = f'"{one.summary}" ({time}revision {_span(one)})'
             if one.taken_back_at:
                 advice.append((f"{name} was undone at {format_time(one.taken_back_at)}.", None))
             elif one.revert is None:
@@ -237,7 +246,7 @@ class ChangeLog(ReportDisplay):
 
     def _printable(self) -> PrintableReport:
         advice = (FieldList([("run", ShellLine(command))] if command else [], text) for text, command in self._advice())
-        changes = self._table() if self.groups or self.mistakes else FieldList((), "no changes were found")
+        changes = self._table() if self.groups or self.operations else FieldList((), "no changes were found")
         return PrintableReport(f"Changes in {self.path}", (changes, *advice), self.warnings)
 
 
@@ -247,8 +256,7 @@ def format_arrival(time: datetime | None, *, is_late: bool) -> str:
 
 
 def _span(group: ChangeGroup | Mistake) -> str:
-    first, last = group.first_revision, group.last_revision
-    return f"{first}" if first == last else f"{first}-{last}"
+    return format_span(group.first_revision, group.last_revision)
 
 
 def _text(group: ChangeGroup) -> str:
@@ -269,9 +277,9 @@ def _explain_others(log: ChangeLog) -> Iterator[str]:
     for kind, reason in reasons.items():
         if count := sum(one.deleted for one in log.groups if one.kind == kind):
             yield f"No undo command for {format_large_count(count, 'deleted key')}: {reason}. {listing}"
-    if log.hidden_mistakes:
+    if log.hidden_operations:
         filters = f"{option('prefix')}, {option('since')} or {option('revisions')}"
-        yield f"For the commands of {log.hidden_mistakes:,} more mistakes, narrow the log with {filters}."
+        yield f"For the commands of {log.hidden_operations:,} more operations, narrow the log with {filters}."
     yield from log._hints
 
 

@@ -17,6 +17,16 @@ impl KeyFilter {
         self.find_prefix(key).is_some() || self.keys.contains(key)
     }
 
+    /// Returns the filter for those of the chosen keys that begin with `prefix`.
+    pub(super) fn below(&self, prefix: &[u8]) -> Self {
+        if self.find_prefix(prefix).is_some() {
+            return Self { prefixes: vec![prefix.to_vec()], keys: BTreeSet::new() };
+        }
+        let is_below = |name: &&Vec<u8>| name.starts_with(prefix);
+        let prefixes = self.prefixes.iter().filter(is_below).cloned().collect();
+        Self { prefixes, keys: self.keys.iter().filter(is_below).cloned().collect() }
+    }
+
     /// Returns the prefix that chooses a key.
     pub(super) fn find_prefix(&self, key: &[u8]) -> Option<&[u8]> {
         self.prefixes.iter().map(Vec::as_slice).find(|prefix| key.starts_with(prefix))

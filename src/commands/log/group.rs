@@ -44,8 +44,8 @@ pub enum Role {
     /// They are not.
     #[default]
     Usual,
-    /// A key among heartbeats was changed a few times.
-    Rare,
+    /// They are the normal work in a folder of plain keys.
+    Routine,
     /// They are heartbeats, or change only the status of objects.
     Beat,
     /// `revert` has made them.
@@ -85,8 +85,6 @@ pub struct Group {
     pub tag: Option<usize>,
     /// For a single deletion: the value of `--at` that the command to undo it needs, or why there is no such command.
     pub address: Option<Result<Option<u64>, String>>,
-    /// When `revert` has taken it back, as Unix time in seconds.
-    pub taken_back: Option<u64>,
     /// Changes join a group with the same slot.
     pub(super) slot: Vec<u8>,
     /// Length of the start of `slot` that related groups share.
@@ -112,7 +110,6 @@ impl Group {
             runs: 1,
             tag: None,
             address: None,
-            taken_back: None,
             slot: Vec::new(),
             family: 0,
         }
@@ -152,9 +149,9 @@ impl Group {
         self.leased += other.leased;
     }
 
-    /// Returns whether the group is one deletion or one rare change, which one command can undo.
+    /// Returns whether the group is one deletion, which one command can undo.
     pub(super) fn is_finding(&self) -> bool {
-        matches!((self.kind, self.role), (Kind::Deletion, Role::Usual) | (_, Role::Rare)) && self.runs == 1
+        (self.kind, self.role, self.runs) == (Kind::Deletion, Role::Usual, 1)
     }
 
     /// Returns the part of the slot by which groups are summed up. It gets shorter with each level.

@@ -1,13 +1,24 @@
 //! Lists the changes of a span of time in a few lines, so that a mistake can be found and undone.
 //!
-//! `source` reads the changes once, `runs` collects them in groups, and `group` sums these up if there are too many.
-//! A [`Namer`] can group the keys of a program in its own way. `span` and `versions` find the same changes and
-//! their values for `revert`.
+//! A [`Namer`] can group the keys of a program in its own way. All other keys are plain.
+//!
+//! | module | job |
+//! |---|---|
+//! | `source` | reads the changes |
+//! | `routine`, `pulse` | learn the normal work of programs on plain keys |
+//! | `lookahead` | holds each change back until `routine` can judge it |
+//! | `runs`, `group` | collect the changes in the lines of the log, and sum these up if there are too many |
+//! | `operations`, `operation` | join the rare changes into what one `revert` undoes |
+//! | `span`, `versions` | find the same changes and their values for `revert` |
 
 mod filter;
 mod group;
+mod lookahead;
 mod notes;
+mod operation;
+mod operations;
 mod pulse;
+mod routine;
 mod runs;
 mod source;
 mod span;
@@ -15,15 +26,19 @@ mod span;
 mod tests;
 mod times;
 mod versions;
+mod writes;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use hashbrown::HashSet;
-
 pub use self::filter::KeyFilter;
 pub use self::group::{Group, Kind, Role};
+use self::lookahead::{Entry, Leases, Lookahead};
+pub use self::operation::{Member, Operation};
+pub use self::operations::Found;
+use self::operations::Operations;
 pub use self::pulse::Pulse;
+use self::routine::Routine;
 use self::runs::Runs;
 pub use self::runs::{DELETION_PAUSE, JOB_AGE, Pause, WRITE_PAUSE};
 use self::source::Source;
@@ -60,6 +75,8 @@ pub struct LogOptions {
     pub only_deleted: bool,
     /// Number of groups above which similar ones are summed up, or 0 for no limit.
     pub limit: usize,
+    /// True if [`Found::strays`] is filled. Its memory is not limited.
+    pub with_strays: bool,
     /// Private keys for encrypted files.
     pub identities: Identities,
 }
@@ -149,10 +166,12 @@ pub struct Log {
     pub groups: Vec<Group>,
     /// For each mistake of the [`Namer`], what [`Group::address`] is for a deletion.
     pub addresses: Vec<std::result::Result<Option<u64>, String>>,
-    /// For each of them, what [`Group::taken_back`] is.
+    /// For each of them, when `revert` has undone it, as Unix time in seconds.
     pub taken_back: Vec<Option<u64>>,
-    /// The keys that have turned out to be rare changes, or were taken for such.
-    rare: HashSet<Vec<u8>>,
+    /// The operations on plain keys.
+    pub plain: Found,
+    /// The deleted keys whose leases are unknown, by history.
+    unknown: BTreeMap<u32, Vec<Vec<u8>>>,
     /// The first change that was read of each history.
     starts: Vec<Stamp>,
     /// The listed changes, without those of the kind [`Kind::Routine`].
@@ -182,7 +201,7 @@ pub fn log(
     // All of a snapshot is read anyway.
     let first = if source.snapshot().is_some() { 0 } else { (window.first - LEAD_REVISIONS).max(0) };
     let mut lead = Window { since: window.since.saturating_sub(LEADS[0]), first, ..window };
-    let mut log = collect(&mut source, options, lead, HashSet::new(), namer, on_change, progress)?;
+    let mut log = collect(&mut source, options, lead, Leases::new(), namer, on_change, progress)?;
     for seconds in LEADS {
         let mut groups = log.groups.iter().filter(|group| group.is_finding() && namer.misses_start(group));
         let Some(time) = groups.find_map(|group| group.first.time).filter(|_| lead.since > 0 || lead.first > 0) else {
@@ -191,26 +210,30 @@ pub fn log(
         let start = if window.since > 0 { window.since } else { time / 1000 };
         let first = log.groups.iter().find_map(|group| group.first.time).map_or(start, |time| start.min(time / 1000));
         lead = Window { since: first.saturating_sub(seconds), first: 0, ..window };
-        log = collect(&mut source, options, lead, HashSet::new(), namer, &mut |_| Ok(()), progress)?;
+        log = collect(&mut source, options, lead, Leases::new(), namer, &mut |_| Ok(()), progress)?;
     }
     let is_taught = source.snapshot().is_none() && teach(namer, &source, location, &log.starts, progress)?;
-    if is_taught || namer.has_misjudged() || !log.rare.is_empty() {
-        log = collect(&mut source, options, lead, log.rare, namer, &mut |_| Ok(()), progress)?;
+    let leases =
+        if source.snapshot().is_none() { read_leases(&log, &source, location, progress)? } else { Leases::new() };
+    if is_taught || namer.has_misjudged() || !leases.is_empty() {
+        log = collect(&mut source, options, lead, leases.clone(), namer, &mut |_| Ok(()), progress)?;
     }
     // The values from before can show more routine work.
     if is_taught && namer.has_misjudged() {
-        log = collect(&mut source, options, lead, log.rare, namer, &mut |_| Ok(()), progress)?;
+        log = collect(&mut source, options, lead, leases, namer, &mut |_| Ok(()), progress)?;
     }
     for (first, last, keys) in namer.finish(options.limit) {
         log.addresses.push(source.address(first.revision - 1, last)?);
         log.taken_back.push(source.notes().and_then(|notes| notes.find_undo(first, last, &keys)));
     }
-    find_ended_leases(&mut log, &source, location, progress)?;
+    for operation in &mut log.plain.operations {
+        let (first, last) = (operation.first, operation.last);
+        operation.address = Some(source.address(first.revision - 1, last)?);
+        let keys: Vec<_> = operation.members.keys().map(|key| KeyHash::of(key)).collect();
+        operation.taken_back = source.notes().and_then(|notes| notes.find_undo(first, last, &keys));
+    }
     for group in log.groups.iter_mut().filter(|group| group.is_finding()) {
         group.address = Some(source.address(group.began - 1, group.last)?);
-        let keys = if group.is_one_key { std::slice::from_ref(&group.prefix) } else { &group.keys };
-        let keys: Vec<_> = keys.iter().map(|key| KeyHash::of(key)).collect();
-        group.taken_back = source.notes().and_then(|notes| notes.find_undo(group.first, group.last, &keys));
     }
     log.path = source.path(location);
     (log.gaps, log.damaged) = source.list_flaws(window);
@@ -256,28 +279,18 @@ fn teach(
     Ok(has_learned)
 }
 
-/// Finds the deletions that can be the end of a lease, although the keys were written before the changes that were read.
-fn find_ended_leases(log: &mut Log, source: &Source<'_>, location: &Location, progress: &dyn Progress) -> Result<()> {
-    for start in log.starts.iter().filter(|_| source.snapshot().is_none()) {
-        let is_open = |group: &&mut Group| {
-            let is_plain = group.is_finding() && group.tag.is_none() && group.first.history == start.history;
-            is_plain
-                && group.kind == Kind::Deletion
-                && group.keys.len() as u64 == group.deleted
-                && group.leased < group.deleted
-        };
-        let groups: Vec<_> = log.groups.iter_mut().filter(is_open).collect();
-        let keys: Vec<_> = groups.iter().flat_map(|group| &group.keys).cloned().collect();
-        let before = read_before(&keys, *start, source, location, progress)?;
-        let leases: BTreeMap<_, _> = before.iter().map(|version| (&version.key, version.lease)).collect();
-        for group in groups {
-            let ids: HashSet<_> = group.keys.iter().map(|key| leases.get(key).copied().unwrap_or_default()).collect();
-            if !ids.contains(&0) && (ids.len() == 1 || group.first != group.last) {
-                (group.kind, group.leased) = (Kind::Leased, group.deleted);
+/// Reads the leases of the deleted keys that were written before the changes that were read.
+fn read_leases(log: &Log, source: &Source<'_>, location: &Location, progress: &dyn Progress) -> Result<Leases> {
+    let mut leases = Leases::new();
+    for start in &log.starts {
+        let Some(keys) = log.unknown.get(&start.history) else { continue };
+        for version in read_before(keys, *start, source, location, progress)? {
+            if version.lease != 0 {
+                leases.entry(start.history).or_default().insert(version.key, version.lease);
             }
         }
     }
-    Ok(())
+    Ok(leases)
 }
 
 /// Reads keys from before a change. Returns none if that fails, because the changes can be listed without them.
@@ -306,14 +319,17 @@ fn collect(
     source: &mut Source<'_>,
     options: &LogOptions,
     lead: Window,
-    rare: HashSet<Vec<u8>>,
+    leases: Leases,
     namer: &mut dyn Namer,
     on_change: &mut dyn FnMut(&Change<'_>) -> Result<()>,
     progress: &dyn Progress,
 ) -> Result<Log> {
-    let (mut runs, mut activity) =
-        (Runs::new(&options.filter.prefixes, options.limit, rare.clone()), Activity::default());
-    let mut starts = Vec::<Stamp>::new();
+    let (mut runs, mut operations) = (Runs::new(&options.filter.prefixes, options.limit), Operations::new(options));
+    let (mut lookahead, mut activity, mut starts) = (Lookahead::new(leases), Activity::default(), Vec::<Stamp>::new());
+    let mut sink = |entries: &[Entry], routine: &Routine| {
+        entries.iter().filter(|entry| entry.is_deletion() || !options.only_deleted).for_each(|entry| runs.add(entry));
+        operations.add(entries, routine);
+    };
     namer.reset(lead);
     source.scan(options.window, lead, progress, &mut |change| {
         starts.extend(starts.last().is_none_or(|start| start.history != change.stamp.history).then_some(change.stamp));
@@ -322,13 +338,14 @@ fn collect(
         if !is_chosen {
             return Ok(());
         }
+        lookahead.add(change, label, &mut sink);
         let is_listed = change.is_wanted && (change.is_deletion || !options.only_deleted);
-        runs.add(change, label, is_listed);
         if is_listed && label.is_none_or(|label| label.kind != Kind::Routine) {
             activity.add(change);
         }
         if is_listed { on_change(change) } else { Ok(()) }
     })?;
-    let rare = if rare.is_empty() { runs.pulses.list_rare() } else { rare };
-    Ok(Log { groups: runs.finish(), rare, activity, starts, ..Log::default() })
+    lookahead.finish(&mut sink);
+    let (groups, plain) = (runs.finish(), operations.finish());
+    Ok(Log { groups, plain, unknown: lookahead.unknown, activity, starts, ..Log::default() })
 }

@@ -37,6 +37,11 @@ impl Notes {
         })
     }
 
+    /// Returns whether `revert` may have written after a change.
+    pub(super) fn has_after(&self, stamp: Stamp) -> bool {
+        self.all.iter().any(|note| note.revisions.1 > stamp.revision)
+    }
+
     /// Returns the time at which the changes of these keys were all taken back.
     pub(super) fn find_undo(&self, first: Stamp, last: Stamp, keys: &[KeyHash]) -> Option<u64> {
         let covers = |note: &&RevertNote| {

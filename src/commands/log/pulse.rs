@@ -1,15 +1,10 @@
-//! Finds the keys that a program writes all the time, and the rare changes among them.
+//! Counts how often something changes, to tell the work of a program from that of a person.
 
-use hashbrown::{HashMap, HashSet};
+use super::runs::{DELETION_PAUSE, JOB_AGE, Pause, WRITE_PAUSE};
+use super::source::Stamp;
 
-use super::runs::{DELETION_PAUSE, Pause, WRITE_PAUSE};
-use super::source::{Change, Stamp};
-
-/// Number of changed keys above which no rare change is searched.
-const MAX_KEYS: usize = 50_000;
-
-/// If a folder has more other keys than this beside its heartbeats, their changes are not rare.
-const MAX_RARE: usize = 20;
+/// Number of repeated changes that a person who tries to repair something does not reach.
+const TOO_MANY: u32 = 10;
 
 /// Changes that go on for longer than this are a program's normal work, even if they end later.
 const LONGEST_BURST: Pause = Pause::new(300_000, 5000);
@@ -50,6 +45,11 @@ impl Pulse {
         end.saturating_sub(last) <= MISSED_BEATS * interval
     }
 
+    /// Returns whether the newest changes were made within a few seconds, as the steps of one operation are.
+    pub(super) fn is_brief(self) -> bool {
+        !self.has_lasted && self.last.time.is_some() && !DELETION_PAUSE.is_between(self.first, self.last)
+    }
+
     /// Returns whether the changes are probably the work of a program.
     pub fn is_busy(self) -> bool {
         self.highest >= 5
@@ -59,33 +59,32 @@ impl Pulse {
     ///
     /// `log` applies this higher threshold to kubectl, and `revert` needs it to leave out a conflict.
     pub fn is_heartbeat(self) -> bool {
-        self.highest >= 10
+        self.highest >= TOO_MANY
     }
 }
 
-/// The changed keys of a scan, each with the length of its folder, and whether it has a lease.
-#[derive(Default)]
-pub(super) struct Pulses(HashMap<Vec<u8>, (Pulse, usize, bool)>);
+/// Counts the separate occasions on which something happens, as long as it happens at least once an hour.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Occasions {
+    last: Stamp,
+    count: u8,
+}
 
-impl Pulses {
-    pub(super) fn add(&mut self, change: &Change<'_>, folder_len: usize) {
-        if self.0.len() <= MAX_KEYS {
-            let (pulse, _, has_lease) =
-                self.0.entry_ref(change.kv.key).or_insert((Pulse::default(), folder_len, false));
-            pulse.add(change.stamp);
-            *has_lease = change.kv.lease != 0;
+impl Occasions {
+    /// Takes a change. Returns the number of its occasion, or 0 if it belongs to the last one.
+    pub(super) fn add(&mut self, stamp: Stamp) -> u8 {
+        if self.count > 0 && !DELETION_PAUSE.is_between(self.last, stamp) {
+            return 0;
         }
+        if JOB_AGE.is_between(self.last, stamp) && !self.is_frequent() {
+            self.count = 0;
+        }
+        (self.last, self.count) = (stamp, self.count.saturating_add(1));
+        self.count
     }
 
-    /// Returns the keys without a lease that were changed only a few times, in a folder with heartbeats.
-    pub(super) fn list_rare(&self) -> HashSet<Vec<u8>> {
-        let mut folders = HashMap::<_, (bool, Vec<_>)>::new();
-        for (key, (pulse, folder_len, has_lease)) in self.0.iter().filter(|_| self.0.len() <= MAX_KEYS) {
-            let (is_busy, rare) = folders.entry(key.get(..*folder_len)).or_default();
-            *is_busy |= pulse.is_busy();
-            rare.extend((!pulse.is_busy() && !has_lease).then_some(key));
-        }
-        let mixed = folders.into_values().filter(|(is_busy, rare)| *is_busy && rare.len() <= MAX_RARE);
-        mixed.flat_map(|(_, rare)| rare).cloned().collect()
+    /// Returns whether there are too many for a person.
+    pub(super) fn is_frequent(self) -> bool {
+        u32::from(self.count) >= TOO_MANY
     }
 }

@@ -39,6 +39,8 @@ pub struct Touch {
     pub is_bulk: bool,
     /// True if the key was created again after the span.
     pub is_recreated: bool,
+    /// The last write of a `revert` after the span.
+    pub rewritten: Option<i64>,
 }
 
 impl Touch {
@@ -74,7 +76,8 @@ pub struct Span {
     pub signed: Vec<Vec<u8>>,
     location: Location,
     identities: Identities,
-    bounds: (Stamp, Stamp),
+    /// The first and the last change.
+    pub bounds: (Stamp, Stamp),
 }
 
 /// The changes of the last history that a scan has met.
@@ -220,8 +223,10 @@ impl Span {
         let (first, is_moving) = (start.unwrap_or(first), window.last == Window::ALL.last);
         let (bounds, is_open) =
             ((first, last), is_moving && window.until >= now_seconds() && source.snapshot().is_none());
-        if keys.values().any(|touch| touch.deletion.is_some()) {
-            mark_recreated(&mut source, last, &mut keys, progress)?;
+        if keys.values().any(|touch| touch.deletion.is_some())
+            || source.notes().is_some_and(|notes| notes.has_after(last))
+        {
+            follow_keys(&mut source, last, &mut keys, progress)?;
         }
         let versions = Arc::new(source.versions(location, first.revision - 1, last));
         let (first, last) = (first.revision, last.revision);
@@ -290,7 +295,7 @@ impl Span {
 }
 
 /// Follows the history after `last`. A key that is missing now may have been deleted a second time, on purpose.
-fn mark_recreated(
+fn follow_keys(
     source: &mut Source<'_>,
     last: Stamp,
     keys: &mut BTreeMap<Vec<u8>, Touch>,
@@ -301,8 +306,9 @@ fn mark_recreated(
     source.scan(rest, rest, progress, &mut |change| {
         let is_later = *history.get_or_insert(change.stamp.history) == change.stamp.history
             && change.stamp.revision > last.revision;
-        if is_later && !change.is_deletion && change.kv.version == 1 {
-            keys.get_mut(change.kv.key).into_iter().for_each(|touch| touch.is_recreated = true);
+        if let Some(touch) = keys.get_mut(change.kv.key).filter(|_| is_later) {
+            touch.is_recreated |= !change.is_deletion && change.kv.version == 1;
+            touch.rewritten = (change.is_own && !change.is_deletion).then_some(change.stamp.revision);
         }
         Ok(())
     })

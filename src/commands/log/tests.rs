@@ -1,11 +1,11 @@
-use hashbrown::HashSet;
-
+use super::lookahead::{Entry, Lookahead};
 use super::runs::Runs;
 use super::{Change, Group, Kind, Stamp};
 use crate::snapshot::schema::KeyValue;
 
 /// Feeds revisions to [`Runs`], one every 10 ms.
 struct Story {
+    lookahead: Lookahead,
     runs: Runs,
     stamp: Stamp,
 }
@@ -13,7 +13,8 @@ struct Story {
 impl Story {
     fn new(limit: usize) -> Self {
         Self {
-            runs: Runs::new(&[Vec::new()], limit, HashSet::new()),
+            lookahead: Lookahead::default(),
+            runs: Runs::new(&[Vec::new()], limit),
             stamp: Stamp { revision: 1, time: Some(0), ..Stamp::default() },
         }
     }
@@ -26,8 +27,10 @@ impl Story {
         self.stamp.revision += 1;
         self.wait(10);
         for key in keys {
-            let kv = KeyValue { key: key.as_bytes(), version: (!is_deletion).into(), lease, ..KeyValue::default() };
-            self.runs.add(&Change { stamp: self.stamp, kv, is_deletion, is_wanted: true, is_own: false }, None, true);
+            let (version, create_revision) = if is_deletion { (0, 0) } else { (1, self.stamp.revision) };
+            let kv = KeyValue { key: key.as_bytes(), version, create_revision, lease, ..KeyValue::default() };
+            let change = Change { stamp: self.stamp, kv, is_deletion, is_wanted: true, is_own: false };
+            self.lookahead.add(&change, None, &mut |entries, _| add_all(&mut self.runs, entries));
         }
     }
 
@@ -39,9 +42,20 @@ impl Story {
         self.write(keys, true, 0);
     }
 
+    fn finish(mut self) -> Vec<Group> {
+        self.lookahead.finish(&mut |entries, _| add_all(&mut self.runs, entries));
+        self.runs.finish()
+    }
+
     fn deletions(self) -> Vec<(Kind, String, u64)> {
         let describe = |group: Group| (group.kind, String::from_utf8(group.prefix).unwrap(), group.deleted);
-        self.runs.finish().into_iter().filter(|group| group.deleted > 0).map(describe).collect()
+        self.finish().into_iter().filter(|group| group.deleted > 0).map(describe).collect()
+    }
+}
+
+fn add_all(runs: &mut Runs, entries: &[Entry]) {
+    for entry in entries {
+        runs.add(entry);
     }
 }
 
@@ -95,7 +109,7 @@ fn summing_up_keeps_all_counts_the_largest_deletion_and_a_rare_write() {
         story.delete(&[&format!("/old/{number}/a"), &format!("/old/{number}/b")]);
     }
 
-    let groups = story.runs.finish();
+    let groups = story.finish();
 
     assert!(groups.len() <= 20, "{}", groups.len());
     assert_eq!(groups.iter().map(|group| group.created).sum::<u64>(), 10_001);

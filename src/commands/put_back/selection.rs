@@ -49,6 +49,8 @@ impl Wanted {
             (false, _) if !only_deleted => Expected::Stored(touch.last),
             _ => Expected::Nothing,
         };
+        // A revert of a part of the span must not stand in the way of one that undoes all of it.
+        let expected = touch.rewritten.filter(|_| !only_deleted && !touch.is_new).map_or(expected, Expected::Written);
         Some(Self { key, revision, expected, deletion: touch.deletion })
     }
 }

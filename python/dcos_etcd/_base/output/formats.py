@@ -88,6 +88,11 @@ def format_count(count: int, noun: str) -> str:
     return f"{count} {noun}{'s' if count != 1 else ''}"
 
 
+def format_span(first: int, last: int) -> str:
+    """Return revisions as `--revisions` takes them: `38-45`, or `38` for one."""
+    return f"{first}" if first == last else f"{first}-{last}"
+
+
 def format_large_count(count: int, noun: str) -> str:
     """Format a number of things with separators, for example `12,000 keys`."""
     return f"{count:,} {noun}{'s' if count != 1 else ''}"

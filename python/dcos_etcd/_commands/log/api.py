@@ -12,7 +12,7 @@ from dcos_etcd._calls.arguments import check_integer, core_path, encode_filter, 
 from dcos_etcd._calls.moments import choose_window
 from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
 from dcos_etcd._commands.log.groups import build_groups
-from dcos_etcd._commands.log.mistakes import build_mistakes
+from dcos_etcd._commands.log.mistakes import build_entries
 from dcos_etcd._commands.log.request import Request, to_time
 from dcos_etcd.models import ChangeCounts, ChangeGroup, ChangeLog, LoggedChange, Mistake
 
@@ -43,7 +43,7 @@ def log(
     identity: IdentityFiles = None,
     progress: ProgressArgument = None,
 ) -> StartableTask[ChangeLog]:
-    """List what has changed, in groups such as `8 keys deleted below /team/`. Each mistake comes with its `revert`.
+    """List what has changed, in groups such as `8 keys deleted below /team/`. Each operation comes with its `revert`.
 
     The memory does not grow with the number of changes. Kubernetes objects are named by their kind, and judged by their
     last value, for which the backup before the span is read too. No value is returned.
@@ -78,10 +78,11 @@ def log(
     core_task = _core.list_changes(
         core_path(path),
         window=window,
-        filter=(prefixes, keys),
+        key_filter=(prefixes, keys),
         only_deleted=deleted,
         limit=0 if limit is None else check_integer("limit", limit),
         with_changes=on_change is not None,
+        with_strays=False,
         decoder=_core.KubernetesDecoder(config),
         identities=read_identities(key_files),
     )
@@ -106,14 +107,16 @@ def _build_log(found: Log, request: Request, notes: tuple[str, ...]) -> ChangeLo
     warnings = (*found["warnings"], *found["gaps"], *found["damaged"])
     issue_warnings(warnings)
     groups, step = build_groups(found["groups"], request), found["step"]
-    mistakes, hidden = build_mistakes(found, groups, request)
+    entries = build_entries(found, request)
     return ChangeLog(
         path=found["path"],
         has_times=found["has_times"],
         groups=groups,
-        mistakes=tuple(mistakes),
-        hidden_mistakes=hidden,
-        undo=_find_last_undo(found["groups"], groups, mistakes),
+        operations=entries.operations,
+        hidden_operations=entries.hidden_operations,
+        mistakes=entries.mistakes,
+        hidden_mistakes=entries.hidden_mistakes,
+        undo=_find_last_undo(found["groups"], groups, entries.mistakes),
         step=step,
         counts=tuple(
             ChangeCounts(start=number * step, created=created, changed=changed, deleted=deleted)
@@ -136,8 +139,10 @@ def _list_hints(groups: tuple[ChangeGroup, ...], request: Request) -> Iterator[s
         yield f"Changes of encrypted objects get a command only with {option('encryption_config')}."
 
 
-def _find_last_undo(found: list[FoundGroup], groups: tuple[ChangeGroup, ...], mistakes: list[Mistake]) -> str | None:
-    """Return the command of the deletion that ends last. For objects, it is that of their whole mistake."""
+def _find_last_undo(
+    found: list[FoundGroup], groups: tuple[ChangeGroup, ...], mistakes: tuple[Mistake, ...]
+) -> str | None:
+    """Return the command of the deletion that ends last. If it is a step of an operation, that undoes all steps."""
     deletions = [
         (one, raw["subject"]) for one, raw in zip(groups, found, strict=True) if one.undo or (one.note and one.deleted)
     ]
@@ -145,7 +150,15 @@ def _find_last_undo(found: list[FoundGroup], groups: tuple[ChangeGroup, ...], mi
         return None
     last, subject = max(deletions, key=lambda pair: (pair[0].ended_at or 0, pair[0].last_revision))
     if subject is None:
-        return last.undo
+        in_steps = (
+            entry.revert
+            for entry in reversed(mistakes)
+            if entry._arguments
+            and not entry._arguments["deleted"]
+            and entry.first_revision <= last.last_revision <= entry.last_revision
+            and entry.deleted
+        )
+        return next(in_steps, last.undo)
     whole = [
         one.revert
         for one in mistakes

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dcos_etcd._base.output.formats import escape_bytes, format_large_count
+from dcos_etcd._base.output.formats import format_large_count
 from dcos_etcd._commands.log import objects
+from dcos_etcd._commands.log.keys import name_key, name_place, parent_folder
 from dcos_etcd._commands.log.request import Request, prefix_flags, to_time
 from dcos_etcd.models import ChangeGroup
 
 if TYPE_CHECKING:
     from dcos_etcd._core_types import FoundGroup
 
-_MAX_NAME_LEN = 200
+_ROLES = {"beat": " (status or heartbeat)", "routine": " (routine)", "own": " (by revert)"}
 
 
 def build_groups(groups: list[FoundGroup], request: Request) -> tuple[ChangeGroup, ...]:
@@ -27,7 +28,7 @@ def _build(found: FoundGroup, groups: list[FoundGroup], request: Request) -> Cha
     undo, note = None, found["obstacle"]
     subject = found["subject"]
     summary = objects.summarize(found, subject) if subject else _summarize(found)
-    summary += {"beat": " (status or heartbeat)", "own": " (by revert)"}.get(found["role"], "")
+    summary += _ROLES.get(found["role"], "")
     if has_undo(found):
         undo, note = objects.advise(found, subject, request) if subject else _advise(found, groups, request)
     return ChangeGroup(
@@ -47,22 +48,13 @@ def _build(found: FoundGroup, groups: list[FoundGroup], request: Request) -> Cha
     )
 
 
-def _name(key: bytes) -> str:
-    text = escape_bytes(key)
-    return text if len(text) <= _MAX_NAME_LEN else f"{text[:_MAX_NAME_LEN]}..."
-
-
-def _folder(prefix: bytes) -> bytes:
-    return prefix[: prefix.rfind(b"/") + 1]
-
-
 def _summarize(found: FoundGroup) -> str:
     prefix, kind = found["prefix"], found["kind"]
     if found["is_one_key"]:
         actions = [(action, found[action]) for action in ("created", "changed", "deleted") if found[action]]
         text = " and ".join(action if count == 1 else f"{action} {count:,} times" for action, count in actions)
-        return f"{_name(prefix)} {text}{' (it had a lease)' if kind == 'leased' else ''}"
-    place = f" below {_name(_folder(prefix))}" if b"/" in prefix else f" with the prefix {_name(prefix)}" * bool(prefix)
+        return f"{name_key(prefix)} {text}{' (it had a lease)' if kind == 'leased' else ''}"
+    place = name_place(prefix)
     if kind == "write":
         created = [f"{format_large_count(found['created'], 'key')} created"] * bool(found["created"])
         return " and ".join(created + [format_large_count(found["changed"], "change")] * bool(found["changed"])) + place
@@ -73,7 +65,7 @@ def _summarize(found: FoundGroup) -> str:
     return f"{keys} deleted{place}{runs}"
 
 
-def choose_prefixes(found: FoundGroup, groups: list[FoundGroup], request: Request) -> tuple[list[bytes], bool]:
+def _choose_prefixes(found: FoundGroup, groups: list[FoundGroup], request: Request) -> tuple[list[bytes], bool]:
     """Return the prefixes for the keys of a deletion, and whether they also choose keys of another one."""
     first, last, prefix = found["first_revision"], found["last_revision"], found["prefix"]
     others = [
@@ -93,7 +85,7 @@ def choose_prefixes(found: FoundGroup, groups: list[FoundGroup], request: Reques
     def is_listed(start: bytes) -> bool:
         return any(start.startswith(listed) for listed in request.prefixes)
 
-    folder = _folder(prefix)
+    folder = parent_folder(prefix)
     if not found["is_one_key"] and folder and is_listed(folder) and not is_shared(folder):
         prefix = folder
     prefixes = [prefix] if is_listed(prefix) else [one for one in request.prefixes if one.startswith(prefix)]
@@ -101,7 +93,7 @@ def choose_prefixes(found: FoundGroup, groups: list[FoundGroup], request: Reques
 
 
 def _advise(found: FoundGroup, groups: list[FoundGroup], request: Request) -> tuple[str, str | None]:
-    prefixes, is_shared = choose_prefixes(found, groups, request)
+    prefixes, is_shared = _choose_prefixes(found, groups, request)
     leased = f"it leaves out {format_large_count(found['leased'], 'key')} with a lease, if that has ended"
     notes = [leased] * bool(found["leased"])
     if is_shared:

@@ -2,65 +2,83 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd._base.output.formats import escape_line, format_large_count
-from dcos_etcd._commands.log import objects
-from dcos_etcd._commands.log.groups import choose_prefixes
+from dcos_etcd._commands.log import keys, objects
 from dcos_etcd._commands.log.request import to_time
 from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.models import Mistake
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator
 
     from dcos_etcd._commands.log.request import Request
     from dcos_etcd._core_types import (
-        Found,
-        FoundGroup,
         FoundMistake,
+        FoundOperation,
         Log,
         MistakeObjects,
         ObjectName,
         Subject,
         Teardown,
     )
-    from dcos_etcd.models import ChangeGroup
 
-_FINDINGS = (("deletion", "usual"), ("write", "rare"))
 _MAX_LISTED = 5
 _MAX_NAMED = 3
 _MAX_OBJECTS = 10
 """A larger mistake is chosen by its kinds, if that is exact."""
 
 
-def build_mistakes(log: Log, groups: Sequence[ChangeGroup], request: Request) -> tuple[list[Mistake], int]:
-    """Return the changes and then the deletions, each oldest first, and the number of further ones."""
-    plain = [(found, group) for found, group in zip(log["groups"], groups, strict=True) if found["subject"] is None]
-    findings = [(found, group) for found, group in plain if (found["kind"], found["role"]) in _FINDINGS]
-    mistakes = [_of_keys(found, group, log["groups"], request) for found, group in findings if found["runs"] == 1]
+class Entries(NamedTuple):
+    """The fields of `ChangeLog` with these names."""
+
+    operations: tuple[Mistake, ...]
+    hidden_operations: int
+    mistakes: tuple[Mistake, ...]
+    hidden_mistakes: int
+
+
+def build_entries(log: Log, request: Request) -> Entries:
+    plain = [(found, _of_keys(found, request)) for found in log["operations"]]
     # A revision that deletes several objects was not written by an API server, and counts as plain keys.
-    bulk = {(one.first_revision, one.last_revision) for one in mistakes}
-    mistakes += (
+    bulk = {(found["first_revision"], found["last_revision"]) for found in log["operations"]}
+    of_objects = [
         _of_objects(found, log["subjects"], request)
         for found in log["mistakes"]
         if (found["first_revision"], found["last_revision"]) not in bulk
+    ]
+    operations = sorted([*(entry for _, entry in plain), *of_objects], key=_age)
+    # Programs undo each of `mistakes` without asking, and most overwrites of plain keys are meant.
+    suspects = [entry for found, entry in plain if found["deleted"] or found["is_among_heartbeats"]]
+    mistakes = sorted([*suspects, *of_objects], key=lambda entry: (not (entry.changed or entry.created), _age(entry)))
+    overwrites, deletions = log["hidden_operations"]
+    return Entries(
+        tuple(operations), log["hidden"] + deletions + overwrites, tuple(mistakes), log["hidden"] + deletions
     )
-    mistakes.sort(
-        key=lambda one: (
-            not (one.changed or one.created),
-            one.started_at.timestamp() if one.started_at else 0,
-            one.last_revision,
-        )
-    )
-    return mistakes, log["hidden"] + sum(found["runs"] for found, _ in findings if found["runs"] > 1)
 
 
-def _of_keys(found: FoundGroup, group: ChangeGroup, groups: list[FoundGroup], request: Request) -> Mistake:
-    prefixes = choose_prefixes(found, groups, request)[0] if group.deleted else [group.prefix]
-    arguments = request.choose(group.first_revision, found, deleted=bool(group.deleted), prefix=prefixes)
+def _age(entry: Mistake) -> tuple[float, int]:
+    return entry.started_at.timestamp() if entry.started_at else 0, entry.last_revision
+
+
+def _of_keys(found: FoundOperation, request: Request) -> Mistake:
+    arguments = request.choose(
+        found["first_revision"],
+        found,
+        deleted=not found["has_writes"],
+        prefix=found["prefixes"] or None,
+        exact_key=found["keys"] or None,
+    )
+    notes = []
+    if found["is_crowded"]:
+        notes.append("other keys changed there at the same time and would be undone too, so read its plan")
+    if found["started_at"] is None and found["has_writes"] and found["first_revision"] < found["last_revision"]:
+        notes.append("a backup has no times, so these changes can be unrelated")
+    counts = {"changed": found["changed"], "deleted": found["deleted"]}
+    summary = keys.summarize(keys.read_members(found["members"]), counts, found["prefix"])
     return _build(
-        found, arguments, request, summary=group.summary, deleted=group.deleted, changed=group.changed, note=group.note
+        found, arguments, request, summary=summary, **counts, note=found["obstacle"] or "; ".join(notes) or None
     )
 
 
@@ -93,7 +111,12 @@ def _of_objects(found: FoundMistake, subjects: list[Subject], request: Request) 
     )
 
 
-def _build(found: Found, arguments: dict[str, Any], request: Request, **fields: Any) -> Mistake:  # noqa: ANN401 - those of Mistake
+def _build(
+    found: FoundMistake | FoundOperation,
+    arguments: dict[str, Any],
+    request: Request,
+    **fields: Any,  # noqa: ANN401 - those of Mistake
+) -> Mistake:
     is_possible = found["obstacle"] is None
     return Mistake(
         **fields,

@@ -8,7 +8,7 @@ from dcos_etcd._base.output.formats import escape_line, format_large_count
 
 if TYPE_CHECKING:
     from dcos_etcd._commands.log.request import Request
-    from dcos_etcd._core_types import FoundGroup, Subject, Teardown
+    from dcos_etcd._core_types import FoundGroup, ObjectName, Subject, Teardown
 
 
 def summarize(found: FoundGroup, subject: Subject) -> str:
@@ -48,6 +48,11 @@ def _summarize_objects(found: FoundGroup, subject: Subject) -> str:
         )
     runs = f" in {found['runs']:,} deletions" if found["kind"] == "deletion" and found["runs"] > 1 else ""
     return ", ".join(parts) + f" in {namespace}" * bool(namespace) + runs
+
+
+def name_object(name: ObjectName, subjects: list[Subject]) -> str:
+    """Return a text such as `Deployment shop/web`."""
+    return f"{name_kind(subjects[name[0]])} {'/'.join(filter(None, name[1:]))}"
 
 
 def name_kind(subject: Subject) -> str:

@@ -7,7 +7,7 @@ from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need, flag, identity_flags, path_word
-from dcos_etcd._base.output.formats import encode_base64, escape_bytes, format_time, unescape_bytes
+from dcos_etcd._base.output.formats import encode_base64, escape_bytes, format_span, format_time, unescape_bytes
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -84,7 +84,7 @@ class Request:
 
 
 def _span(first: int, found: Found) -> str:
-    return f"{first}-{found['last_revision']}" if first < found["last_revision"] else f"{first}"
+    return format_span(first, found["last_revision"])
 
 
 def prefix_flags(prefixes: Iterable[bytes]) -> list[str]:

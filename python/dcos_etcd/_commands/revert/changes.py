@@ -12,6 +12,7 @@ from dcos_etcd._commands.revert.request import run_core
 if TYPE_CHECKING:
     from dcos_etcd._calls.job import Caller
     from dcos_etcd._calls.moments import Window
+    from dcos_etcd._core_types import Log
 
 _RECORDER_DELAY = 2
 """The seconds within which a recorder saves a change."""
@@ -37,8 +38,23 @@ class Changes:
         task = _core.find_span(
             self.path,
             window=self.window,
-            filter=self.filter,
+            key_filter=self.filter,
             only_deleted=self.only_deleted,
+            decoder=self.decoder,
+            identities=self.identities,
+        )
+        return run_core(task, caller)
+
+    def list_around(self, window: Window, caller: Caller) -> Log:
+        """Return all that is not routine in another window, whatever the filter has chosen."""
+        task = _core.list_changes(
+            self.path,
+            window=window,
+            key_filter=([b""], []),
+            only_deleted=False,
+            limit=0,
+            with_changes=False,
+            with_strays=True,
             decoder=self.decoder,
             identities=self.identities,
         )

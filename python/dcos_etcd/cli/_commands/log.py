@@ -67,7 +67,7 @@ def _run(flags: argparse.Namespace) -> int:
         print_error(CorruptSnapshotError, message)
     if as_json:
         print_json(found)
-    elif not (found.groups or found.mistakes):
+    elif not (found.groups or found.operations):
         _warn_empty(flags)
     elif flags.quiet:
         print(end=f"{found.undo}\n" if found.undo else "")
