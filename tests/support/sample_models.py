@@ -27,6 +27,7 @@ from dcos_etcd.models import (
     KeyWithVersionCount,
     Lease,
     MemberList,
+    NearbyChanges,
     PrefixStats,
     PruneDecision,
     PruneReport,
@@ -243,6 +244,8 @@ REPORTS: dict[str, Any] = {
         left=(RevertStep(key=b"/<b>\x1b", action="conflict", detail="changed <again>"),),
         warnings=(),
         revisions=(5, 7),
+        nearby=(NearbyChanges(first_revision=4, last_revision=4, summary="/<b> changed", keys=(b"/<b>",)),),
+        wider=("dcos-etcdctl revert backups --revisions 4-7 --exact-key '/<b>'",),
     ),
     "export": ExportReport(
         path=Path("<b>\x1b.db"),

@@ -62,7 +62,7 @@ if TYPE_CHECKING:
         StoredHistory,
     )
     from dcos_etcd.models.restore import DataDirInspection, LeasedKeys, RestoreReport, RewrittenDatabase
-    from dcos_etcd.models.revert import RevertReport, RevertStep
+    from dcos_etcd.models.revert import NearbyChanges, RevertReport, RevertStep
     from dcos_etcd.models.salvage import Salvage
     from dcos_etcd.models.setup import MemberSetup, PeerSetup
     from dcos_etcd.models.snapshot import BackupManifest, BackupReport, SkippedEndpoint, SnapshotStatus, VerifyReport
@@ -105,6 +105,7 @@ __all__ = [
     "MemberListHeader",
     "MemberSetup",
     "Mistake",
+    "NearbyChanges",
     "PeerSetup",
     "Permission",
     "PlannedKeyChange",
@@ -191,7 +192,7 @@ _NAMES_OF_MODULE = {
         "StoredHistory",
     ),
     "models.restore": ("DataDirInspection", "LeasedKeys", "RestoreReport", "RewrittenDatabase"),
-    "models.revert": ("RevertReport", "RevertStep"),
+    "models.revert": ("NearbyChanges", "RevertReport", "RevertStep"),
     "models.salvage": ("Salvage",),
     "models.setup": ("MemberSetup", "PeerSetup"),
     "models.snapshot": ("BackupManifest", "BackupReport", "SkippedEndpoint", "SnapshotStatus", "VerifyReport"),

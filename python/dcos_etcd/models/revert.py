@@ -6,15 +6,17 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
-from dcos_etcd._base.output.formats import escape_bytes, format_large_count
+from dcos_etcd._base.output.formats import escape_bytes, format_large_count, format_span
 from dcos_etcd._base.output.frames import rows_frame, table_frame
 from dcos_etcd._base.output.options import option
-from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportTable
+from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportTable, ShellLine
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.models._caches import RESTART_CACHES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
+
+    from dcos_etcd._base.output.printable import Highlight, ReportBlock
 
 Action: TypeAlias = Literal[
     "rescue",
@@ -76,16 +78,37 @@ class RevertStep:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class NearbyChanges:
+    """Changes that `revert` does not undo, although they can belong to the same mistake as the chosen ones.
+
+    Attributes:
+        first_revision: The revision of the first change.
+        last_revision: The revision of the last change.
+        summary: A text such as `/app/limits changed earlier, and that is not undone`.
+        keys: The plain keys. It is empty for Kubernetes objects.
+        is_doubtful: True if such changes are normal work in their folder. No wider command undoes them.
+    """
+
+    first_revision: int
+    last_revision: int
+    summary: str
+    keys: tuple[bytes, ...] = ()
+    is_doubtful: bool = False
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class RevertReport(ReportDisplay):
     """The result of `RevertPlan.apply`. It is true if it is `complete`.
 
     Attributes:
-        complete: True if nothing is `left`.
+        complete: True if nothing is `left`. That says nothing about changes that were not chosen, such as `nearby`.
         done: The steps that have changed the cluster, and were read back.
         left: What is not as it was before, each with the reason and a fix as its `detail`.
         warnings: What is different although the result is complete, such as a lost owner.
         revisions: The first and the last revision of the span. Repeat a plan with these, and not with a time.
         ledger: Each key and object of the plan once, with its `state`.
+        nearby: The changes next to the chosen ones that are not routine, and were not undone.
+        wider: The shell commands that undo the closest of these together with the chosen ones.
     """
 
     complete: bool
@@ -94,6 +117,8 @@ class RevertReport(ReportDisplay):
     warnings: tuple[str, ...]
     revisions: tuple[int, int]
     ledger: tuple[RevertStep, ...] = ()
+    nearby: tuple[NearbyChanges, ...] = ()
+    wider: tuple[str, ...] = ()
 
     def __bool__(self) -> bool:
         return self.complete
@@ -114,15 +139,36 @@ class RevertReport(ReportDisplay):
             f"INCOMPLETE: {len(self.left):,} could not be restored. Apply the fixes in the table above; "
             f"{advise_repeating(*self.revisions)}"
         )
+        scope = "the changes below were not undone" if self.nearby else "only the chosen changes were checked"
+        verdict = f"{states['back']:,} of {len(self.ledger):,} restored and read back from the cluster; {scope}"
         pairs = [
             ("done", count_actions(self.done) or "nothing"),
             *[("total", counts)] * bool(counts),
             *[("next", RESTART_CACHES)] * bool(self.done),
-            ("result", "complete; the changes were read back from the cluster" if self.complete else rest),
+            ("result", verdict if self.complete else rest),
         ]
-        summary = FieldList(pairs, highlight="good" if self.complete else "critical")
+        highlight: Highlight = "warning" if self.nearby else "good"
+        summary = FieldList(pairs, highlight=highlight if self.complete else "critical")
         left = [steps_table("Left", self.left)] * (not self.complete)
-        return PrintableReport("Revert result", (*left, summary), self.warnings)
+        return PrintableReport(
+            "Revert result", (*left, summary, *nearby_blocks(self.nearby, self.wider)), self.warnings
+        )
+
+
+def nearby_blocks(nearby: tuple[NearbyChanges, ...], wider: tuple[str, ...]) -> Iterator[ReportBlock]:
+    """Show the changes that are left next to the chosen ones, and the commands that undo more."""
+    if nearby:
+        rows = (
+            (
+                format_span(changes.first_revision, changes.last_revision),
+                Prose(f"{changes.summary} (probably routine)" if changes.is_doubtful else changes.summary),
+            )
+            for changes in nearby
+        )
+        yield ReportTable("Nearby changes", ("REVISION", "NEARBY CHANGES THAT ARE NOT UNDONE"), rows)
+    if wider:
+        heading = "If the closest of these changes belong to the mistake, undo all of it:"
+        yield FieldList([("run", ShellLine(command)) for command in wider], heading)
 
 
 def advise_repeating(first: int, last: int) -> str:

@@ -35,12 +35,13 @@ from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._commands.put_back import format_source
 from dcos_etcd._commands.revert.cases import CLAIMS, VOLUMES
 from dcos_etcd._commands.revert.changes import Changes
+from dcos_etcd._commands.revert.edges import find_edges
 from dcos_etcd._commands.revert.kubectl import Kubectl
 from dcos_etcd._commands.revert.request import ETCD_FINDER, Request
 from dcos_etcd._commands.revert.work import make_work
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Mistake, RevertReport
-from dcos_etcd.models.revert import FAULTS, WRITES, count_actions, steps_frame, steps_table
+from dcos_etcd.models.revert import FAULTS, WRITES, count_actions, nearby_blocks, steps_frame, steps_table
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -48,7 +49,7 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, ProgressArgument, StrPath
     from dcos_etcd._calls.job import Caller
     from dcos_etcd._calls.moments import Revisions, Time
-    from dcos_etcd.models import RevertStep, Tls
+    from dcos_etcd.models import NearbyChanges, RevertStep, Tls
 
 R = TypeVar("R")
 
@@ -66,6 +67,8 @@ class RevertPlan(ReportDisplay):
         steps: A step for each key and object, urgent ones first.
         routine: The number of Events, renewed Leases and own keys of the API server, which are never undone.
         warnings: The warnings. Read them before you apply the plan.
+        nearby: The changes next to the chosen ones that are not routine, and that this plan does not undo.
+        wider: The shell commands that undo the closest of these together with the chosen ones.
     """
 
     path: str
@@ -74,6 +77,8 @@ class RevertPlan(ReportDisplay):
     steps: tuple[RevertStep, ...]
     routine: int
     warnings: tuple[str, ...]
+    nearby: tuple[NearbyChanges, ...] = ()
+    wider: tuple[str, ...] = ()
     _work: Callable[[Caller], RevertReport] = field(repr=False, compare=False, metadata={"json": False})
 
     @property
@@ -116,11 +121,12 @@ class RevertPlan(ReportDisplay):
             )
         if any(one.resource and one.action in ("create", "wait") for one in self.steps):
             pairs.append(("new objects", "get new UIDs and a new status, and are linked to their owners again"))
-        return PrintableReport("Revert plan", (*[table] * bool(table.rows), FieldList(pairs)), self.warnings)
+        blocks = (*[table] * bool(table.rows), FieldList(pairs), *nearby_blocks(self.nearby, self.wider))
+        return PrintableReport("Revert plan", blocks, self.warnings)
 
 
 @make_blocking
-def plan_revert(
+def plan_revert(  # noqa: PLR0913 - one for each flag
     path: StrPath | Mistake,
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
     *,
@@ -267,13 +273,16 @@ def _start(work: Callable[[Caller], R], progress: ProgressArgument) -> Job[R]:
 def _plan(changes: Changes, request: Request, notes: tuple[str, ...], caller: Caller) -> RevertPlan:
     work = make_work(changes, request, caller)
     found = work.span.properties()
+    edges = work.edges = find_edges(work.span, work.steps, changes, request, caller)
     return RevertPlan(
         path=found["path"],
         first_revision=found["first"],
         last_revision=found["last"],
         steps=tuple(sorted(work.steps, key=_urgency)),
         routine=work.routine,
-        warnings=tuple(dict.fromkeys((*notes, *work.warnings))),
+        warnings=tuple(dict.fromkeys((*notes, *work.warnings, *edges.warnings))),
+        nearby=edges.nearby,
+        wider=edges.wider,
         _work=with_flags(USER_FLAGS.get(), work.carry_out),
     )
 

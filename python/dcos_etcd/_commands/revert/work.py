@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import ExitStack
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import TYPE_CHECKING
 
@@ -12,6 +12,7 @@ from dcos_etcd._base.output.formats import format_large_count
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._commands.revert.casebook import Casebook
 from dcos_etcd._commands.revert.dependents import is_expected
+from dcos_etcd._commands.revert.edges import Edges
 from dcos_etcd._commands.revert.keys import apply_keys, plan_keys
 from dcos_etcd._commands.revert.ledger import Ledger
 from dcos_etcd._commands.revert.request import run_core
@@ -60,6 +61,7 @@ class Work:
     cluster: str | None = None
     revision: int | None = None
     gap: str | None = None
+    edges: Edges = field(default_factory=Edges)
 
     def plan(self, connect: Callable[[], Api], caller: Caller) -> None:
         found, request = self.span.properties(), self.request
@@ -139,7 +141,8 @@ class Work:
         if self.gap and self.request.is_by_time:
             ledger.refuse(RevertStep(key=b"", action="blocked"), self.gap)
         ledger.warnings += filter(None, [self._leave_note(ledger, caller, is_complete=ledger.report(span).complete)])
-        return ledger.report(span)
+        ledger.warnings += self.edges.warnings
+        return replace(ledger.report(span), nearby=self.edges.nearby, wider=self.edges.wider)
 
     def _leave_note(self, ledger: Ledger, caller: Caller, *, is_complete: bool) -> str | None:
         """Return a warning if that fails."""

@@ -1,0 +1,256 @@
+"""Finds the changes next to the chosen ones that `revert` leaves, and writes the command that undoes them too.
+
+No grouping of changes is always right, and a user can choose too few. So what `log` does not take for routine is named
+if it can belong to the same mistake: an earlier change of a chosen key, or one in the same top folder or namespace.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING, NamedTuple
+
+from dcos_etcd._base.output.commands import flag
+from dcos_etcd._base.output.formats import escape_line, format_span, format_time
+from dcos_etcd._commands.log import objects
+from dcos_etcd._commands.log.keys import Member, Moment, common_prefix, read_members, summarize
+from dcos_etcd._commands.log.request import key_flags, prefix_flags, to_time
+from dcos_etcd.exceptions import EtcdError
+from dcos_etcd.kubernetes._errors import list_some
+from dcos_etcd.models import NearbyChanges
+from dcos_etcd.models.revert import WRITES
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from dcos_etcd import _core
+    from dcos_etcd._calls.job import Caller
+    from dcos_etcd._calls.moments import Window
+    from dcos_etcd._commands.revert.changes import Changes
+    from dcos_etcd._commands.revert.request import Request
+    from dcos_etcd._core_types import FoundMistake, FoundOperation, Log, ObjectName
+    from dcos_etcd.models import RevertStep
+
+_NAMED_SECONDS = 60
+"""The distance from the span up to which changes are named."""
+_JOINED_SECONDS = 20
+"""The distance up to which the wider command undoes them. It is twice the pause that ends an operation."""
+_NAMED_REVISIONS = 100
+"""Both distances in a backup, which has no times."""
+
+_MAX_CHOICES = 100
+_MAX_LISTED = 5
+
+Name = tuple[str, str | None, str | None]
+"""An object: its resource without the group, its namespace and its name."""
+
+
+class Edges(NamedTuple):
+    """What is left next to a span, the commands that undo more, and what could not be checked."""
+
+    nearby: tuple[NearbyChanges, ...] = ()
+    wider: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
+def find_edges(
+    span: _core.Span, steps: Sequence[RevertStep], changes: Changes, request: Request, caller: Caller
+) -> Edges:
+    found = span.properties()
+    start, end = found["times"] or (None, None)
+    bounds = _Bounds(Moment(found["first"], start), Moment(found["last"], end))
+    unchecked = "the changes next to the chosen ones were not all checked, so a part of the mistake may be left"
+    try:
+        log = changes.list_around(bounds.widen(), caller)
+    except (EtcdError, OSError) as error:
+        return Edges(warnings=(f"{unchecked}: {error}",))
+    finder = _Finder(log, bounds, steps, changes, request)
+    wider = (finder.visit_keys(), finder.visit_objects())
+    return Edges(
+        nearby=tuple(sorted(finder.nearby, key=lambda nearby: nearby.first_revision)),
+        wider=tuple(filter(None, wider)),
+        warnings=tuple(f"{unchecked}: {message}" for message in log["damaged"]),
+    )
+
+
+class _Bounds(NamedTuple):
+    """The first and the last change of the span."""
+
+    first: Moment
+    last: Moment
+
+    def widen(self) -> Window:
+        first, last = self
+        if first.time is None or last.time is None:
+            return None, None, max(first.revision - _NAMED_REVISIONS, 1), last.revision + _NAMED_REVISIONS
+        return max(first.time // 1000 - _NAMED_SECONDS, 0), last.time // 1000 + _NAMED_SECONDS, None, None
+
+    def measure(self, first: Moment, last: Moment) -> float | None:
+        """Return the seconds between the span and other changes, or `None` if a restore lies between them."""
+        if first.time is None or last.time is None or self.first.time is None or self.last.time is None:
+            return 0
+        before, after = self.first.time - last.time, first.time - self.last.time
+        if (before > 0 and last.revision >= self.first.revision) or (
+            after > 0 and first.revision <= self.last.revision
+        ):
+            return None
+        return max(before, after, 0) / 1000
+
+
+class _Finder:
+    def __init__(
+        self, log: Log, bounds: _Bounds, steps: Sequence[RevertStep], changes: Changes, request: Request
+    ) -> None:
+        self._log, self._bounds, self._changes, self._request = log, bounds, changes, request
+        self._steps = steps
+        self._chosen = {step.key for step in steps}
+        self._folders = {_top_folder(step.key) for step in steps if step.resource is None}
+        self.nearby: list[NearbyChanges] = []
+
+    def visit_keys(self) -> str | None:
+        """Name the plain keys that are left, and return the wider command for them."""
+        joined = []
+        for operation in self._log["operations"]:
+            left = [] if operation["taken_back"] else self._name_keys(read_members(operation["members"]))
+            if any(self._is_joined(member.first, member.last) for member in left):
+                joined.append(operation)
+        strays = read_members(self._log["strays"])
+        self._name_keys([member for member in strays if member.action != "created"], is_doubtful=True)
+        # In a backup, every key was created shortly before a change on a quiet cluster.
+        created = [member for member in strays if member.action == "created" and member.key not in self._chosen]
+        self._name_keys([member for member in created if self._is_part(member)])
+        return self._widen_keys(joined) if joined else None
+
+    def _is_part(self, created: Member) -> bool:
+        if created.first.time is None:
+            return created.first.revision >= self._bounds.first.revision - 1
+        return self._is_joined(created.first, created.first)
+
+    def _is_joined(self, first: Moment, last: Moment) -> bool:
+        distance = self._bounds.measure(first, last)
+        return distance is not None and distance <= _JOINED_SECONDS
+
+    def _is_left(self, member: Member) -> bool:
+        if self._bounds.measure(member.first, member.last) is None:
+            return False
+        if member.key not in self._chosen:
+            return _top_folder(member.key) in self._folders
+        has_steps = member.is_changed and member.is_deleted and member.first.revision <= self._bounds.last.revision
+        return member.first.revision < self._bounds.first.revision or (has_steps and self._changes.only_deleted)
+
+    def _name_keys(self, members: list[Member], *, is_doubtful: bool = False) -> list[Member]:
+        """Name those of some keys whose changes are left, and return them."""
+        left = [member for member in members if self._is_left(member)]
+        # Of a chosen key, only the earlier change is left.
+        earlier = [member._replace(is_deleted=not member.is_changed) for member in left if member.key in self._chosen]
+        others = [member for member in left if member.key not in self._chosen]
+        for part, remark in ((earlier, " earlier, and that is not undone"), (others, "")):
+            if not part:
+                continue
+            keys = [member.key for member in part]
+            summary = summarize(part, Counter(member.action for member in part), common_prefix(keys))
+            head, colon, places = summary.partition(": ") if len(part) > 1 else (summary, "", "")
+            self.nearby.append(
+                NearbyChanges(
+                    first_revision=min(member.first.revision for member in part),
+                    last_revision=max(member.last.revision for member in part),
+                    summary=f"{head}{remark}{colon}{places}",
+                    keys=tuple(keys),
+                    is_doubtful=is_doubtful,
+                )
+            )
+        return left
+
+    def _widen_keys(self, operations: list[FoundOperation]) -> str:
+        prefixes = {prefix for operation in operations for prefix in operation["prefixes"]}
+        keys = {key for operation in operations for key in operation["keys"]}
+        members = {member[0] for operation in operations for member in operation["members"]}
+        own = {step.key for step in self._steps if step.resource is None and step.action != "skip"}
+        first, last = self._join_revisions(operations)
+        # The prefixes of an operation keep routine out only during its own revisions.
+        is_one = (first, last) == (operations[0]["first_revision"], operations[0]["last_revision"])
+        if not is_one and len(members | own) <= _MAX_CHOICES:
+            prefixes, keys = set(), members | own
+        elif len(own - members) <= _MAX_CHOICES:
+            keys |= own - members
+        else:
+            own_prefixes, own_keys = self._changes.filter
+            prefixes, keys = prefixes.union(own_prefixes), keys.union(own_keys)
+        return self._command(operations, *prefix_flags(sorted(prefixes)), *key_flags(sorted(keys)))
+
+    def visit_objects(self) -> str | None:
+        """Name the Kubernetes objects that are left, and return the wider command for them."""
+        steps = [step for step in self._steps if step.resource]
+        chosen: set[Name] = {((step.resource or "").partition(".")[0], step.namespace, step.name) for step in steps}
+        homes = {name if resource == "namespaces" else namespace for resource, namespace, name in chosen}
+        words = {_name_object(step.resource, step.namespace, step.name) for step in steps if step.action in WRITES}
+        joined = []
+        for mistake in self._log["mistakes"]:
+            first, last = (
+                Moment(mistake["first_revision"], mistake["started_at"]),
+                Moment(mistake["last_revision"], mistake["ended_at"]),
+            )
+            if mistake["taken_back"] or self._bounds.measure(first, last) is None:
+                continue
+            if not self._name_objects(mistake, chosen, homes) or not self._is_joined(first, last):
+                continue
+            joined.append(mistake)
+            words |= {self._to_word(name) for name in (*_list_objects(mistake), *mistake["objects"]["extras"])}
+        if not joined:
+            return None
+        if len(words) <= _MAX_CHOICES:
+            choice = [word for name in sorted(words) for word in flag("--object", name)]
+        else:
+            homes.update(*(mistake["objects"]["namespaces"] for mistake in joined))
+            choice = [] if None in homes else [word for home in sorted(map(str, homes)) for word in flag("-n", home)]
+        if any(mistake["objects"]["is_release"] or mistake["objects"]["sort"] == "created" for mistake in joined):
+            choice.append("--delete-created")
+        return self._command(joined, *choice)
+
+    def _name_objects(self, mistake: FoundMistake, chosen: set[Name], homes: set[str | None]) -> bool:
+        """Name the objects of a mistake that are left, and return whether there are any."""
+        subjects, sort = self._log["subjects"], mistake["objects"]["sort"]
+        # `revert` follows a deletion back to its start by itself.
+        is_earlier = sort == "changed" and mistake["first_revision"] < self._bounds.first.revision
+
+        def is_left(tag: int, namespace: str | None, name: str) -> bool:
+            return is_earlier if (subjects[tag]["resource"], namespace, name) in chosen else namespace in homes
+
+        left = sorted(objects.name_object(name, subjects) for name in _list_objects(mistake) if is_left(*name))
+        if left:
+            verb = "changed or deleted" if mistake["objects"]["dropped"] else sort
+            summary = escape_line(f"{list_some(left, _MAX_LISTED)} {verb}")
+            first, last = mistake["first_revision"], mistake["last_revision"]
+            self.nearby.append(NearbyChanges(first_revision=first, last_revision=last, summary=summary))
+        return bool(left)
+
+    def _to_word(self, name: ObjectName) -> str:
+        return _name_object(objects.name_resource(self._log["subjects"][name[0]]), name[1], name[2])
+
+    def _join_revisions(self, parts: Sequence[FoundOperation | FoundMistake]) -> tuple[int, int]:
+        first = min(self._bounds.first.revision, *(part["first_revision"] for part in parts))
+        return first, max(self._bounds.last.revision, *(part["last_revision"] for part in parts))
+
+    def _command(self, parts: Sequence[FoundOperation | FoundMistake], *choice: str) -> str:
+        words = [*choice]
+        if self._request.delete_created and "--delete-created" not in words:
+            words.append("--delete-created")
+        # After a restore, revisions repeat. Then a time selects their timeline.
+        ends = [part["at"] * 1000 for part in parts if part["at"]]
+        if ends and (until := to_time(max(*ends, self._bounds.last.time or 0))):
+            words += flag("--until", format_time(until))
+        return self._request.command(format_span(*self._join_revisions(parts)), *words)
+
+
+def _top_folder(key: bytes) -> bytes:
+    return key[: key.find(b"/", 1) + 1]
+
+
+def _list_objects(mistake: FoundMistake) -> set[ObjectName]:
+    found = mistake["objects"]
+    return {*found["names"], *found["dropped"], *found["pending"]}
+
+
+def _name_object(resource: str | None, namespace: str | None, name: str | None) -> str:
+    """Return an argument for `--object`. The group of a built-in resource is left out, as in the commands of `log`."""
+    plural, _, group = (resource or "").partition(".")
+    return "/".join(filter(None, (resource if "." in group else plural, namespace, name)))

@@ -1,0 +1,69 @@
+"""`revert` undoes a whole operation, and names what it leaves next to a narrower choice."""
+
+import json
+import shlex
+
+import pytest
+
+import dcos_etcd
+from support.command_line import call_main, cluster_flags
+from support.etcd.gateway import connect, delete_op
+from support.etcd.recording import record
+
+pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+
+BEFORE = {b"/net/pool": b"enabled", b"/net/block": b"host1", b"/other/key": b"1"}
+
+
+def read(gateway):
+    return {key: entry.value for key, entry in gateway.read_keys().items()}
+
+
+def delete_pool(gateway):
+    """Returns the first and the last revision."""
+    first = gateway.put(b"/net/pool", b"disabled")
+    gateway.put(b"/net/block", b"no host")
+    return first, gateway.transact([delete_op(b"/net/pool")])
+
+
+@pytest.fixture
+def gateway(cluster):
+    gateway = connect(cluster)
+    for key, value in BEFORE.items():
+        gateway.put(key, value)
+    return gateway
+
+
+def test_the_wider_command_finishes_a_revert_of_only_the_deletion(cluster, gateway, tmp_path):
+    with record(tmp_path / "repository", cluster.endpoints) as recorder:
+        first, last = delete_pool(gateway)
+        recorder.wait_for(gateway.put(b"/other/key", b"2"))
+        flags = (f"--revisions={last}", "--deleted", "--yes", *cluster_flags(cluster.access))
+
+        done = call_main("revert", recorder.repository, *flags)
+
+        plan, result = done.stdout.split("\ndone:")
+        for text in (plan, result):
+            assert "/net/pool changed earlier, and that is not undone" in text
+            assert "/net/block changed" in text
+            assert "/other/key" not in text
+        assert "1 of 1 restored and read back from the cluster; the changes below were not undone" in result
+        assert (done.returncode, read(gateway)[b"/net/pool"]) == (0, b"disabled")
+        recorder.wait_for(gateway.read_revision())
+        wider = shlex.split(result.splitlines()[-1].partition("dcos-etcdctl ")[2])
+        assert f"{first}-{last}" in wider
+        assert call_main(*wider, "--yes").returncode == 0
+
+    assert read(gateway) == BEFORE | {b"/other/key": b"2"}
+
+
+def test_a_backup_shows_the_edges_too(cluster, gateway, tmp_path):
+    first, last = delete_pool(gateway)
+    backup = dcos_etcd.backup(tmp_path / "a.db", **cluster.access).path
+    flags = (f"--revisions={last}", "--deleted", "--dry-run", "-w", "json", *cluster_flags(cluster.access))
+
+    plan = json.loads(call_main("revert", backup, *flags).stdout)["plan"]
+
+    assert [nearby["first_revision"] for nearby in plan["nearby"]] == [first, first + 1]
+    report = json.loads(call_main(*shlex.split(plan["wider"][0])[1:], "--yes", "-w", "json").stdout)["result"]
+    assert (report["nearby"], report["wider"], read(gateway)) == ([], [], BEFORE)
