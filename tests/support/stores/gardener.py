@@ -82,21 +82,31 @@ class History:
         self, directory: Path, revision: int, named: int = 0, written: datetime | None = None, suffix: str = ".gz"
     ) -> None:
         written = written or time_of(named or revision, self.delay + 5)
-        _store(
-            directory / f"Full-{0:08}-{named or revision:08}", written, suffix, self.snapshots[revision].read_bytes()
-        )
+        store_full(directory, named or revision, written, self.snapshots[revision].read_bytes(), suffix)
 
     def write_incr(
         self, directory: Path, first: int, last: int, written: datetime | None = None, suffix: str = ".gz"
     ) -> None:
         events = [
-            {"etcdEvent": event, "time": time_of(revision, self.delay).isoformat()}
+            (event, time_of(revision, self.delay))
             for revision in range(first, last + 1)
             for event in self.events[revision]
         ]
-        text = json.dumps(events, separators=(",", ":")).encode()
-        written = written or time_of(last, self.delay + 3)
-        _store(directory / f"Incr-{first:08}-{last:08}", written, suffix, text + hashlib.sha256(text).digest())
+        store_events(directory, events, written or time_of(last, self.delay + 3), suffix)
+
+
+def store_full(directory: Path, revision: int, written: datetime, snapshot: bytes, suffix: str = "") -> None:
+    _store(directory / f"Full-{0:08}-{revision:08}", written, suffix, snapshot)
+
+
+def store_events(
+    directory: Path, events: list[tuple[dict[str, Any], datetime]], written: datetime, suffix: str = ""
+) -> None:
+    """Writes an `Incr` with these events of etcd, each with the time at which it was received."""
+    first, last = (event["kv"]["mod_revision"] for event, _ in (events[0], events[-1]))
+    items = [{"etcdEvent": event, "time": time.isoformat()} for event, time in events]
+    text = json.dumps(items, separators=(",", ":")).encode()
+    _store(directory / f"Incr-{first:08}-{last:08}", written, suffix, text + hashlib.sha256(text).digest())
 
 
 def _store(start: Path, written: datetime, suffix: str, content: bytes) -> None:
