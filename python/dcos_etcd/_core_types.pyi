@@ -218,6 +218,7 @@ class FoundOperation(Found):
     """See `convert_operation` in `python/log.rs`."""
 
     taken_back: int | None
+    is_late: bool
     members: list[MemberFields]
     prefix: bytes
     changed: int

@@ -162,6 +162,7 @@ fn convert_operation<'py>(py: Python<'py>, operation: &Operation) -> PyResult<Bo
         last_revision: operation.last.revision,
         started_at: operation.first.time,
         ended_at: operation.last.time,
+        is_late: operation.first.is_late,
         at: address.and_then(|address| *address.as_ref().ok()?),
         obstacle: address.and_then(|address| address.as_ref().err()),
         taken_back: operation.taken_back,

@@ -52,6 +52,20 @@ class Timeline:
         store_events(directory, events, events[-1][1])
         return directory
 
+    def list_writes(self, arguments):
+        """Return the values that `revert` writes with these arguments, if nobody has changed the keys since."""
+        (first, last), writes = arguments["revisions"], {}
+        prefixes, keys = ([name.decode() for name in arguments[choice] or ()] for choice in ("prefix", "exact_key"))
+        for revision in range(first, last + 1):
+            for key in self.touched[revision]:
+                if not (key in keys or key.startswith(tuple(prefixes))):
+                    continue
+                if not arguments["deleted"]:
+                    writes[key] = self.states[first - 1].get(key)
+                elif key not in self.states[revision]:
+                    writes[key] = self.states[revision - 1][key]
+        return {key: old[0] for key, old in writes.items() if old}
+
 
 def _to_time(second):
     return datetime.fromtimestamp(START + second, timezone.utc)
@@ -173,17 +187,3 @@ class Accident(Timeline):
         for key in self._add_victims(10):
             self.put(self._tick(), f"{key}-renamed")
             self.delete(self._tick(), key)
-
-    def list_writes(self, arguments):
-        """Return the values that `revert` writes with these arguments, if nobody has changed the keys since."""
-        (first, last), writes = arguments["revisions"], {}
-        prefixes, keys = ([name.decode() for name in arguments[choice] or ()] for choice in ("prefix", "exact_key"))
-        for revision in range(first, last + 1):
-            for key in self.touched[revision]:
-                if not (key in keys or key.startswith(tuple(prefixes))):
-                    continue
-                if not arguments["deleted"]:
-                    writes[key] = self.states[first - 1].get(key)
-                elif key not in self.states[revision]:
-                    writes[key] = self.states[revision - 1][key]
-        return {key: old[0] for key, old in writes.items() if old}

@@ -111,6 +111,22 @@ def test_a_busy_key_that_is_deleted_gets_the_value_from_before_the_last_steps(tm
     assert "--deleted" not in operation.revert
 
 
+def test_a_busy_key_among_the_overwritten_ones_is_named(tmp_path):
+    blocks = [f"/net/blocks/{number}" for number in range(3)]
+    timeline = Timeline([*blocks, "/net/status"])
+    for second in range(0, 200, 5):
+        timeline.put(second, blocks[1])
+    for number, key in enumerate([blocks[0], "/net/status", *blocks[1:]]):
+        timeline.put(101 + number / 10, key)
+    for second in range(2, 200, 5):
+        timeline.put(second, "/net/status")
+
+    [operation] = dcos_etcd.log(timeline.store(tmp_path / "store")).operations
+
+    assert list(timeline.list_writes(operation._choose())) == [blocks[0], blocks[2]]
+    assert list_nearby(operation._choose(), [blocks[0], blocks[2]]) == {blocks[1]}
+
+
 def test_slow_overwrites_of_many_keys_are_routine(tmp_path):
     blocks = [f"/net/blocks/{number}" for number in range(4)]
     timeline = Timeline([*blocks, "/net/policies/web"])

@@ -48,6 +48,10 @@ impl Entry {
         self.version == 1
     }
 
+    pub(super) fn is_overwrite(&self) -> bool {
+        self.version > 1
+    }
+
     pub(super) fn to_change(&self) -> Change<'_> {
         let Self { stamp, version, lease, created: create_revision, is_own, .. } = *self;
         let kv = KeyValue { key: &self.key, version, lease, create_revision, ..KeyValue::default() };

@@ -63,6 +63,8 @@ pub struct Operation {
     pub(super) created: i64,
     /// The first revision since its start that has changed another key, by the folder and whether it was a deletion.
     others: [HashMap<Vec<u8>, i64>; 2],
+    /// The first routine overwrite of each key in its top folder since its start.
+    pub(super) beats: BTreeMap<Vec<u8>, Member>,
     /// True if `others` is incomplete.
     has_unknown_others: bool,
 }
@@ -74,13 +76,11 @@ impl Operation {
 
     /// Adds a change. At most `max_members` keys are remembered.
     pub(super) fn add(&mut self, entry: &Entry, max_members: usize) {
-        let is_deleted = entry.is_deletion();
-        let member = Member { first: entry.stamp, last: entry.stamp, is_changed: !is_deleted, is_deleted };
-        (self.last, self.has_writes) = (entry.stamp, self.has_writes || !is_deleted);
+        (self.last, self.has_writes) = (entry.stamp, self.has_writes || !entry.is_deletion());
         if !entry.is_creation() {
             self.created = self.created.max(entry.created);
         }
-        self.add_member(&entry.key, member, max_members);
+        self.add_member(&entry.key, Member::of(entry), max_members);
     }
 
     fn add_member(&mut self, key: &[u8], member: Member, max_members: usize) {
@@ -138,6 +138,15 @@ impl Operation {
         }
     }
 
+    /// Returns those of `beats` that were written during the operation, next to a key that it has overwritten.
+    pub(super) fn take_suspects(&mut self) -> BTreeMap<Vec<u8>, Member> {
+        let mut beats = std::mem::take(&mut self.beats);
+        let changed = self.members.iter().filter(|(_, member)| member.is_changed);
+        let folders: BTreeSet<_> = changed.map(|(key, _)| parent(key)).collect();
+        beats.retain(|key, beat| beat.first.revision <= self.last.revision && folders.contains(parent(key)));
+        beats
+    }
+
     /// Sets `filter` to the shortest prefixes that choose no other change, and no key that `listed` leaves out.
     pub(super) fn choose_keys(&mut self, listed: &KeyFilter) {
         let [writes, deletions] = std::mem::take(&mut self.others);
@@ -172,6 +181,11 @@ impl Operation {
 }
 
 impl Member {
+    pub(super) fn of(entry: &Entry) -> Self {
+        let is_deleted = entry.is_deletion();
+        Self { first: entry.stamp, last: entry.stamp, is_changed: !is_deleted, is_deleted }
+    }
+
     pub(super) fn join(&mut self, other: Self) {
         self.first = if other.first.revision < self.first.revision { other.first } else { self.first };
         self.last = if other.last.revision > self.last.revision { other.last } else { self.last };

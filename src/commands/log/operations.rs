@@ -5,7 +5,7 @@
 //! deletion of a key that it has created, because that key has no such value.
 //!
 //! A backup has no times, and neighbouring revisions can be days apart. There, overwrites and deletions are joined only
-//! if they alternate on the same keys.
+//! if they alternate on the same keys. The same holds for the changes that a recorder has received late.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -91,8 +91,10 @@ impl<'a> Operations<'a> {
                 Some(Verdict::Rare) => self.add_passive(entry),
                 verdict => {
                     self.avoid(entry);
-                    if verdict == Some(Verdict::Doubtful) {
-                        self.add_stray(entry);
+                    match verdict {
+                        Some(Verdict::Doubtful) => self.add_stray(entry),
+                        Some(Verdict::Routine(_)) => self.add_beat(entry),
+                        _ => {}
                     }
                 }
             }
@@ -114,7 +116,7 @@ impl<'a> Operations<'a> {
         let mut common = first.key.clone();
         entries.iter().for_each(|entry| shorten(&mut common, &entry.key));
         let (top, deletions) = (folder(&common, 0, 1), entries.iter().filter(|entry| entry.is_deletion()).count());
-        let is_timed = first.stamp.time.is_some();
+        let is_timed = first.stamp.is_timed();
         let lane = lane.unwrap_or(if is_timed || deletions > 0 { Lane::Main } else { Lane::Overwrites });
         let range = (!is_timed && deletions > 1).then(|| parent(&common).to_vec());
         let mut open = self.take(top, &lane);
@@ -164,7 +166,7 @@ impl<'a> Operations<'a> {
             self.open.get_mut(folder(&entry.key, 0, 1)).into_iter().flatten().map(|open| &mut open.operation);
         let is_replacement = |operation: &&mut Operation| {
             let is_deleted = operation.members.get(&entry.key).is_some_and(|member| member.is_deleted);
-            is_deleted && entry.is_creation() && entry.stamp.time.is_some() && continues(operation, &[entry])
+            is_deleted && entry.is_creation() && entry.stamp.is_timed() && continues(operation, &[entry])
         };
         match open.find(is_replacement) {
             Some(operation) => operation.add(entry, max_members),
@@ -174,10 +176,20 @@ impl<'a> Operations<'a> {
 
     fn add_stray(&mut self, entry: &Entry) {
         if self.options.with_strays {
-            let (first, is_deleted) = (entry.stamp, entry.is_deletion());
-            let is_changed = !is_deleted && !entry.is_creation();
-            let member = Member { first, last: first, is_changed, is_deleted };
+            let member = Member { is_changed: entry.is_overwrite(), ..Member::of(entry) };
             self.found.strays.entry(entry.key.clone()).and_modify(|known| known.join(member)).or_insert(member);
+        }
+    }
+
+    /// Remembers a routine overwrite of an old key, which can be a step of an open operation too.
+    fn add_beat(&mut self, entry: &Entry) {
+        if !(self.options.with_strays && entry.is_overwrite()) {
+            return;
+        }
+        for Open { operation, .. } in self.open.get_mut(folder(&entry.key, 0, 1)).into_iter().flatten() {
+            if !operation.beats.contains_key(&entry.key) && entry.created < operation.first.revision {
+                operation.beats.insert(entry.key.clone(), Member::of(entry));
+            }
         }
     }
 
@@ -210,6 +222,7 @@ impl<'a> Operations<'a> {
         if operation.members.is_empty() || (self.options.only_deleted && operation.deleted == 0) {
             return;
         }
+        self.found.strays.extend(operation.take_suspects());
         operation.choose_keys(&self.options.filter);
         self.found.operations.push(operation);
         if self.options.limit > 0 && self.found.operations.len() > self.options.limit.saturating_mul(4) {
@@ -238,7 +251,7 @@ impl<'a> Operations<'a> {
 fn continues(operation: &Operation, entries: &[&Entry]) -> bool {
     entries.iter().all(|entry| {
         let is_new_key = entry.created >= operation.first.revision;
-        let needs_own_start = is_new_key && (entry.is_deletion() || entry.stamp.time.is_none());
+        let needs_own_start = is_new_key && (entry.is_deletion() || !entry.stamp.is_timed());
         entry.stamp.history == operation.last.history
             && !DELETION_PAUSE.is_between(operation.last, entry.stamp)
             && !needs_own_start

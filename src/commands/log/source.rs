@@ -40,6 +40,13 @@ pub struct Stamp {
     pub is_late: bool,
 }
 
+impl Stamp {
+    /// Returns whether `time` shows when the change was made.
+    pub(super) fn is_timed(self) -> bool {
+        self.time.is_some() && !self.is_late
+    }
+}
+
 /// A put or a deletion.
 #[derive(Debug, Clone, Copy)]
 pub struct Change<'a> {

@@ -73,8 +73,9 @@ def _of_keys(found: FoundOperation, request: Request) -> Mistake:
     notes = []
     if found["is_crowded"]:
         notes.append("other keys changed there at the same time and would be undone too, so read its plan")
-    if found["started_at"] is None and found["has_writes"] and found["first_revision"] < found["last_revision"]:
-        notes.append("a backup has no times, so these changes can be unrelated")
+    has_times = found["started_at"] is not None and not found["is_late"]
+    if not has_times and found["has_writes"] and found["first_revision"] < found["last_revision"]:
+        notes.append("the times of these changes are unknown, so they can be unrelated")
     counts = {"changed": found["changed"], "deleted": found["deleted"]}
     summary = keys.summarize(keys.read_members(found["members"]), counts, found["prefix"])
     return _build(
