@@ -9,7 +9,9 @@
 //! | [`read`] | keys, their history and statistics, at any stored revision |
 //! | `extend` | writes a database with the entries of a snapshot and later changes |
 //! | [`compose`] | builds a snapshot from keys, for tests |
+//! | [`calico`] | the keys of Calico whose rollback needs a warning |
 
+pub mod calico;
 pub mod compose;
 pub(crate) mod extend;
 pub mod file;

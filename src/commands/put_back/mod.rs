@@ -11,6 +11,7 @@
 //!
 //! No lease is granted. `leases` decides about the keys that have one, or had one.
 
+mod addresses;
 mod apply;
 mod deleted;
 mod leases;
@@ -33,6 +34,7 @@ use crate::base::timing::timed;
 use crate::client::{ClusterAccess, ClusterKeyReader, EndpointUrl};
 use crate::commands::compare::{KeyChangeKind, KeyDifference, KeySource, KeySpaceComparer};
 use crate::commands::open::{Input, Opened};
+use crate::snapshot::calico;
 use crate::snapshot::read::{KeyRange, SnapshotReader};
 use crate::snapshot::schema::KeyVersion;
 
@@ -149,7 +151,7 @@ pub struct PutBackPlan {
     pub counts: PutBackPlanCounts,
     /// Warnings about the snapshot file.
     pub warnings: Vec<String>,
-    /// What the leases of the cluster mean for the keys.
+    /// Warnings about the effects of the changes, such as those on the leases of the cluster.
     pub risks: Vec<String>,
 }
 
@@ -218,6 +220,8 @@ impl PutBackPlan {
             plan.counts.extra = counts.removed;
             plan.counts.unchanged += counts.value + counts.lease + counts.rewritten;
             plan.warnings.extend(deletion.warnings(revision, ended));
+        } else if plan.changes.iter().any(|change| calico::is_ipam_key(&change.key)) {
+            plan.risks.push(calico::ROLLBACK_WARNING.to_owned());
         }
         Ok(plan)
     }

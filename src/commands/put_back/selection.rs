@@ -227,6 +227,8 @@ impl PutBackPlan {
         }
         plan.changes.sort_by(|a, b| a.key.cmp(&b.key));
         plan.selection = Some(selection);
+        let addresses = Box::pin(plan.warn_about_addresses(progress)).await?;
+        plan.risks.extend(addresses);
         Ok((plan, exempt, returned))
     }
 }

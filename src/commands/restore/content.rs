@@ -12,6 +12,7 @@ use crate::base::error::{Error, Result};
 use crate::base::option::{COMPACT, EXCLUDE_PREFIX, PREFIX};
 use crate::base::progress::Progress;
 use crate::base::size::format_size;
+use crate::snapshot::calico;
 use crate::snapshot::extend::read_bucket;
 use crate::snapshot::schema::buckets;
 use crate::snapshot::verify::{DatabaseSummary, VerifiedSnapshot};
@@ -89,6 +90,12 @@ impl Content<'_> {
             self.path.display(),
             self.revision
         )))
+    }
+
+    /// Returns the warning for data that is older than that of the cluster which it replaces.
+    pub(super) fn rollback_warning(&self, outcome: Option<&RewriteOutcome>) -> Option<String> {
+        let restored = outcome.map_or(self.snapshot.contents(), |outcome| &outcome.contents);
+        restored.has_ipam_keys.then(|| calico::ROLLBACK_WARNING.to_owned())
     }
 
     /// Returns warnings about the restored content, for example about a prefix that matches no key.

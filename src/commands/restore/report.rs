@@ -177,6 +177,7 @@ pub(super) fn list_warnings(
     let snapshot = plan.snapshot;
     let mut warnings = warn_about_file(snapshot);
     warnings.extend(plan.content().warnings(rewritten));
+    warnings.extend(plan.content().rollback_warning(rewritten));
     warnings.extend(inputs.into_iter().flat_map(|inputs| warn_about_members(plan, inputs)));
     warnings.extend(warn_about_bump(plan, inputs));
     warnings.extend(warn_about_missing_bump(

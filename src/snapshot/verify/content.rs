@@ -10,6 +10,7 @@ use bbolt::{
 use crate::base::error::{BareDefect, Error, Result};
 use crate::base::option::{COMPACT, DROP_LEASES, bump, join};
 use crate::base::progress::{Progress, check_database};
+use crate::snapshot::calico;
 use crate::snapshot::schema::{
     KeyValue, Lease, MetaBucketContents, Revision, RevisionKey, StoredAlarm, StoredMember, StoredRole, StoredUser,
     USUAL_BUMP, buckets, parse_member_id, parse_u64,
@@ -48,6 +49,8 @@ pub struct DatabaseSummary {
     pub has_live_empty_key: bool,
     /// True if a version of a key has the prefix or the value format of Kubernetes.
     pub has_kubernetes_keys: bool,
+    /// True if a version of a key passes [`calico::is_ipam_key`].
+    pub has_ipam_keys: bool,
     /// Number of entries in bucket `key`: versions of keys, and deletions.
     pub revisions: u64,
     /// Content of the bucket `meta`.
@@ -255,6 +258,7 @@ impl EntryChecker {
         self.contents.wrong_mod_revisions = self.key_bucket.wrong_mod_revisions;
         self.contents.has_live_empty_key = self.key_bucket.is_empty_key_live.unwrap_or_default();
         self.contents.has_kubernetes_keys = self.key_bucket.has_kubernetes_keys;
+        self.contents.has_ipam_keys = self.key_bucket.has_ipam_keys;
         self.contents.total_key = self.counter.live_key_count();
         self.contents.keys_with_missing_lease = self.counter.missing_leases();
         self.contents.leases_unchecked = self.contents.leases > MAX_LEASES as u64;
@@ -373,6 +377,7 @@ impl DatabaseVisitor for EntryChecker {
             wrong_mod_revisions,
             is_empty_key_live,
             has_kubernetes_keys,
+            has_ipam_keys,
         } = accumulator.key_bucket
         else {
             return Ok(());
@@ -386,6 +391,7 @@ impl DatabaseVisitor for EntryChecker {
         self.key_bucket.revisions += revisions;
         self.key_bucket.is_empty_key_live = is_empty_key_live.or(self.key_bucket.is_empty_key_live);
         self.key_bucket.has_kubernetes_keys |= has_kubernetes_keys;
+        self.key_bucket.has_ipam_keys |= has_ipam_keys;
         self.key_bucket.wrong_mod_revisions += wrong_mod_revisions;
         self.contents.hash = combine_crcs(self.contents.hash, accumulator.crc, accumulator.len);
         accumulator.operations.into_iter().for_each(|operation| self.counter.apply(operation));
@@ -432,6 +438,7 @@ struct KeyBucketChecker {
     /// True if the last entry of the empty key is a put. `None` if this key has no entry.
     is_empty_key_live: Option<bool>,
     has_kubernetes_keys: bool,
+    has_ipam_keys: bool,
 }
 
 impl KeyBucketChecker {
@@ -473,6 +480,7 @@ impl KeyBucketChecker {
             self.is_empty_key_live = Some(!tombstone);
         }
         self.has_kubernetes_keys |= kv.is_of_kubernetes();
+        self.has_ipam_keys |= calico::is_ipam_key(key);
         Ok(hasher.operation(key, lease, tombstone))
     }
 }

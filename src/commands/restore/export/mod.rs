@@ -90,6 +90,9 @@ pub struct Export {
     pub leased_keys: Vec<LeasedKeys>,
     /// The first of them that can be locks and are text.
     pub holders: Vec<Holder>,
+    /// The warning that only a snapshot gets, because the data of a member is current.
+    #[serde(skip)]
+    pub rollback_warning: Option<String>,
     /// Warnings about the choice of the data, and about its content.
     pub warnings: Vec<String>,
 }
@@ -137,6 +140,7 @@ fn prepare(source: &Source, options: &ExportOptions, progress: &dyn Progress) ->
     let mut export = describe(&snapshot, source.path(), &rewrite, options.user.as_ref(), progress)?;
     let changes = warn_about_changes(source, built.as_ref(), &rewrite);
     export.warnings = [warn_about_file(&snapshot), export.warnings, changes].concat();
+    export.warnings.extend(export.rollback_warning.take());
     let manifest = match source {
         Source::BackupWithChanges(composite) => composite.backup.manifest(),
         _ => snapshot.manifest(),
@@ -183,6 +187,7 @@ fn describe(
         highest_revision: Some(last_revision),
         leased_keys: leased.counts.clone(),
         holders: leased.list_holders(),
+        rollback_warning: content.rollback_warning(outcome.as_ref()),
         warnings,
         path: content.path,
         ..Export::default()
