@@ -209,6 +209,13 @@ class FoundMistake(Found):
 
     objects: MistakeObjects
 
+class Logins(TypedDict):
+    """See `Logins` in `repository/logins.rs`."""
+
+    path: str
+    users: list[str]
+    roles: list[str]
+
 class Log(TypedDict):
     """See `NamedLog` in `python/log.rs`."""
 
@@ -225,3 +232,4 @@ class Log(TypedDict):
     damaged: list[str]
     warnings: list[str]
     has_locked: bool
+    logins: list[Logins]

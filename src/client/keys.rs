@@ -126,6 +126,16 @@ impl ClusterKeyReader {
         self.connection.metadata().await.map_err(|failure| failure.into_error(self.endpoint()))
     }
 
+    /// Returns the names of the users and those of the roles.
+    ///
+    /// # Errors
+    /// Those of [`Self::metadata`].
+    pub async fn logins(&self) -> Result<(Vec<String>, Vec<String>)> {
+        let users = self.connection.user_names().await.map_err(|failure| failure.into_error(self.endpoint()))?;
+        let roles = self.connection.role_names().await.map_err(|failure| failure.into_error(self.endpoint()))?;
+        Ok((users, roles))
+    }
+
     /// See [`Connection::granted_ttls`].
     pub async fn granted_ttls(&self, lease_ids: &BTreeSet<i64>) -> BTreeMap<i64, i64> {
         self.connection.granted_ttls(lease_ids).await

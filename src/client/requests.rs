@@ -338,9 +338,16 @@ impl Connection {
         Ok((answer.ttl >= 0).then_some(answer.granted_ttl))
     }
 
+    pub(super) async fn user_names(&self) -> RequestResult<Vec<String>> {
+        Ok(self.send_request("UserList", self.client.auth_client().user_list()).await?.0.users)
+    }
+
+    pub(super) async fn role_names(&self) -> RequestResult<Vec<String>> {
+        Ok(self.send_request("RoleList", self.client.auth_client().role_list()).await?.0.roles)
+    }
+
     async fn users(&self) -> RequestResult<Vec<StoredUser>> {
-        let names = self.send_request("UserList", self.client.auth_client().user_list()).await?.0.users;
-        let users = names.into_iter().map(|name| async move {
+        let users = self.user_names().await?.into_iter().map(|name| async move {
             let roles = self.send_request("UserGet", self.client.auth_client().user_get(name.clone())).await?.0.roles;
             Ok(StoredUser { name: name.into_bytes(), roles, ..StoredUser::default() })
         });
@@ -348,8 +355,7 @@ impl Connection {
     }
 
     async fn roles(&self) -> RequestResult<Vec<StoredRole>> {
-        let names = self.send_request("RoleList", self.client.auth_client().role_list()).await?.0.roles;
-        let roles = names.into_iter().map(|name| async move {
+        let roles = self.role_names().await?.into_iter().map(|name| async move {
             let found = self.send_request("RoleGet", self.client.auth_client().role_get(name.clone())).await?.0.perm;
             let permissions = found.into_iter().map(|one| StoredPermission {
                 permission_type: one.perm_type,

@@ -16,7 +16,7 @@ use super::results::dict;
 use super::work::PyStartableTask;
 use crate::commands::log::{Change, Group, Log, LogOptions, Stamp, Window, log, recorded_times};
 use crate::kubernetes::{Mistake, ObjectNamer};
-use crate::repository::Repository;
+use crate::repository::{Logins, Repository};
 use crate::storage::Location;
 
 /// Number of changes in one event.
@@ -61,9 +61,11 @@ pub(super) fn list_changes(
             }
             if batch.len() < BATCH_LEN { Ok(()) } else { reporter.emit("found", (std::mem::take(&mut batch),)) }
         };
-        let log = log(&path.locate(&options.identities, reporter)?, &options, &mut namer, &mut on_change, reporter)?;
+        let location = path.locate(&options.identities, reporter)?;
+        let log = log(&location, &options, &mut namer, &mut on_change, reporter)?;
         reporter.emit("found", (batch,))?;
-        Ok(NamedLog { log, namer })
+        let logins = Logins::in_window(&location, options.window, &options.identities, reporter)?;
+        Ok(NamedLog { log, namer, logins })
     })
 }
 
@@ -88,6 +90,7 @@ pub(super) fn find_times(
 struct NamedLog {
     log: Log,
     namer: ObjectNamer,
+    logins: Vec<Logins>,
 }
 
 impl<'py> IntoPyObject<'py> for NamedLog {
@@ -96,7 +99,7 @@ impl<'py> IntoPyObject<'py> for NamedLog {
     type Error = PyErr;
 
     fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
-        let Self { log, namer } = self;
+        let Self { log, namer, logins } = self;
         let groups = log.groups.iter().map(|group| convert_group(py, group, &namer)).collect::<PyResult<Vec<_>>>()?;
         let (mistakes, hidden) = namer.mistakes();
         let mistakes = mistakes.iter().zip(&log.addresses).zip(&log.taken_back);
@@ -116,6 +119,7 @@ impl<'py> IntoPyObject<'py> for NamedLog {
             damaged: log.damaged,
             warnings: log.warnings,
             has_locked: namer.has_locked,
+            logins: logins,
         ))
     }
 }

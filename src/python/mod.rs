@@ -97,7 +97,7 @@ mod _core {
     #[pymodule_export]
     use super::restore::{export_file, restore_snapshot};
     #[pymodule_export]
-    use super::revert::{PySpan, find_span};
+    use super::revert::{PySpan, find_span, list_logins};
     #[pymodule_export]
     use super::rules::{
         can_defragment, check_json_size, default_quota, format_age, format_size, kind_of_extension, name_arguments,

@@ -26,7 +26,7 @@ use crate::commands::restore::RestoreReport;
 use crate::commands::verify::{Verification, VerifiedBackup};
 use crate::member::{MemberInspection, MemberLockHolder};
 use crate::repository::timeline::{DamagedFile, Gap, HistorySpan, Range, Span};
-use crate::repository::{DrillResult, StoredBackup};
+use crate::repository::{DrillResult, Logins, StoredBackup};
 use crate::snapshot::read::{KeySpaceHash, KeySpaceStats, LeaseWithKeys, RevisionSpanStats, TopKey, VersionDigest};
 use crate::snapshot::schema::{KeyVersion, Lease, StoredPermission, StoredRole, StoredUser};
 use crate::snapshot::verify::{StatusReport, VerifyReport};
@@ -174,6 +174,11 @@ into_python!(StoredRole, |py, role| {
 into_python!(StoredPermission, |py, permission| {
     dict!(py, kind: permission.type_name(), key: permission.key, range_end: permission.range_end)
 });
+into_python!(
+    Logins,
+    |py, logins| dict!(py, path: logins.path.into_os_string(), users: logins.users, roles: logins.roles)
+);
+
 into_python!(ClusterMetadata, |py, metadata| {
     // The keys and the remaining time of a lease are left out, because they differ between a snapshot and a cluster.
     let to_lease = |(id, ttl)| LeaseWithKeys { lease: Lease { id, ttl, remaining_ttl: 0 }, keys: Vec::new() };

@@ -14,6 +14,7 @@ use super::put_back::{CLEANUP_TIME, PyPutBackPlan};
 use super::read::PySnapshotReader;
 use super::results::dict;
 use super::work::PyStartableTask;
+use crate::client::ClusterKeyReader;
 use crate::commands::log::Span;
 use crate::commands::put_back::{Exemption, Expected, Obstacle, PutBackPlan, Selection, Wanted};
 use crate::kubernetes::put_back::{CheckOptions, CheckedPlan};
@@ -46,6 +47,17 @@ pub(super) fn find_span(
         let division = Division::new(&mut span, only_deleted, &decoder, reporter)?;
         Ok(PySpan { span: Arc::new(span), division, decoder })
     })
+}
+
+/// Creates a task that returns the endpoint that has answered, and the names of its users and of its roles.
+#[pyfunction]
+pub(super) fn list_logins(access: PyAccess) -> PyResult<PyStartableTask> {
+    let access = access.into_access()?;
+    Ok(PyStartableTask::with_runtime(CLEANUP_TIME, move |_| async move {
+        let cluster = ClusterKeyReader::open(&access, b"", None, None).await?;
+        let (users, roles) = cluster.logins().await?;
+        Ok((cluster.endpoint().to_string(), users, roles))
+    }))
 }
 
 #[pymethods]
@@ -95,6 +107,18 @@ impl PySpan {
     fn open(&self, revision: i64) -> PyStartableTask {
         let versions = Arc::clone(&self.span.versions);
         PyStartableTask::blocking(move |reporter| Ok(PySnapshotReader::new(versions.open(revision, reporter)?, None)))
+    }
+
+    /// Creates a task for [`Span::logins_before`].
+    fn logins_before(&self) -> PyStartableTask {
+        let span = Arc::clone(&self.span);
+        PyStartableTask::blocking(move |reporter| span.logins_before(reporter))
+    }
+
+    /// Creates a task for [`Span::logins_after`].
+    fn logins_after(&self) -> PyStartableTask {
+        let span = Arc::clone(&self.span);
+        PyStartableTask::blocking(move |reporter| span.logins_after(reporter))
     }
 
     /// Creates a task for [`Span::is_recorded`].

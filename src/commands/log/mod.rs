@@ -5,6 +5,7 @@
 //! their values for `revert`.
 
 mod group;
+mod logins;
 mod notes;
 mod pulse;
 mod runs;

@@ -72,9 +72,9 @@ pub struct Span {
     pub is_open: bool,
     /// The first keys whose first value has the name of this program, as objects do that it has written.
     pub signed: Vec<Vec<u8>>,
-    location: Location,
-    identities: Identities,
-    bounds: (Stamp, Stamp),
+    pub(super) location: Location,
+    pub(super) identities: Identities,
+    pub(super) bounds: (Stamp, Stamp),
 }
 
 /// The changes of the last history that a scan has met.

@@ -9,7 +9,9 @@ use bbolt::Defect;
 use super::store::{EntryReadProgress, SnapshotReader};
 use crate::base::error::Result;
 use crate::base::progress::Progress;
-use crate::snapshot::schema::{KeyBucketEntry, Lease, StoredAlarm, StoredMember, StoredRole, StoredUser, buckets};
+use crate::snapshot::schema::{
+    KeyBucketEntry, Lease, StoredAlarm, StoredMember, StoredRole, StoredUser, buckets, parse_u64,
+};
 
 /// A lease, and the keys that are attached to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,6 +61,15 @@ impl SnapshotReader {
     /// [`Error::Corrupt`](crate::Error::Corrupt) for damaged pages.
     pub fn is_auth_enabled(&self) -> Result<bool> {
         Ok(self.read_value(buckets::AUTH, buckets::AUTH_ENABLED)?.is_some_and(|value| value == [1]))
+    }
+
+    /// Returns the number that grows with each change of a user or a role. It begins with 1, and is 0 if it is missing.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`](crate::Error::Corrupt) for damaged pages.
+    pub fn auth_revision(&self) -> Result<u64> {
+        let stored = self.read_value(buckets::AUTH, buckets::AUTH_REVISION)?;
+        Ok(stored.and_then(|value| parse_u64(&value).ok()).unwrap_or_default())
     }
 
     /// Returns the cluster version in the snapshot, such as `3.6.0`, or `None` if the snapshot contains none.

@@ -14,6 +14,7 @@ from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
 from dcos_etcd._commands.log.groups import build_groups
 from dcos_etcd._commands.log.mistakes import build_mistakes
 from dcos_etcd._commands.log.request import Request, to_time
+from dcos_etcd._commands.lost_logins import compare_backups
 from dcos_etcd.models import ChangeCounts, ChangeGroup, ChangeLog, LoggedChange, Mistake
 
 if TYPE_CHECKING:
@@ -120,7 +121,7 @@ def _build_log(found: Log, request: Request, notes: tuple[str, ...]) -> ChangeLo
         compact_revision=found["compact_revision"],
         gaps=tuple(found["gaps"]),
         damaged=tuple(found["damaged"]),
-        warnings=(*notes, *warnings),
+        warnings=(*notes, *warnings, *compare_backups(found["logins"], request.key_files)),
         _hints=tuple(_list_hints(groups, request)),
     )
 

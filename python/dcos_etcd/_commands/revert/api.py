@@ -23,6 +23,7 @@ from dcos_etcd._calls.arguments import (
     core_path,
     encode_key,
     encode_prefixes,
+    list_identities,
     read_identities,
     to_names,
     to_seconds,
@@ -212,6 +213,7 @@ def plan_revert(
     window, notes = choose_window(since, until, revisions)
     request = Request(
         source=format_source(source, identity),
+        key_files=list_identities(identity),
         reading=(
             *(flag("--encryption-config", expand_path(encryption_config)) if encryption_config else ()),
             *(flag("--etcd-prefix", os.fsdecode(encode_key("etcd_prefix", etcd_prefix))) if etcd_prefix else ()),

@@ -37,6 +37,7 @@ class Request:
     """
 
     source: str
+    key_files: list[str]
     reading: tuple[str, ...]
     is_by_time: bool
     decoder: _core.KubernetesDecoder

@@ -14,6 +14,7 @@ from dcos_etcd._commands.revert.casebook import Casebook
 from dcos_etcd._commands.revert.dependents import is_expected
 from dcos_etcd._commands.revert.keys import apply_keys, plan_keys
 from dcos_etcd._commands.revert.ledger import Ledger
+from dcos_etcd._commands.revert.logins import check_logins
 from dcos_etcd._commands.revert.request import run_core
 from dcos_etcd._commands.revert.run import Run
 from dcos_etcd._commands.revert.scene import Scene
@@ -59,6 +60,7 @@ class Work:
     cluster: str | None = None
     revision: int | None = None
     gap: str | None = None
+    login_warnings: list[str] = field(default_factory=list)
 
     def plan(self, connect: Callable[[], Api], caller: Caller) -> None:
         found, request = self.span.properties(), self.request
@@ -92,6 +94,8 @@ class Work:
         if found["short_lived"]:
             self.warnings.append(_describe_short_lived(found["short_lived"]))
         self.routine = 0 if is_only_objects else found["routine"]
+        self.login_warnings = check_logins(self.span, request, caller, uses_etcd=self.keys is not None)
+        self.warnings += self.login_warnings
 
     def _plan_objects(self, connect: Callable[[], Api], caller: Caller) -> None:
         span = self.span
@@ -137,6 +141,7 @@ class Work:
             apply_keys(self.span, self.request, caller, self.keys, ledger)
         if self.gap and self.request.is_by_time:
             ledger.refuse(RevertStep(key=b"", action="blocked"), self.gap)
+        ledger.warnings += self.login_warnings
         ledger.warnings += filter(None, [self._leave_note(ledger, caller, is_complete=ledger.report(span).complete)])
         return ledger.report(span)
 
