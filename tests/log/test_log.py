@@ -142,6 +142,7 @@ def test_single_keys_json_table_and_plot(tmp_path):
     assert list(found.to_pandas()["deleted"]) == [0, 1]
     axes = found.plot(pytest.importorskip("matplotlib.figure").Figure().subplots())
     assert [bar.get_height() for bar in axes.containers[2]] == [0, 0, -1]
+    assert (axes.get_ylabel(), axes.get_ylim()) == ("keys per revision\n(logarithmic scale)", (-10, 10))
 
 
 @pytest.mark.parametrize(

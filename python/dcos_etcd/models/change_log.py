@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import InitVar, asdict, dataclass, field
 from datetime import datetime, timezone
 from functools import partial
+from operator import add
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from dcos_etcd._base.output import charts
@@ -295,10 +296,15 @@ def plot_changes(log: ChangeLog, ax: Axes | None) -> Axes:
     axes.bar(
         starts, [-one.deleted for one in log.counts], width, align="edge", color=charts.HISTORY_COLOR, label="deleted"
     )
-    axes.set_yscale("symlog", linthresh=1)
+    axes.set_yscale("symlog", linthresh=1, subs=range(2, 10))
+    # Only powers of ten have a label, so the axis ends at the next one.
+    writes, deletions = map(add, changed, created), (step.deleted for step in log.counts)
+    top, bottom = (10 ** len(str(max(counts, default=0))) for counts in (writes, deletions))
+    axes.set_ylim(-bottom, top)
     axes.yaxis.set_major_formatter(lambda count, _position: f"{abs(count):,.0f}")
     unit = "second" if log.has_times else "revision"
-    axes.set_ylabel(f"keys per {unit}" if log.step == 1 else f"keys per {log.step:,} {unit}s")
+    period = unit if log.step == 1 else f"{log.step:,} {unit}s"
+    axes.set_ylabel(f"keys per {period}\n(logarithmic scale)")
     axes.set_title("Changes over time (UTC)" if log.has_times else "Changes by revision")
     charts.add_legend(axes, columns=3)
     return axes
