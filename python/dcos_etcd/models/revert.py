@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from dcos_etcd._base.output.formats import escape_bytes, format_large_count
 from dcos_etcd._base.output.frames import rows_frame, table_frame
-from dcos_etcd._base.output.options import option
+from dcos_etcd._base.output.options import either, option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.models._caches import RESTART_CACHES
@@ -127,7 +127,11 @@ class RevertReport(ReportDisplay):
 
 def advise_repeating(first: int, last: int) -> str:
     """Name the revisions, because a span of time or one without an end would have others by then."""
-    return f"to finish, run the same command with {option('revisions', f'{first}-{last}')}"
+    revisions = option("revisions", f"{first}-{last}")
+    return either(
+        f"to finish, run the same command with {revisions}",
+        f"to finish, repeat the call with the same Mistake, or with the same path and {revisions}",
+    )
 
 
 def name_step(step: RevertStep) -> str:

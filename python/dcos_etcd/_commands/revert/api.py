@@ -208,6 +208,8 @@ def plan_revert(
         raise InvalidArgumentError(
             f"choose the changes with {option('revisions')} or {option('since')}; 'log' lists them"
         )
+    if kind is not None and not kind:
+        raise InvalidArgumentError("the kind is empty; to undo the changes of all kinds, leave it out")
     if name is not None and kind is None:
         raise InvalidArgumentError("name needs kind")
     window, notes = choose_window(since, until, revisions)

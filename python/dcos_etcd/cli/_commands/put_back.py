@@ -2,13 +2,22 @@
 
 import argparse
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from dcos_etcd._base.compat import add_old_keys
 from dcos_etcd._base.output.formats import dump_json, escape_bytes, format_count, to_json_value
 from dcos_etcd._commands.put_back import PutBackPlan, plan_put_back
 from dcos_etcd.cli._local_member import complete_connection
-from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_error, print_json, print_stderr, print_warnings
+from dcos_etcd.cli._output import (
+    DONE,
+    FAILED,
+    UsageError,
+    print_error,
+    print_json,
+    print_quiet_failure,
+    print_stderr,
+    print_warnings,
+)
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._parsing.spec import Spec
@@ -91,7 +100,7 @@ def _run(flags: argparse.Namespace) -> int:
     if plan.refusals:
         return _refuse(plan.refusals)
     if flags.dry_run or (not plan and not as_json) or not (flags.yes or _confirm(len(plan))):
-        return FAILED if plan.counts.held else DONE
+        return _judge(held=plan.counts.held)
     try:
         report = _apply(plan, progress=flags.progress)
     except PutBackRefusedError as error:
@@ -102,7 +111,19 @@ def _run(flags: argparse.Namespace) -> int:
         print()
         print_report(report._printable())
     _print_warnings(report)
-    return FAILED if report.conflicts else DONE
+    return _judge(held=plan.counts.held, changed=conflict_warnings(report))
+
+
+def _judge(*, held: int, changed: Sequence[str] = ()) -> int:
+    """Return the exit status. `--quiet` hides the warnings, so it gets the reason for a failure as an error."""
+    if held:
+        print_quiet_failure(
+            f"{format_count(held, 'key')} can't be written, because of the lease of another client. Run the command "
+            "without --quiet for the names; --force writes them anyway"
+        )
+    if changed:
+        print_quiet_failure(f"{format_count(len(changed), 'conflict')}; the first is: {changed[0]}")
+    return FAILED if held or changed else DONE
 
 
 def _refusal_json(refusal: PutBackRefusal) -> dict[str, object]:

@@ -1,0 +1,57 @@
+"""Tests that `revert` and `put-back` refuse bad arguments, and that their failures have a usable reason."""
+
+import pytest
+
+import dcos_etcd
+from support.command_line import call_main, cluster_flags
+from support.etcd.gateway import connect, delete_op
+
+pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+
+
+@pytest.fixture
+def after_deletion(cluster, tmp_path):
+    """A backup whose revision 4 has deleted `/a/1` and `/a/2`."""
+    gateway = connect(cluster)
+    gateway.put(b"/a/1", b"old")
+    gateway.put(b"/a/2", b"old")
+    gateway.transact([delete_op(b"/a/1"), delete_op(b"/a/2")])
+    return dcos_etcd.backup(tmp_path / "etcd.tar.zst", **cluster.access).path
+
+
+def test_an_empty_kind_chooses_nothing(cluster, after_deletion):
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="the kind is empty"):
+        dcos_etcd.revert(after_deletion, revisions="4", kind="", **cluster.access)
+    refused = call_main("revert", after_deletion, "", "--revisions", "4", "--yes", *cluster_flags(cluster.access))
+
+    assert (refused.returncode, cluster.get("/a/1")) == (2, None)
+    assert "the kind is empty" in refused.stderr
+
+
+def test_an_incomplete_revert_of_a_mistake_advises_a_call_that_works(cluster, after_deletion):
+    [mistake] = dcos_etcd.log(after_deletion).mistakes
+    cluster.put("/a/1", "newer")
+
+    report = dcos_etcd.revert(mistake, **cluster.access)
+
+    assert "repeat the call with the same Mistake, or with the same path and revisions=" in " ".join(
+        str(report).split()
+    )
+    assert [step.key for step in dcos_etcd.revert(mistake, **cluster.access).left] == [b"/a/1"]
+
+
+@pytest.mark.parametrize("has_writes", [False, True])
+def test_a_quiet_put_back_says_that_a_key_is_held(cluster, after_deletion, has_writes):
+    gateway = connect(cluster)
+    gateway.put(b"/a/lock", b"holder", gateway.grant_lease(600))
+    if has_writes:
+        gateway.put(b"/a/extra", b"new")
+    words = ["put-back", after_deletion, "--prefix", "/a/", "--delete-extra", "--yes", *cluster_flags(cluster.access)]
+
+    quiet, loud = call_main(*words, "-q"), call_main(*words)
+
+    assert (quiet.returncode, quiet.stdout, loud.returncode) == (1, "", 1)
+    assert quiet.stderr.startswith(
+        "dcos-etcdctl: error: 1 key can't be written, because of the lease of another client"
+    )
+    assert "error" not in loud.stderr
