@@ -229,6 +229,13 @@ class FoundOperation(Found):
     keys: list[bytes]
     is_crowded: bool
 
+class Logins(TypedDict):
+    """See `Logins` in `repository/logins.rs`."""
+
+    path: str
+    users: list[str]
+    roles: list[str]
+
 class Log(TypedDict):
     """See `NamedLog` in `python/log.rs`."""
 
@@ -248,3 +255,4 @@ class Log(TypedDict):
     damaged: list[str]
     warnings: list[str]
     has_locked: bool
+    logins: list[Logins]

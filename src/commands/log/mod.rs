@@ -13,6 +13,7 @@
 
 mod filter;
 mod group;
+mod logins;
 mod lookahead;
 mod notes;
 mod operation;

@@ -23,6 +23,7 @@ from dcos_etcd._calls.arguments import (
     core_path,
     encode_filter,
     encode_key,
+    list_identities,
     read_identities,
     to_names,
     to_seconds,
@@ -219,11 +220,14 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         raise InvalidArgumentError(
             f"choose the changes with {option('revisions')} or {option('since')}; 'log' lists them"
         )
+    if kind is not None and not kind:
+        raise InvalidArgumentError("the kind is empty; to undo the changes of all kinds, leave it out")
     if name is not None and kind is None:
         raise InvalidArgumentError("name needs kind")
     window, notes = choose_window(since, until, revisions)
     request = Request(
         source=format_source(source, identity),
+        key_files=list_identities(identity),
         reading=(
             *(flag("--encryption-config", expand_path(encryption_config)) if encryption_config else ()),
             *(flag("--etcd-prefix", os.fsdecode(encode_key("etcd_prefix", etcd_prefix))) if etcd_prefix else ()),
