@@ -63,6 +63,13 @@ class Case:
     def find_changes(self, old: Object, new: Object) -> list[Difference]:
         return fields.find_changes(self.resource, old, new, self.kept)
 
+    def undo(self, live: Object) -> Object:
+        """Return the object that an update sends."""
+        new = self.read(self.new)
+        # Only a webhook can convert the stored version, and the live one equals it.
+        after = new if new.get("apiVersion") == live["apiVersion"] else live
+        return fields.take_back(self.resource, self.read(self.old), after, live, self.kept)
+
     def step(self, action: Action, detail: str = "", changes: tuple[str, ...] = ()) -> RevertStep:
         _, _, namespace, name = self.ref
         resource = self.resource.name
@@ -95,6 +102,11 @@ class Case:
     @property
     def is_default_account(self) -> bool:
         return (self.resource.name, self.ref.name) == ("serviceaccounts", "default")
+
+    @property
+    def is_short_lived(self) -> bool:
+        """True if the span has both created and deleted it."""
+        return self.old is None and self.new is None and self.reason is None
 
     @property
     def is_orphan(self) -> bool:

@@ -1,6 +1,7 @@
 """Observes whether controllers have recreated the deleted objects that `revert` has left to them.
 
 New pods have other names, and a StatefulSet makes one after the other. So one new object of an owner stands for all.
+A StatefulSet that is rolled back can also keep a pod of the bad revision.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._commands.revert.cases import NAMESPACES, name_workload
 from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
+from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.kubernetes._field import Field
 
 if TYPE_CHECKING:
@@ -32,6 +34,8 @@ _OWNERS = {
 }
 _NAMED = ("serviceaccounts", "configmaps", "endpoints")
 """These come back under their old names."""
+_STARTING = ("", "ContainerCreating", "PodInitializing")
+"""A container that waits for any other reason has failed."""
 
 
 class Sight(NamedTuple):
@@ -98,6 +102,47 @@ def observe(api: Api, kubectl: Kubectl, cases: Iterable[Case]) -> Iterator[tuple
                 case,
                 Sight("not-back", f"the new {case.ref.plural} can't be seen: {error}. Use a login that may read it"),
             )
+
+
+def find_stuck_pods(api: Api, kubectl: Kubectl, case: Case) -> Sight:
+    """Look for the pods of a StatefulSet that have a revision from after its old version, and are not ready.
+
+    Its controller waits until they are ready before it replaces them, which a bad revision never allows.
+    """
+    if case.resource.name != "statefulsets.apps" or case.old is None:
+        return Sight("renewed")
+    try:
+        live, pods = Field(api.get(case.ref)), list(map(Field, api.list(Ref("v1", "pods", case.ref.namespace, None))))
+    except RefusedError:
+        return Sight("renewed")  # `observe` reports that the pods can't be seen
+    old = Field(case.read(case.old))
+    good = {old["status.currentRevision"].text, old["status.updateRevision"].text}
+    is_observed = live["status.observedGeneration"].value == live["metadata.generation"].value
+    if is_observed:
+        good.add(live["status.updateRevision"].text)
+    stuck = [
+        pod
+        for pod in map(_unless_dying, pods)
+        if live["metadata.uid"].text in pod["metadata.ownerReferences"].texts("uid")
+        and pod["metadata.labels.controller-revision-hash"].text not in good
+        and not pod.has_condition("Ready")
+    ]
+    if not stuck:
+        return Sight("renewed")
+    names = sorted(pod["metadata.name"].text for pod in stuck)
+    delete = Command("kubectl", "delete", "pod", *names, f"--namespace={case.ref.namespace}", *kubectl.flags)
+    detail = (
+        f"its spec is restored, but Kubernetes does not replace a pod of the bad revision that is not ready "
+        f"({list_some(names)}). To replace it, run: {delete}"
+    )
+    # With the policy Parallel, the controller replaces them one after the other.
+    is_final = is_observed and live["spec.podManagementPolicy"].text != "Parallel" and any(map(_has_failed, stuck))
+    return Sight("not-back", detail, may_come=not is_final)
+
+
+def _has_failed(pod: Field) -> bool:
+    containers = (*pod["status.initContainerStatuses"], *pod["status.containerStatuses"])
+    return any(container["state.waiting.reason"].text not in _STARTING for container in containers)
 
 
 def _unless_dying(live: Field) -> Field:

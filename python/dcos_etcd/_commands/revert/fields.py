@@ -23,7 +23,8 @@ _POLICY = "spec.persistentVolumeReclaimPolicy"
 # Where controllers remove their own fields.
 _TIDIED = ("persistentvolumes", "persistentvolumeclaims", "pods", "jobs.batch", "serviceaccounts")
 _TIDIED_FIELDS = ("metadata.annotations", "metadata.finalizers")
-_IGNORED = (*BOOKKEEPING, ("status",), ("metadata", "annotations", "deployment.kubernetes.io/revision"))
+_OBSERVED = (("status",), ("metadata", "annotations", "deployment.kubernetes.io/revision"))
+_IGNORED = (*BOOKKEEPING, *_OBSERVED)
 
 
 def uid(version: Object) -> str:
@@ -116,11 +117,23 @@ def describe(old: Object, new: Object, changes: list[Difference]) -> tuple[str, 
     return tuple(map(str, to_changes(new, old, back, show_secrets=False)))
 
 
+def describe_write(live: Object, sent: Object) -> tuple[str, ...]:
+    """Return each field that an update changes as text. For the API server, `null` is the same as no field."""
+    found = compare(live, sent, ignore=BOOKKEEPING)
+    written = [change for change in found if not all(side in (ABSENT, None) for side in (change.old, change.new))]
+    return tuple(map(str, to_changes(live, sent, written, show_secrets=False)))
+
+
 def take_back(resource: Resource, before: Object, after: Object, live: Object, kept: Collection[Steps] = ()) -> Object:
-    """Return `live` without what people have changed from `before` to `after`. A list is undone as a whole."""
-    people, controllers = ({locate(one) for one in side} for side in split_differences(resource, before, after))
-    own = {("status",), *(("metadata", name) for name in SERVER_METADATA)}
-    result: Object = _merge(before, after, live, (), {*(controllers - people), *own, *kept})
+    """Return `live` without what people have changed from `before` to `after`. A list is undone as a whole.
+
+    A field that a controller has taken over since then stays, such as `replicas` under an autoscaler.
+    """
+    staying = {*_OBSERVED, *(("metadata", name) for name in SERVER_METADATA), *kept}
+    for version in (after, live):
+        people, controllers = (set(map(locate, side)) for side in split_differences(resource, before, version))
+        staying |= controllers - people
+    result: Object = _merge(before, after, live, (), staying)
     if resource.name == "nodes":
         _set_taints(result, [*_list_taints(result, own=False), *_list_taints(live, own=True)])
     return result

@@ -86,20 +86,23 @@ def _is_as_left(case: Case, live: Object) -> bool:
 
 
 def _judge_different(case: Case, old: Object, live: Object, changes: tuple[str, ...]) -> RevertStep:  # noqa: PLR0911 - a table
+    def update(detail: str = "") -> RevertStep:
+        return case.step("update", detail, fields.describe_write(live, case.undo(live)))
+
     if case.new:
         if _is_as_left(case, live):
-            return case.step("update", KEPT_POLICY * fields.keeps_disk(old, live), changes)
+            return update(KEPT_POLICY if fields.keeps_disk(old, live) else "")
         return case.step("conflict", describe_later("changed again", case.widen()), changes)
     way = f"to restore the old content, run: {case.widen()}"
     if uid(live) == uid(old):
         # Helm only marks a release if it keeps the history.
         if advice.is_release(Field(live)) or lacks_finalizers(case, old, live):
-            return case.step("update", "", changes)
+            return update()
         if not case.is_touched:
             return case.step("unchanged")  # it has survived the deletion of its parent
         return case.step("conflict", f"its deletion was stopped, but it differs; {way}", changes)
     if case.is_default_account and not advice.find_settings(Field(live)):
-        return case.step("update", "", changes)
+        return update()
     if case.resource.name == "leases.coordination.k8s.io":
         return case.step("skip", "created again by its holder")
     if case.resource.name == CLAIMS:

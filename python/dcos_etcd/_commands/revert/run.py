@@ -13,9 +13,9 @@ from itertools import groupby
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.formats import format_large_count
-from dcos_etcd._commands.revert import fields, links, volumes, ways
+from dcos_etcd._commands.revert import links, volumes, ways
 from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
-from dcos_etcd._commands.revert.dependents import expect_pods, is_expected, observe
+from dcos_etcd._commands.revert.dependents import expect_pods, find_stuck_pods, is_expected, observe
 from dcos_etcd._commands.revert.fields import uid
 from dcos_etcd._commands.revert.judge import HEARTBEAT, lacks_finalizers, needs_volume
 from dcos_etcd._commands.revert.kubectl import RefusedError
@@ -54,7 +54,7 @@ class Run:
         self._cases = [case for case, step in planned.items() if step.action not in (*FAULTS, "keep", "skip")]
         self._can_rescue = any(step.action == "rescue" for step in planned.values())
         self._failures: dict[Case, str] = {}
-        self._idle: dict[Case, str] = {}  # why a workload has no pods
+        self._idle: dict[Case, str] = {}  # why a workload has no pods, or the wrong ones
         self._patience = scene.request.timeout
         self._rules_changed_at = -math.inf
 
@@ -86,6 +86,7 @@ class Run:
             self._write_in_order([case for case in cases if case.home in slow])
             self._link(cases)
             self._wait_for_dependents()
+            self._wait_for_stuck_pods()
             if not (cases := self._read_back()):
                 break
 
@@ -183,31 +184,31 @@ class Run:
 
     def _write(self, case: Case, step: RevertStep, live: Object) -> bool:
         """Return whether the write has failed for a reason that can pass."""
+        # Until the API server has learned of a restored schema, it would drop the fields that come back.
+        is_early = case.resource.definition is not None and time.monotonic() < self._rules_changed_at + _SETTLE_SECONDS
+        validation = "Strict" if is_early else "Warn"
         try:
             if step.action == "create":
-                self._create(case)
+                self._create(case, validation)
             elif step.action == "update":
-                self._update(self._scene.without_heartbeats(case, live), live)
+                self._update(self._scene.without_heartbeats(case, live), live, validation)
             else:
                 seen = {"uid": uid(live), "resourceVersion": live["metadata"]["resourceVersion"]}
                 self._api.send("DELETE", case.ref, {"preconditions": seen, "propagationPolicy": "Background"})
         except RefusedError as error:
             self._failures[case] = ways.explain_refusal(self._scene, case, step, error)
             # The API server learns of a changed rule a moment later.
-            return error.is_passing or time.monotonic() < self._rules_changed_at + _SETTLE_SECONDS
+            return error.is_passing or is_early or time.monotonic() < self._rules_changed_at + _SETTLE_SECONDS
         if _is_rule(case):
             self._rules_changed_at = time.monotonic()
         self._note(case, step)
         return False
 
-    def _update(self, case: Case, live: Object) -> None:
-        old, new = case.read(case.old), case.read(case.new)
-        # Only a webhook can convert the stored version, and the live one equals it.
-        after = new if new.get("apiVersion") == live["apiVersion"] else live
-        result = fields.take_back(case.resource, old, after, live, case.kept)
-        self._api.send("PUT", case.ref, result, part="finalize" * lacks_finalizers(case, old, live))
+    def _update(self, case: Case, live: Object, validation: str) -> None:
+        part = "finalize" if lacks_finalizers(case, case.read(case.old), live) else ""
+        self._api.send("PUT", case.ref, case.undo(live), part=part, fieldValidation=validation)
 
-    def _create(self, case: Case) -> None:
+    def _create(self, case: Case, validation: str) -> None:
         manifest, old = case.read(case.old), case.read(case.old)
         rules.clean(case.resource, manifest)
         if case.resource.name == CLAIMS:
@@ -216,7 +217,7 @@ class Run:
             volumes.keep_claim(self._api, old, manifest)
         elif case.kept:
             _drop_addresses(manifest["spec"])
-        self._api.send("POST", case.ref._replace(name=None), manifest)
+        self._api.send("POST", case.ref._replace(name=None), manifest, fieldValidation=validation)
 
     def _link(self, cases: list[Case]) -> None:
         """Give the objects that are back their owners and managers, and wait for the volumes of the claims."""
@@ -266,6 +267,16 @@ class Run:
                 cases += [case] * (may_come and not self._failures and time.monotonic() < deadline)
             self._sleep(_PAUSE * bool(cases))
 
+    def _wait_for_stuck_pods(self) -> None:
+        cases = [case for case in self._cases if case not in self._failures and not self._idle.get(case)]
+        deadline = time.monotonic() + self._scene.request.timeout
+        while cases:
+            sights = {case: find_stuck_pods(self._api, self._scene.request.kubectl, case) for case in cases}
+            self._idle.update((case, sight.detail) for case, sight in sights.items())
+            cases = [case for case, sight in sights.items() if sight.may_come and time.monotonic() < deadline]
+            if cases:
+                self._sleep(_PAUSE)
+
     def _read_back(self) -> list[Case]:
         """Enter all objects. Return those that a deletion in progress has hit again."""
         again, ledger = [], self._ledger
@@ -305,7 +316,7 @@ class Run:
 
 def _is_rule(case: Case) -> bool:
     """Return whether a changed or created object can refuse the writes of others."""
-    is_limit = case.resource.name in ("resourcequotas", "limitranges")
+    is_limit = case.resource.name in ("resourcequotas", "limitranges", rules.DEFINITIONS)
     return case.new is not None and (is_limit or case.resource.group == "admissionregistration.k8s.io")
 
 

@@ -20,6 +20,8 @@ def now() -> str:
 class Node:
     """Reports each pod as running, or as succeeded if its `restartPolicy` is `Never`.
 
+    A pod whose image has the tag `missing` stays pending.
+
     The node has no address, so the API server can't try to reach a kubelet.
     """
 
@@ -66,6 +68,10 @@ class Node:
             self._api.send("PATCH", f"{path}/status", {"metadata": unchanged, "status": self._make_status(pod["spec"])})
 
     def _make_status(self, spec: Object) -> Object:
+        if any(container["image"].endswith(":missing") for container in spec["containers"]):
+            waiting = {"ready": False, "state": {"waiting": {"reason": "ImagePullBackOff"}}}
+            statuses = [{"name": one["name"], "image": one["image"], **waiting} for one in spec["containers"]]
+            return {"phase": "Pending", "containerStatuses": statuses}
         runs = spec["restartPolicy"] != "Never"
         state = {"running": {"startedAt": now()}} if runs else {"terminated": {"exitCode": 0, "reason": "Completed"}}
         return {
