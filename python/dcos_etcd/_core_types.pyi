@@ -188,13 +188,16 @@ class FoundGroup(Found):
     subject: Subject | None
 
 class MistakeObjects(TypedDict):
-    """See `Mistake` in `kubernetes/log/mistakes.rs`."""
+    """See `Mistake` in `kubernetes/log/mistakes/mod.rs`."""
 
     root: str
     sort: Literal["changed", "created", "deleted"]
     author: str | None
     counts: dict[int, int]
     names: list[ObjectName]
+    changed: list[ObjectName]
+    dropped_counts: dict[int, int]
+    dropped: list[ObjectName]
     extras: list[ObjectName]
     namespaces: list[str | None]
     teardowns: list[int]

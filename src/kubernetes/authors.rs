@@ -3,6 +3,8 @@
 //! An entry there has the time of its manager's last write. A write that only removes fields leaves no trace, and a
 //! write of `scale` no time.
 
+use std::hash::{DefaultHasher, Hasher};
+
 use serde::Serialize;
 
 use crate::commands::log::MANAGER;
@@ -16,6 +18,9 @@ pub const CONTROLLERS: [&str; 6] = [
     "clusterrole-aggregation-controller",
     "k3s",
 ];
+
+/// The managers of `kubectl apply`, on the client's side and on the server's.
+const APPLIERS: [&str; 2] = ["kubectl-client-side-apply", "kubectl"];
 
 /// Seconds by which the time of an entry and that of the recorder can differ for the same write.
 const ROUNDING: u64 = 2;
@@ -51,32 +56,59 @@ impl Author {
     }
 }
 
+/// A field manager. The default stands for a writer without a trace.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Manager {
+    pub(super) author: Author,
+    /// The hash of its name, which tells the commands of kubectl apart.
+    pub(super) id: u64,
+    /// True if it can also delete the objects that it has written. Of the commands of kubectl, only `apply` does.
+    pub(super) can_prune: bool,
+}
+
+impl Manager {
+    fn new(name: &str, subresource: &str) -> Self {
+        let (author, mut id) = (Author::of(name), DefaultHasher::new());
+        match &author {
+            Author::Program(name) => id.write(name.as_bytes()),
+            Author::Person => [name, subresource].iter().for_each(|text| id.write(text.as_bytes())),
+            Author::Kubernetes | Author::Revert => {}
+        }
+        let can_prune = matches!(author, Author::Program(_)) || (subresource.is_empty() && APPLIERS.contains(&name));
+        Self { author, id: id.finish(), can_prune }
+    }
+}
+
 /// The entries of one version that can show its author.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Managers {
     /// The time of the newest entry, as Unix time in seconds.
     time: i64,
-    /// The authors with that time.
-    newest: Vec<Author>,
-    scaler: Option<Author>,
+    /// The managers with that time.
+    newest: Vec<Manager>,
+    scaler: Option<Manager>,
+    /// The ids of all managers that can prune the object.
+    pub(super) pruners: Vec<u64>,
 }
 
 impl Managers {
-    pub(super) fn add(&mut self, manager: &str, time: Option<i64>, subresource: &str) {
-        match (subresource, time) {
-            ("scale", _) => self.scaler = Some(Author::of(manager)),
-            ("", Some(time)) if time >= self.time => {
+    pub(super) fn add(&mut self, name: &str, time: Option<i64>, subresource: &str) {
+        if subresource == "scale" {
+            self.scaler = Some(Manager::new(name, subresource));
+        } else if subresource.is_empty() {
+            let manager = Manager::new(name, subresource);
+            self.pruners.extend(manager.can_prune.then_some(manager.id));
+            if let Some(time) = time.filter(|time| *time >= self.time) {
                 self.newest.retain(|_| time == self.time);
-                self.newest.push(Author::of(manager));
+                self.newest.push(manager);
                 self.time = time;
             }
-            _ => {}
         }
     }
 
     /// Returns the last writer that has left a trace. Kubernetes often writes in the same second as its cause.
-    pub(super) fn last(&self) -> Author {
-        let causes = self.newest.iter().rfind(|author| **author != Author::Kubernetes);
+    pub(super) fn last(&self) -> Manager {
+        let causes = self.newest.iter().rfind(|manager| manager.author != Author::Kubernetes);
         causes.or(self.newest.last()).cloned().unwrap_or_default()
     }
 }
@@ -84,9 +116,9 @@ impl Managers {
 /// What a version shows about the author of the next one.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Trace {
-    managers: Managers,
+    pub(super) managers: Managers,
     /// The last writer that has left a trace.
-    pub(super) writer: Author,
+    pub(super) writer: Manager,
     /// The time of the recorder at that write, in milliseconds. It can be late.
     recorded: Option<u64>,
 }
@@ -96,11 +128,11 @@ impl Trace {
         Self { managers: managers.clone(), writer: managers.last(), recorded }
     }
 
-    /// Takes the trace of the version before, and returns the author of this one. Returns `None` without a trace.
-    pub(super) fn follow(&mut self, before: &Self, is_scaled: bool) -> Option<Author> {
+    /// Takes the trace of the version before, and returns the writer of this one. Returns `None` without a trace.
+    pub(super) fn follow(&mut self, before: &Self, is_scaled: bool) -> Option<Manager> {
         let (now, recorded) = (&self.managers, self.recorded);
         // The entries of one second are sorted by name, and not by their order.
-        let joined = now.newest.iter().find(|one| one.can_err() && !before.managers.newest.contains(one));
+        let joined = now.newest.iter().find(|new| new.author.can_err() && !before.managers.newest.contains(new));
         let mut is_traced = now.time > before.managers.time;
         if !is_traced {
             self.writer = joined.unwrap_or(&before.writer).clone();
@@ -108,7 +140,7 @@ impl Trace {
             let seconds = [Some(now.time.unsigned_abs()), before.recorded.map(|time| time / 1000)];
             let is_recent = |second: u64| recorded.is_some_and(|time| (time / 1000).abs_diff(second) <= ROUNDING);
             // A person's mistake must not pass for the work of Kubernetes just before it.
-            is_traced = self.writer.can_err() && seconds.into_iter().flatten().any(is_recent);
+            is_traced = self.writer.author.can_err() && seconds.into_iter().flatten().any(is_recent);
         }
         now.scaler.clone().filter(|_| is_scaled).or_else(|| is_traced.then(|| self.writer.clone()))
     }

@@ -47,6 +47,9 @@ const FOLLOWERS: [&str; 6] =
 /// The start of the status that Helm gives the Secret of a release before it deletes the objects.
 const UNINSTALL: &str = "uninstall";
 
+/// The start of the name of the Secret in which Helm stores a revision of a release.
+const RELEASE_SECRET: &str = "sh.helm.release.v1.";
+
 /// An item of `metadata.ownerReferences`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Owner<'a> {
@@ -148,6 +151,32 @@ pub(super) fn find_maker(key: &ObjectKey<'_>, object: &Value) -> Option<String> 
         _ => return find_omission(&key.full_resource(), key.kind.is_none(), object),
     };
     Some(reason.to_owned())
+}
+
+/// Returns whether a service account has more than Kubernetes gives to a new one.
+pub(super) fn has_settings(key: &ObjectKey<'_>, object: &Value) -> bool {
+    let fields = ["/imagePullSecrets", "/automountServiceAccountToken", "/metadata/labels", "/metadata/annotations"];
+    key.kind == Some("ServiceAccount") && fields.iter().any(|field| object.pointer(field).is_some())
+}
+
+/// Returns whether the objects of a resource are classes, such as those of priority or storage.
+pub(super) fn is_class(key: &ObjectKey<'_>) -> bool {
+    key.resource.ends_with("classes")
+}
+
+/// Returns whether a class applies to all new objects that name none.
+pub(super) fn is_default_class(key: &ObjectKey<'_>, object: &Value) -> bool {
+    let is_marked = || {
+        let mut notes = object.pointer("/metadata/annotations").and_then(Value::as_object).into_iter().flatten();
+        notes.any(|(name, value)| name.ends_with("/is-default-class") && value == "true")
+    };
+    is_class(key) && (object.get("globalDefault") == Some(&Value::Bool(true)) || is_marked())
+}
+
+/// Returns the name of the Helm release of which a Secret is a revision.
+pub(super) fn find_release<'a>(key: &ObjectKey<'a>) -> Option<&'a str> {
+    let rest = key.name.strip_prefix(RELEASE_SECRET).filter(|_| key.kind == Some("Secret"))?;
+    Some(rest.rsplit_once('.').map_or(rest, |(name, _)| name))
 }
 
 /// Returns whether [`find_maker`] or [`is_marked`] needs more than the owners and the `deletionTimestamp`.

@@ -55,7 +55,7 @@ pub struct Division {
     pub layout: Layout,
     /// Number of Events, renewed Leases and keys of the API server itself.
     pub routine: u64,
-    /// Number of keys that the span has both created and deleted, without the work of controllers.
+    /// Number of plain keys that the span has both created and deleted. Such objects are in `objects`, without values.
     pub short_lived: u64,
 }
 
@@ -115,10 +115,7 @@ impl Division {
         divider.add_contents(&mut candidates)?;
         divider.add_orphans(&mut candidates, changed)?;
         for (key, candidate) in candidates {
-            match divider.describe(key, candidate)? {
-                Some(Mishap { before: None, after: None, reason: None, .. }) => found.short_lived += 1,
-                mishap => found.objects.extend(mishap),
-            }
+            found.objects.extend(divider.describe(key, candidate)?);
         }
         Ok(found)
     }
@@ -129,7 +126,7 @@ impl Division {
         move |Change { kv, .. }| {
             let parts = layout.parse(kv.key).filter(|_| !layout.roots.is_empty()).zip(Form::of(kv.value));
             let found = parts.and_then(|(parts, form)| Metadata::read(kv.key, kv.value, &parts, form, &decoder));
-            found.is_none_or(|new| specs.insert(kv.key.to_vec(), new.spec).is_some_and(|old| old.differs(new.spec)))
+            found.is_none_or(|new| specs.insert(kv.key.to_vec(), new.spec).is_some_and(|old| old.differs(&new.spec)))
         }
     }
 }

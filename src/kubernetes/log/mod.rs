@@ -10,8 +10,10 @@
 //! | `roots` | tells the keys of Kubernetes from others |
 //! | `objects` | decides what each change of an object means |
 //! | `routine` | learns the normal work of programs |
-//! | `mistakes` | joins the other changes |
+//! | `mistakes` | collects the other changes in mistakes |
+//! | `joins` | joins the mistakes that are parts of one operation |
 
+mod joins;
 mod mistakes;
 mod objects;
 mod roots;
@@ -23,8 +25,8 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use serde::Serialize;
 
+use self::mistakes::Act;
 pub use self::mistakes::Mistake;
-use self::mistakes::{Act, Sort};
 use self::objects::{Meaning, Objects};
 use self::roots::Roots;
 use super::layout::cluster_root;
@@ -242,9 +244,7 @@ impl ObjectNamer {
                     Some(Teardown { has_start, is_cut, earlier, requested: revision, ..Teardown::default() });
                 let namespace = Some(key.name.to_owned());
                 self.subjects.push(Subject { namespace, teardown, ..self.subjects.get(resource)?.clone() });
-                let author = metadata.map(|metadata| metadata.managers.last()).unwrap_or_default();
-                let (tag, mistake) =
-                    (self.subjects.len() - 1, self.objects.mistakes.begin(act, Sort::Deleted, &author));
+                let (tag, mistake) = (self.subjects.len() - 1, self.objects.begin_teardown(change, act, metadata));
                 self.objects.mistakes.note(act.stamp, Some(act), true);
                 if let Some(mistake) = mistake {
                     self.objects.mistakes.add_teardown(mistake, act, tag);
@@ -284,6 +284,7 @@ impl Namer for ObjectNamer {
             (self.phases, self.terminating, self.series) = Default::default();
             self.objects.begin_history();
         }
+        self.objects.routine.end = change.stamp;
         let whole = change.kv.key;
         if self.roots.is_internal(whole) {
             return Some(self.set_label(Kind::Routine, b"", 0, INTERNAL, &Meaning::default()));
@@ -363,9 +364,11 @@ impl Namer for ObjectNamer {
     fn finish(&mut self, limit: usize) -> Vec<(Stamp, Stamp, Vec<KeyHash>)> {
         let inside =
             |tag: &usize| self.subjects.get(*tag).and_then(|one| one.teardown).map_or(0, |one| one.objects + 1);
-        self.objects
-            .mistakes
-            .finish(limit, |one| one.counts.values().sum::<u64>() + one.teardowns.iter().map(inside).sum::<u64>());
+        let size = |mistake: &Mistake| {
+            let counts = mistake.counts.values().chain(mistake.dropped_counts.values());
+            counts.sum::<u64>() + mistake.teardowns.iter().map(inside).sum::<u64>()
+        };
+        self.objects.mistakes.finish(limit, self.objects.only_deleted, size);
         self.mistakes().0.iter().map(|one| (one.first, one.last, one.written.clone())).collect()
     }
 

@@ -1,11 +1,12 @@
 //! Reads the JSON of a custom resource in one pass, without its status and the fields of its managers.
 
 use std::fmt;
-use std::hash::{DefaultHasher, Hash, Hasher};
 
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
+
+use super::content::Content;
 
 #[derive(Default, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -39,30 +40,30 @@ struct Status {
     finished_at: Value,
 }
 
-/// Returns the outline of an object, and the hash of its content. Returns `None` for an unusual form.
-pub(super) fn outline(value: &[u8]) -> Option<(Value, u64)> {
+/// Returns the outline of an object, and its content. Returns `None` for an unusual form.
+pub(super) fn outline(value: &[u8]) -> Option<(Value, Content)> {
     serde_json::Deserializer::from_slice(value).deserialize_map(Outline).ok()
 }
 
 struct Outline;
 
 impl<'de> Visitor<'de> for Outline {
-    type Value = (Value, u64);
+    type Value = (Value, Content);
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("an object")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let (mut metadata, mut status, mut content) = (Meta::default(), None::<Status>, DefaultHasher::new());
+        let (mut metadata, mut status, mut content) = (Meta::default(), None::<Status>, Content::default());
         while let Some(name) = map.next_key::<&str>()? {
             match name {
                 "metadata" => metadata = map.next_value()?,
                 "status" => status = map.next_value()?,
-                "apiVersion" | "kind" => drop(map.next_value::<IgnoredAny>()?),
-                _ => (name, map.next_value::<Value>()?).hash(&mut content),
+                "kind" => drop(map.next_value::<IgnoredAny>()?),
+                _ => content.add(name, &map.next_value()?),
             }
         }
-        Ok((json!({"metadata": metadata, "status": status}), content.finish()))
+        Ok((json!({"metadata": metadata, "status": status}), content))
     }
 }

@@ -1,5 +1,6 @@
 //! Reads the little that a scan of changes needs from a stored object. Decoding a million objects would take a minute.
 
+mod content;
 mod json;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -7,6 +8,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use chrono::DateTime;
 use serde_json::Value;
 
+use self::content::{Content, Shape};
 use super::authors::Managers;
 use super::lifecycle::{self, Owner};
 use super::{Decoder, Form, ObjectKey};
@@ -50,6 +52,9 @@ const WITH_STATUS: [&str; 8] = [
 const BOOKKEEPING: [&str; 4] =
     ["deployment.kubernetes.io/", "deprecated.daemonset.", "autoscaling.alpha.", "control-plane.alpha."];
 
+/// The annotation that names the Helm release of an object.
+const RELEASE: &[u8] = b"meta.helm.sh/release-name";
+
 /// Hashes of what is not the status of an object.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Spec {
@@ -57,15 +62,25 @@ pub(super) struct Spec {
     generation: u64,
     /// Without the subresource `status`, each new status raises the generation.
     content: u64,
+    shape: Shape,
+    /// True for a class that applies to all new objects which name none.
+    pub(super) is_default_class: bool,
     /// The first field of a spec, which is `replicas` wherever the subresource `scale` exists.
     pub(super) replicas: i64,
 }
 
 impl Spec {
     /// Returns whether more than the status has changed. A new default changes the content, but no generation.
-    pub(super) fn differs(self, other: Self) -> bool {
-        let has_new_generation = self.generation == 0 || self.generation != other.generation;
-        self.labels != other.labels || (has_new_generation && self.content != other.content)
+    pub(super) fn differs(&self, later: &Self) -> bool {
+        let has_new_generation = self.generation == 0 || self.generation != later.generation;
+        (self.labels, self.is_default_class) != (later.labels, later.is_default_class)
+            || (has_new_generation && self.content != later.content)
+            || self.is_pruned_in(later)
+    }
+
+    /// Returns whether a field is lost without a new generation. Any write drops the fields that a schema has lost.
+    pub(super) fn is_pruned_in(&self, later: &Self) -> bool {
+        self.generation > 0 && self.generation == later.generation && self.shape.has_more_than(&later.shape)
     }
 }
 
@@ -82,6 +97,10 @@ pub(super) struct Metadata {
     pub(super) created_at: Option<i64>,
     pub(super) spec: Spec,
     pub(super) managers: Managers,
+    /// Hashes of what the objects of one deployment have in common: the name of their release, or else their labels.
+    pub(super) marks: Vec<u64>,
+    /// True for the Secret of a Helm revision that is still being deployed.
+    pub(super) is_pending: bool,
 }
 
 impl Metadata {
@@ -89,9 +108,10 @@ impl Metadata {
     pub(super) fn read(key: &[u8], value: &[u8], parts: &ObjectKey<'_>, form: Form, decoder: &Decoder) -> Option<Self> {
         let decode = |managed_fields| {
             let object = decoder.decode_parts(key, value, 0, managed_fields).ok()?.value;
-            Some(Self::from_object(&object, hash(content(&object)), parts))
+            Some(Self::from_object(&object, &Content::of(&object), parts))
         };
         match form {
+            _ if lifecycle::is_class(parts) => decode(true),
             Form::Protobuf => match Self::from_protobuf(value, parts)? {
                 found if found.is_derived || !lifecycle::needs_content(parts, |text| contains(value, text)) => {
                     Some(found)
@@ -103,7 +123,7 @@ impl Metadata {
                 }),
             },
             Form::Json if parts.kind.is_none() => json::outline(value)
-                .map(|(object, content)| Self::from_object(&object, content, parts))
+                .map(|(object, content)| Self::from_object(&object, &content, parts))
                 .or_else(|| decode(true)),
             _ => decode(true),
         }
@@ -142,12 +162,17 @@ impl Metadata {
         }
         let content = if generation == 0 && !found.is_derived { hash_content(object, parts) } else { generation };
         let replicas = bytes(object, SPEC).and_then(|spec| number(spec, REPLICAS)).unwrap_or_default();
-        let spec = Spec { labels: labels.finish(), generation, content, replicas };
+        let spec = Spec { labels: labels.finish(), generation, content, replicas, ..Spec::default() };
+        if !found.is_derived {
+            let metadata = bytes(object, METADATA)?;
+            found.marks = list_marks(parts, pairs(metadata, LABELS), pairs(metadata, ANNOTATIONS));
+            found.is_pending = is_pending(parts, pairs(metadata, LABELS));
+        }
         let requested_at = found.requested_at.map(|time| time.saturating_sub(grace));
         Some(Self { is_marked: requested_at.is_some(), requested_at, spec, ..found })
     }
 
-    fn from_object(object: &Value, content: u64, parts: &ObjectKey<'_>) -> Self {
+    fn from_object(object: &Value, content: &Content, parts: &ObjectKey<'_>) -> Self {
         let field = |name| object.get("metadata")?.get(name).filter(|value| !value.is_null());
         let time = |value: Option<&Value>| Some(DateTime::parse_from_rfc3339(value?.as_str()?).ok()?.timestamp());
         let grace = field("deletionGracePeriodSeconds").and_then(Value::as_i64).unwrap_or_default();
@@ -158,18 +183,26 @@ impl Metadata {
             let text = |name| entry.get(name).and_then(Value::as_str).unwrap_or_default();
             managers.add(text("manager"), time(entry.get("time")), text("subresource"));
         }
+        let pairs = |name| {
+            let pairs = field(name).and_then(Value::as_object).into_iter().flatten();
+            pairs.map(|(name, value)| (name.as_bytes(), value.as_str().unwrap_or_default().as_bytes()))
+        };
         Self {
             is_marked: lifecycle::is_marked(object),
             requested_at: time(field("deletionTimestamp")).map(|time| time.saturating_sub(grace)),
-            is_derived: lifecycle::find_maker(parts, object).is_some(),
+            is_derived: lifecycle::find_maker(parts, object).is_some() && !lifecycle::has_settings(parts, object),
             created_at: time(field("creationTimestamp")),
             spec: Spec {
                 labels: hash((field("labels"), notes)),
                 generation: field("generation").and_then(Value::as_u64).unwrap_or_default(),
-                content,
+                content: content.hash(),
+                shape: content.shape,
+                is_default_class: lifecycle::is_default_class(parts, object),
                 replicas: object.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or_default(),
             },
             managers,
+            marks: list_marks(parts, pairs("labels"), pairs("annotations")),
+            is_pending: is_pending(parts, pairs("labels")),
         }
     }
 }
@@ -191,6 +224,7 @@ fn hash_content(object: &[u8], parts: &ObjectKey<'_>) -> u64 {
                 }
             }
             FieldValue::Bytes(bytes) => bytes.hash(&mut hasher),
+            FieldValue::Varint(value) => (number, value).hash(&mut hasher),
             _ => {}
         }
     }
@@ -205,9 +239,28 @@ fn read_owner<'a>(owner: &'a [u8], parts: &ObjectKey<'_>) -> Option<Owner<'a>> {
         .filter(|owner| owner.recreates(&parts.full_resource(), parts.name, parts.kind.is_none()))
 }
 
-fn content(object: &Value) -> Vec<(&String, &Value)> {
-    let fields = object.as_object().into_iter().flatten();
-    fields.filter(|(name, _)| !matches!(name.as_str(), "apiVersion" | "metadata" | "status")).collect()
+/// Returns [`Metadata::marks`]. The labels of a chart are often the same in all its releases.
+fn list_marks<'a>(
+    parts: &ObjectKey<'_>,
+    labels: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+    mut annotations: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+) -> Vec<u64> {
+    let stored = lifecycle::find_release(parts).map(|name| hash(name.as_bytes()));
+    let release = stored.or_else(|| annotations.find(|(name, _)| *name == RELEASE).map(|(_, name)| hash(name)));
+    release.map_or_else(|| labels.map(hash).collect(), |release| vec![release])
+}
+
+fn is_pending<'a>(parts: &ObjectKey<'_>, mut labels: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> bool {
+    lifecycle::find_release(parts).is_some()
+        && labels.any(|(name, value)| name == b"status" && value.starts_with(b"pending-"))
+}
+
+/// Returns the names and the values of a map in a message.
+fn pairs(message: &[u8], wanted: u32) -> impl Iterator<Item = (&[u8], &[u8])> {
+    parse_fields(message).map_while(Result::ok).filter_map(move |field| match field {
+        (number, FieldValue::Bytes(pair)) if number == wanted => bytes(pair, 1).zip(bytes(pair, 2)),
+        _ => None,
+    })
 }
 
 fn is_bookkeeping(annotation: &[u8]) -> bool {

@@ -148,7 +148,7 @@ def _find_last_undo(found: list[FoundGroup], groups: tuple[ChangeGroup, ...], mi
         one.revert
         for one in mistakes
         if one._arguments
-        and one._arguments["deleted"]
+        and (one._arguments["deleted"] or (one.deleted and (one.changed or one.manager)))
         and one.first_revision <= last.last_revision <= one.last_revision
     ]
     return f"{whole[-1]} --yes" if whole and whole[-1] else last.undo

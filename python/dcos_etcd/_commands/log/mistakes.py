@@ -67,9 +67,9 @@ def _of_keys(found: FoundGroup, group: ChangeGroup, groups: list[FoundGroup], re
 def _of_objects(found: FoundMistake, subjects: list[Subject], request: Request) -> Mistake:
     mistake = found["objects"]
     teardowns = [(subjects[tag], teardown) for tag in mistake["teardowns"] if (teardown := subjects[tag]["teardown"])]
-    count = sum(mistake["counts"].values()) + sum(
-        teardown["objects"] + teardown["is_finished"] for _, teardown in teardowns
-    )
+    counts = {"deleted": 0, "changed": 0, mistake["sort"]: sum(mistake["counts"].values())}
+    counts["deleted"] += sum(mistake["dropped_counts"].values())
+    counts["deleted"] += sum(teardown["objects"] + teardown["is_finished"] for _, teardown in teardowns)
     sort, namespaces, narrowed = mistake["sort"], mistake["namespaces"], _narrow(mistake, subjects)
     arguments = request.choose(
         found["first_revision"],
@@ -87,7 +87,7 @@ def _of_objects(found: FoundMistake, subjects: list[Subject], request: Request) 
         arguments,
         request,
         summary=escape_line("; ".join(_summarize(mistake, teardowns, subjects))),
-        **{"deleted": 0, "changed": 0, sort: count},
+        **counts,
         manager=None if sort == "deleted" else mistake["author"],
         note=escape_line("; ".join(notes)) or None,
     )
@@ -111,7 +111,7 @@ def _narrow(mistake: MistakeObjects, subjects: list[Subject]) -> dict[str, Any] 
     if not mistake["crowd"]:
         return {}
     names = sorted({*mistake["names"], *mistake["pending"], *mistake["extras"]}, key=str)
-    tags = {*mistake["counts"], *(tag for tag, _, _ in names)}
+    tags = {*mistake["counts"], *mistake["dropped_counts"], *(tag for tag, _, _ in names)}
     has_content = any(subjects[tag]["kind"] in ("Namespace", "CustomResourceDefinition") for tag in tags)
     if len(names) > _MAX_OBJECTS and not has_content and tags.isdisjoint(mistake["crowd"]):
         return {"kind": ",".join(sorted(objects.name_resource(subjects[tag]) for tag in tags))}
@@ -122,25 +122,39 @@ def _narrow(mistake: MistakeObjects, subjects: list[Subject]) -> dict[str, Any] 
 def _summarize(
     mistake: MistakeObjects, teardowns: list[tuple[Subject, Teardown]], subjects: list[Subject]
 ) -> Iterator[str]:
+    deleted = "deleted and created again" if mistake["is_replacement"] else "deleted"
+    by_author = f" by {mistake['author']}" if mistake["author"] else ""
+    names = mistake["changed"] if mistake["dropped"] else mistake["names"]
+    if mistake["sort"] != "deleted":
+        yield from _list_objects(mistake["counts"], names, f"{mistake['sort']}{by_author}", mistake, subjects)
     if len(teardowns) == 1:
         yield objects.summarize_teardown(*teardowns[0])
     elif teardowns:
         inside = format_large_count(sum(teardown["objects"] for _, teardown in teardowns), "object")
-        names = list_some([subject["namespace"] or "" for subject, _ in teardowns], _MAX_LISTED)
-        yield f"{len(teardowns):,} namespaces deleted with {inside}: {names}"
-    counts = sorted(mistake["counts"].items(), key=lambda item: -item[1])
-    verb: str = "deleted and created again" if mistake["is_replacement"] else mistake["sort"]
-    verb += f" by {mistake['author']}" * bool(mistake["author"] and mistake["sort"] != "deleted")
-    if 0 < sum(mistake["counts"].values()) <= _MAX_NAMED:
-        yield f"{', '.join(sorted(_name(one, subjects) for one in mistake['names']))} {verb}"
+        listed = list_some([subject["namespace"] or "" for subject, _ in teardowns], _MAX_LISTED)
+        yield f"{len(teardowns):,} namespaces deleted with {inside}: {listed}"
+    if mistake["sort"] == "deleted":
+        yield from _list_objects(mistake["counts"], names, deleted, mistake, subjects)
+    else:
+        verb = deleted if mistake["counts"] else f"{deleted}{by_author}"
+        yield from _list_objects(mistake["dropped_counts"], mistake["dropped"], verb, mistake, subjects)
+    if pending := sorted(_name(one, subjects) for one in mistake["pending"]):
+        yield f"still being deleted: {list_some(pending, _MAX_LISTED)}"
+
+
+def _list_objects(
+    by_tag: dict[int, int], names: list[ObjectName], verb: str, mistake: MistakeObjects, subjects: list[Subject]
+) -> Iterator[str]:
+    """Yield the names of a few objects, or the numbers of many, with what has happened to them."""
+    counts = sorted(by_tag.items(), key=lambda item: -item[1])
+    if 0 < sum(by_tag.values()) <= _MAX_NAMED:
+        yield f"{', '.join(sorted(_name(name, subjects) for name in names))} {verb}"
     elif counts:
         kinds = [objects.count_objects(subjects[tag], count) for tag, count in counts[:_MAX_LISTED]]
         others = sum(count for _, count in counts[_MAX_LISTED:])
         named = [one for one in mistake["namespaces"] if one]
         place = f" in {named[0]}" if len(named) == 1 else f" in {len(named):,} namespaces" * bool(named)
         yield f"{', '.join(kinds)}{f' and {others:,} other objects' * bool(others)} {verb}{place}"
-    if pending := sorted(_name(one, subjects) for one in mistake["pending"]):
-        yield f"still being deleted: {list_some(pending, _MAX_LISTED)}"
 
 
 def _warn(

@@ -37,6 +37,7 @@ class Casebook:
         cases: The objects that must be compared with the live cluster.
         settled: The steps of the others.
         dependents: Those of the others that were deleted, and are left to a controller.
+        short_lived: The number of chosen objects that the span has both created and deleted.
         namespaces: Those of all objects of the span, even if they are not chosen.
     """
 
@@ -52,12 +53,16 @@ class Casebook:
         self.cases: list[Case] = []
         self.settled: list[RevertStep] = []
         self.dependents: list[Case] = []
+        self.short_lived = 0
         found = list(filter(None, map(self._build, filter(None, map(span.object, range(properties["objects"]))))))
-        self.namespaces = {case.home for case in found if case.home}
+        self.namespaces = {case.home for case in found if case.home and not case.is_short_lived}
         choice = Choice(request, self.store, found)
         for case in choice.choose():
             is_wanted = case.reason == _core.FINISHED and case.old is not None and choice.is_named(case)
-            self._add(replace(case, reason=None) if is_wanted else case)
+            if case.is_short_lived:
+                self.short_lived += 1
+            else:
+                self._add(replace(case, reason=None) if is_wanted else case)
 
     def _build(self, found: dict[str, Any]) -> Case | None:
         parts = found["parts"]

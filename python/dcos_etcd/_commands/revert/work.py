@@ -53,6 +53,7 @@ class Work:
     steps: list[RevertStep] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     routine: int = 0
+    short_lived: int = 0
     keys: KeyPlan | None = None
     book: Casebook | None = None
     objects: dict[Case, RevertStep] = field(default_factory=dict)
@@ -89,8 +90,11 @@ class Work:
                 f"the span has {format_large_count(found['reverted'], 'write')} of an earlier revert, which are left "
                 "out"
             )
-        if found["short_lived"]:
-            self.warnings.append(_describe_short_lived(found["short_lived"]))
+        self.short_lived = (0 if is_only_objects else found["short_lived"]) + (
+            self.book.short_lived if self.book else 0
+        )
+        if self.short_lived:
+            self.warnings.append(_describe_short_lived(self.short_lived))
         self.routine = 0 if is_only_objects else found["routine"]
 
     def _plan_objects(self, connect: Callable[[], Api], caller: Caller) -> None:
@@ -115,7 +119,7 @@ class Work:
         others = sorted(self.book.namespaces) if self.book and self.request.namespaces else []
         way = f"their objects are in: {list_some(others)}" if others else "'log' shows what they have changed"
         way = "the writes of an earlier revert are left out" if found["reverted"] else way
-        way = _describe_short_lived(found["short_lived"]) if found["short_lived"] else way
+        way = _describe_short_lived(self.short_lived) if self.short_lived else way
         raise ObjectNotFoundError(
             f"the revisions {found['first']}-{found['last']} have no change to undo that matches these arguments; {way}"
         )

@@ -3,16 +3,19 @@
 //! The changes of one author in one namespace are one mistake if their pauses are short. So are the deletions in a
 //! namespace, which show no author. What an announced deletion removes later still belongs to it.
 //!
-//! One command can hit many namespaces. So the mistakes of one author are joined if they follow each other, and reach
-//! three namespaces or an object of the whole cluster. For a deletion, the last writer of its first object counts.
+//! `links` finds the deletions that belong to changes, and `joins` puts all parts of an operation together.
+
+mod links;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use hashbrown::{HashMap, HashSet};
 use serde::Serialize;
 
-use super::MAX_ENTRIES;
-use crate::commands::log::{DELETION_PAUSE, Stamp};
+pub(super) use self::links::Origin;
+use super::{MAX_ENTRIES, joins};
+use crate::commands::log::{DELETION_PAUSE, Stamp, WRITE_PAUSE};
+use crate::kubernetes::authors::Manager;
 use crate::kubernetes::layout::cluster_root;
 use crate::kubernetes::metadata::hash;
 use crate::kubernetes::{Author, ObjectKey};
@@ -24,11 +27,8 @@ const MAX_NAMES: usize = 1000;
 /// Number of writes that are remembered. After them, each mistake counts as crowded.
 const MAX_WRITES: usize = 1_000_000;
 
-/// Number of namespaces from which the mistakes of one author are joined.
-const SWEEP: usize = 3;
-
 /// Number of the last mistakes among which the cause of a late change is searched.
-const MAX_CAUSES: usize = 100;
+pub(super) const MAX_CAUSES: usize = 100;
 
 /// An object: the tag of its resource, its namespace, and its name.
 type Name = (usize, Option<String>, String);
@@ -37,7 +37,7 @@ type Name = (usize, Option<String>, String);
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Sort {
-    /// It has changed objects.
+    /// It has changed objects, and may have deleted others.
     #[default]
     Changed,
     /// It has created objects that restrict others.
@@ -64,8 +64,14 @@ pub struct Mistake {
     pub last: Stamp,
     /// Numbers of its objects, by the tag of their resource. Those in `teardowns` are left out.
     pub counts: BTreeMap<usize, u64>,
-    /// The first of these objects.
+    /// The first of these objects, and those in `dropped`.
     pub names: BTreeSet<Name>,
+    /// Those of `names` that it has changed, if it has deleted objects too.
+    pub changed: BTreeSet<Name>,
+    /// Numbers of the objects that were deleted along with its changes.
+    pub dropped_counts: BTreeMap<usize, u64>,
+    /// The first of these objects.
+    pub dropped: BTreeSet<Name>,
     /// The first of the other objects that `revert` needs, such as those that were created along with a change.
     pub extras: BTreeSet<Name>,
     /// The namespaces of all objects. `None` stands for the whole cluster.
@@ -102,9 +108,40 @@ pub struct Mistake {
     /// A pause counts from here.
     #[serde(skip)]
     active: Stamp,
+    /// The last change that has begun something. The end of an announced deletion can be much later.
+    #[serde(skip)]
+    begun: Stamp,
+    #[serde(skip)]
+    pub(super) ties: Ties,
+}
+
+/// What shows that mistakes are parts of one operation.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Ties {
+    /// The positions of its parts in the scan.
+    pub(super) parts: Vec<usize>,
+    /// The position of the first of the changes that one author has made in its namespace without a pause.
+    pub(super) series: usize,
+    /// The id of the manager that has made its changes. For kubectl, this is the command.
+    pub(super) manager: u64,
+    /// The ids of the managers that can prune all its objects.
+    pub(super) pruners: Vec<u64>,
+    /// The marks that all its objects have.
+    pub(super) marks: Vec<u64>,
+    /// For a deletion, the position of the changes that it belongs to.
+    pub(super) operation: Option<usize>,
+    /// True if it has only what that operation has pruned.
+    pub(super) is_pruning: bool,
+    /// True if a deletion belongs to it.
+    pub(super) has_deletion: bool,
 }
 
 impl Mistake {
+    /// Returns whether another mistake begins without a pause after this one.
+    pub(super) fn is_near(&self, later: &Self) -> bool {
+        self.is_open(later.first, later.is_wanted)
+    }
+
     fn is_open(&self, stamp: Stamp, is_wanted: bool) -> bool {
         // The start of the window is how a user parts two mistakes.
         (self.active.history, self.is_wanted) == (stamp.history, is_wanted)
@@ -119,11 +156,38 @@ impl Mistake {
         self.is_named &= has_room;
     }
 
-    fn merge(mut self, other: Self) -> Self {
+    /// Adds the deletions that belong to these changes.
+    pub(super) fn absorb(mut self, mut deletion: Self) -> Self {
+        // A longer range would include later changes, and `revert` follows a deletion to its end anyway.
+        if DELETION_PAUSE.is_between(deletion.begun, deletion.last) {
+            deletion.last = deletion.begun;
+        }
+        for (tag, count) in std::mem::take(&mut deletion.counts) {
+            *self.dropped_counts.entry(tag).or_default() += count;
+        }
+        if self.dropped.is_empty() {
+            self.changed.clone_from(&self.names);
+        }
+        self.dropped.extend(deletion.names.iter().cloned());
+        self.names.append(&mut deletion.names);
+        self.merge(deletion)
+    }
+
+    pub(super) fn merge(mut self, other: Self) -> Self {
         let later = |a: Stamp, b: Stamp| if b.revision > a.revision { b } else { a };
         (self.last, self.active) = (later(self.last, other.last), later(self.active, other.active));
+        self.begun = later(self.begun, other.begun);
+        if other.first.revision < self.first.revision {
+            self.first = other.first;
+        }
+        self.ties.parts.extend(other.ties.parts);
+        self.ties.operation = self.ties.operation.or(other.ties.operation);
+        self.ties.has_deletion |= other.ties.has_deletion;
         for (tag, count) in other.counts {
             *self.counts.entry(tag).or_default() += count;
+        }
+        for (tag, ..) in self.names.intersection(&other.names) {
+            self.counts.entry(*tag).and_modify(|count| *count = count.saturating_sub(1));
         }
         self.names.extend(other.names);
         self.extras.extend(other.extras);
@@ -162,8 +226,9 @@ impl Act<'_> {
         (self.key.kind == Some("Namespace")).then_some(self.key.name).or(self.key.namespace)
     }
 
-    fn place(&self, sort: Sort, author: &Author) -> u64 {
-        hash((cluster_root(self.key.root), self.home(), sort, (sort != Sort::Deleted).then_some(author)))
+    /// A deletion has an author only as a part of a deployment.
+    fn place(&self, sort: Sort, author: Option<&Author>) -> u64 {
+        hash((cluster_root(self.key.root), self.home(), sort, author))
     }
 }
 
@@ -183,13 +248,17 @@ pub(super) struct Mistakes {
     all: Vec<Mistake>,
     /// The position of the last mistake, by [`Act::place`].
     last: HashMap<u64, usize>,
+    /// The positions of the open changes of each manager that can prune, by its id.
+    deployments: HashMap<u64, Vec<usize>>,
+    /// The positions of the upgrades that Helm has not finished, by the hash of their namespace and their marks.
+    upgrades: HashMap<u64, usize>,
     writes: Vec<Write>,
     /// Number of mistakes that are not in `all`.
     hidden: u64,
 }
 
 impl Mistakes {
-    fn find_open(&self, act: &Act<'_>, sort: Sort, author: &Author) -> Option<usize> {
+    fn find_open(&self, act: &Act<'_>, sort: Sort, author: Option<&Author>) -> Option<usize> {
         let position = *self.last.get(&act.place(sort, author))?;
         self.all.get(position)?.is_open(act.stamp, act.is_wanted).then_some(position)
     }
@@ -202,54 +271,136 @@ impl Mistakes {
         }
     }
 
-    /// Adds a change, or the start of a deletion, and returns the position of its mistake.
-    pub(super) fn begin(&mut self, act: &Act<'_>, sort: Sort, author: &Author) -> Option<usize> {
-        let position = match self.find_open(act, sort, author) {
-            Some(position) => position,
-            None if self.all.len() >= MAX_ENTRIES => {
-                self.hidden += 1;
-                return None;
-            }
-            None => {
-                let earlier = self.last.insert(act.place(sort, author), self.all.len());
-                earlier.and_then(|earlier| self.all.get_mut(earlier)).into_iter().for_each(|one| one.is_closed = true);
-                let (root, author) = (cluster_root(act.key.root).into_owned(), author.clone());
-                let (first, is_wanted) = (act.stamp, act.is_wanted);
-                self.all.push(Mistake { root, sort, author, first, is_wanted, is_named: true, ..Mistake::default() });
-                self.all.len() - 1
-            }
-        };
+    /// Starts a mistake at a place, and returns its position.
+    fn push(&mut self, act: &Act<'_>, place: u64, sort: Sort, author: &Author, ties: Ties) -> Option<usize> {
+        let position = self.all.len();
+        if position >= MAX_ENTRIES {
+            self.hidden += 1;
+            return None;
+        }
+        if let Some(earlier) = self.last.insert(place, position).and_then(|earlier| self.all.get_mut(earlier)) {
+            earlier.is_closed = true;
+        }
+        self.all.push(Mistake {
+            root: cluster_root(act.key.root).into_owned(),
+            sort,
+            author: author.clone(),
+            first: act.stamp,
+            is_wanted: act.is_wanted,
+            is_named: true,
+            ties: Ties { parts: vec![position], ..ties },
+            ..Mistake::default()
+        });
+        Some(position)
+    }
+
+    /// Lets a mistake reach up to a change.
+    fn advance(&mut self, position: usize, act: &Act<'_>) -> Option<&mut Mistake> {
         let mistake = self.all.get_mut(position)?;
-        (mistake.last, mistake.active) = (act.stamp, act.stamp);
+        (mistake.last, mistake.begun) = (act.stamp, act.stamp);
         mistake.is_listed |= act.is_listed;
         mistake.namespaces.insert(act.home().map(str::to_owned));
+        Some(mistake)
+    }
+
+    /// Adds a creation that restricts other objects, and returns the position of its mistake.
+    pub(super) fn begin_creation(&mut self, act: &Act<'_>, author: &Author) -> Option<usize> {
+        let (sort, place) = (Sort::Created, act.place(Sort::Created, Some(author)));
+        let open = self.find_open(act, sort, Some(author));
+        let position = open.or_else(|| self.push(act, place, sort, author, Ties::default()))?;
+        self.advance(position, act)?.active = act.stamp;
+        Some(position)
+    }
+
+    /// Adds a change, and returns the position of its mistake. Each command of kubectl begins a part of its own.
+    pub(super) fn begin_change(&mut self, act: &Act<'_>, writer: &Manager, marks: &[u64]) -> Option<usize> {
+        let (sort, author) = (Sort::Changed, &writer.author);
+        let open = self.find_open(act, sort, Some(author)).and_then(|open| Some((open, &self.all.get(open)?.ties)));
+        let position = match open {
+            Some((position, ties)) if ties.manager == writer.id => position,
+            _ => {
+                let series = open.map_or(self.all.len(), |(_, ties)| ties.series);
+                let pruners = Vec::from_iter(writer.can_prune.then_some(writer.id));
+                let ties = Ties { series, manager: writer.id, pruners, marks: marks.to_vec(), ..Ties::default() };
+                let position = self.push(act, act.place(sort, Some(author)), sort, author, ties)?;
+                if writer.can_prune {
+                    self.add_deployment(position, act, writer.id);
+                }
+                position
+            }
+        };
+        let mistake = self.advance(position, act)?;
+        mistake.active = act.stamp;
+        mistake.ties.marks.retain(|mark| marks.contains(mark));
+        Some(position)
+    }
+
+    /// Adds the start of a deletion, and returns the position of its mistake.
+    pub(super) fn begin_deletion(&mut self, act: &Act<'_>, origin: &Origin<'_>) -> Option<usize> {
+        let deployment = self.find_deployment(act, origin);
+        let (operation, author) = deployment.map(|(position, changes)| (position, changes.author.clone())).unzip();
+        let is_same = |open: &usize| {
+            operation.is_none() || self.all.get(*open).is_some_and(|open| open.ties.operation == operation)
+        };
+        let position = self.find_open(act, Sort::Deleted, author.as_ref()).filter(is_same).or_else(|| {
+            let (pruners, marks) = (origin.pruners.to_vec(), origin.marks.to_vec());
+            let ties = Ties { pruners, marks, is_pruning: operation.is_some(), ..Ties::default() };
+            self.push(act, act.place(Sort::Deleted, author.as_ref()), Sort::Deleted, &origin.writer.author, ties)
+        })?;
+        let mistake = self.advance(position, act)?;
+        mistake.active = act.stamp;
+        mistake.ties.pruners.retain(|id| origin.pruners.contains(id));
+        mistake.ties.marks.retain(|mark| origin.marks.contains(mark));
+        if let Some(operation) = operation {
+            self.link(position, operation);
+            self.all.get_mut(operation)?.active = act.stamp;
+        }
         Some(position)
     }
 
     /// Begins the changes of an upgrade with the Secret of its revision.
-    pub(super) fn begin_release(&mut self, act: &Act<'_>, author: &Author) {
-        if let Some(mistake) = self.begin(act, Sort::Changed, author).and_then(|position| self.all.get_mut(position)) {
+    pub(super) fn begin_release(&mut self, act: &Act<'_>, writer: &Manager, marks: &[u64]) {
+        let Some(position) = self.begin_change(act, writer, marks) else { return };
+        if let Some(mistake) = self.all.get_mut(position) {
             mistake.is_release = true;
             mistake.list(act, |one| &mut one.extras);
         }
+        self.link_pruned(position, act);
     }
 
     /// Lets the open changes of an author include the creation of an object.
     pub(super) fn extend(&mut self, act: &Act<'_>, author: &Author) {
-        if let Some(mistake) = self.find_open(act, Sort::Changed, author).and_then(|found| self.all.get_mut(found)) {
+        let open = self.find_open(act, Sort::Changed, Some(author));
+        if let Some(mistake) = open.and_then(|position| self.all.get_mut(position)) {
             mistake.last = act.stamp;
             mistake.list(act, |one| &mut one.extras);
         }
     }
 
     /// Lets an open deletion include the creation of an object that it has deleted. Returns whether there is one.
-    pub(super) fn replace(&mut self, act: &Act<'_>) -> bool {
-        let open = self.find_open(act, Sort::Deleted, &Author::Person).and_then(|position| self.all.get_mut(position));
-        let Some(mistake) = open.filter(|one| one.teardowns.is_empty() && one.keys.contains(&act.id)) else {
+    pub(super) fn replace(&mut self, act: &Act<'_>, author: &Author) -> bool {
+        let has_object = |open: &usize| {
+            self.all.get(*open).is_some_and(|open| open.teardowns.is_empty() && open.keys.contains(&act.id))
+        };
+        let mut open = [None, Some(author)].into_iter().filter_map(|author| self.find_open(act, Sort::Deleted, author));
+        let Some(mistake) = open.find(has_object).and_then(|position| self.all.get_mut(position)) else {
             return false;
         };
-        (mistake.last, mistake.is_replacement) = (act.stamp, true);
+        (mistake.last, mistake.begun, mistake.is_replacement) = (act.stamp, act.stamp, true);
         true
+    }
+
+    pub(super) fn is_by(&self, position: usize, author: &Author) -> bool {
+        self.all.get(position).is_some_and(|mistake| mistake.author == *author)
+    }
+
+    /// Lets a mistake reach up to a change that continues it after a pause. Returns false if the pause is too long.
+    pub(super) fn prolong(&mut self, position: usize, act: &Act<'_>) -> bool {
+        let is_recent = self.all.get(position).is_some_and(|mistake| {
+            (mistake.last.history, mistake.is_wanted) == (act.stamp.history, act.is_wanted)
+                && !WRITE_PAUSE.is_between(mistake.last, act.stamp)
+        });
+        is_recent && self.advance(position, act).is_some()
     }
 
     /// Lets the last changes in a namespace include a late result of them.
@@ -268,9 +419,8 @@ impl Mistakes {
 
     /// Adds a change to the open mistake of its author, and returns its position. It does not keep the mistake open.
     pub(super) fn join(&mut self, act: &Act<'_>, author: &Author) -> Option<usize> {
-        let active = self.all.get(self.find_open(act, Sort::Changed, author)?)?.active;
-        let position = self.begin(act, Sort::Changed, author)?;
-        self.all.get_mut(position)?.active = active;
+        let position = self.find_open(act, Sort::Changed, Some(author))?;
+        self.advance(position, act)?;
         Some(position)
     }
 
@@ -311,10 +461,14 @@ impl Mistakes {
     }
 
     /// Keeps the listed mistakes. Above `limit`, the newest ones and the largest one of each sort stay.
-    pub(super) fn finish(&mut self, limit: usize, size: impl Fn(&Mistake) -> u64) {
-        self.all.retain(|one| size(one) > 0 || !one.pending.is_empty());
-        self.join_sweeps();
-        self.all.retain(|one| one.is_listed);
+    pub(super) fn finish(&mut self, limit: usize, only_deleted: bool, size: impl Fn(&Mistake) -> u64) {
+        let has_objects = |mistake: &Mistake| size(mistake) > 0 || !mistake.pending.is_empty();
+        self.all.retain(|mistake| has_objects(mistake) || mistake.ties.has_deletion);
+        self.all = joins::join(std::mem::take(&mut self.all));
+        self.all.retain(|mistake| {
+            let has_deletion = mistake.sort == Sort::Deleted || mistake.ties.has_deletion;
+            mistake.is_listed && has_objects(mistake) && (has_deletion || !only_deleted)
+        });
         for sort in [Sort::Changed, Sort::Created, Sort::Deleted] {
             let same = || self.all.iter().filter(|one| one.sort == sort);
             let largest = same().max_by_key(|one| size(one)).map(|one| one.first);
@@ -329,33 +483,6 @@ impl Mistakes {
         for mistake in &mut self.all {
             mistake.crowd = find_crowd(mistake, &self.writes);
         }
-    }
-
-    fn join_sweeps(&mut self) {
-        let (mut chains, mut open) = (Vec::<Vec<Mistake>>::new(), HashMap::<u64, usize>::new());
-        for one in self.all.drain(..) {
-            // A controller may have touched any object before a person deleted it.
-            let author = if one.sort == Sort::Deleted && !one.author.can_err() { &Author::Person } else { &one.author };
-            let chain = open.entry(hash((&one.root, one.sort, author))).or_insert(usize::MAX);
-            let is_near = |parts: &&mut Vec<Mistake>| {
-                parts.iter().rev().take(MAX_CAUSES).any(|part| part.is_open(one.first, one.is_wanted))
-            };
-            if let Some(parts) = chains.get_mut(*chain).filter(is_near) {
-                parts.push(one);
-            } else {
-                *chain = chains.len();
-                chains.push(vec![one]);
-            }
-        }
-        for parts in chains {
-            let namespaces: BTreeSet<_> = parts.iter().flat_map(|part| &part.namespaces).collect();
-            if namespaces.len() >= SWEEP || namespaces.contains(&None) {
-                self.all.extend(parts.into_iter().reduce(Mistake::merge));
-            } else {
-                self.all.extend(parts);
-            }
-        }
-        self.all.sort_by_key(|one| (one.first.history, one.first.revision));
     }
 
     /// Returns the mistakes, oldest first, and the number of those that are left out.
