@@ -75,7 +75,12 @@ pub(super) fn list_changes(
         let location = path.locate(&options.identities, reporter)?;
         let log = log(&location, &options, &mut namer, &mut on_change, reporter)?;
         reporter.emit("found", (batch,))?;
-        let logins = Logins::in_window(&location, options.window, &options.identities, reporter)?;
+        // `revert` asks for the strays, and compares the users and roles with the cluster.
+        let logins = if with_strays {
+            Vec::new()
+        } else {
+            Logins::in_window(&location, options.window, &options.identities, reporter)?
+        };
         Ok(NamedLog { log, namer, logins })
     })
 }

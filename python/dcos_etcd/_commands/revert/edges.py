@@ -247,7 +247,7 @@ def _top_folder(key: bytes) -> bytes:
 
 def _list_objects(mistake: FoundMistake) -> set[ObjectName]:
     found = mistake["objects"]
-    return {*found["names"], *found["dropped"], *found["pending"]}
+    return {*found["names"], *found["pending"]}
 
 
 def _name_object(resource: str | None, namespace: str | None, name: str | None) -> str:
