@@ -48,7 +48,7 @@ def test_each_key_of_a_random_operation_is_restored_or_named(tmp_path):
     for seed in SEEDS:
         accident = Accident(seed)
         found = dcos_etcd.log(accident.store(tmp_path / str(seed)))
-        commands = [entry._choose() for entry in found.operations]
+        commands = sorted((entry._choose() for entry in found.operations), key=lambda choice: choice["revisions"])
         for arguments in commands:
             assert not accident.routine & set(accident.list_writes(arguments)), (seed, str(found))
         if not commands:
@@ -77,7 +77,7 @@ def test_a_deletion_in_steps_is_one_operation(tmp_path):
     path = timeline.store(tmp_path / "store")
     whole = ("3 keys deleted below /net/: hosts/1/a, hosts/2/a, pools/a", "--prefix /net/")
 
-    assert list_commands(path) == [whole, ("/net/pools/b changed", "--exact-key /net/pools/b")]
+    assert list_commands(path) == [("/net/pools/b changed", "--exact-key /net/pools/b"), whole]
     assert list_commands(path, deleted=True) == [whole]
     found = dcos_etcd.log(path)
     assert [(entry.first_revision, entry.last_revision) for entry in found.mistakes] == [(6, 11)]

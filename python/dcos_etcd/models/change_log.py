@@ -170,10 +170,11 @@ class ChangeLog(ReportDisplay):
         path: The repository, or the backup that was read.
         has_times: True for recorded changes. A backup has no times.
         groups: The changes, in the order in which the groups begin.
-        operations: What is not routine, and can be undone with one command each, oldest first.
+        operations: What is not routine, and can be undone with one command each: first those without a deletion,
+            then the others, each oldest first.
         hidden_operations: The number of further ones, above the limit.
         mistakes: The `operations` without those that only overwrite plain keys, unless there are heartbeats next to
-            these keys: first the changes, then the deletions.
+            these keys.
         hidden_mistakes: The number of further ones, above the limit.
         undo: A command as in `ChangeGroup` that undoes the last deletion, if there is one.
         step: The length of each item of `counts`, in seconds. Without times, it is in revisions.
@@ -280,7 +281,7 @@ def _explain_others(log: ChangeLog) -> Iterator[str]:
             yield f"No undo command for {format_large_count(count, 'deleted key')}: {reason}. {listing}"
     if log.hidden_operations:
         filters = f"{option('prefix')}, {option('since')} or {option('revisions')}"
-        yield f"For the commands of {log.hidden_operations:,} more operations, narrow the log with {filters}."
+        yield f"For the commands of {log.hidden_operations:,} more mistakes, narrow the log with {filters}."
     yield from log._hints
 
 

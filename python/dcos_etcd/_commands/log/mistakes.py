@@ -48,18 +48,19 @@ def build_entries(log: Log, request: Request) -> Entries:
         for found in log["mistakes"]
         if (found["first_revision"], found["last_revision"]) not in bulk
     ]
-    operations = sorted([*(entry for _, entry in plain), *of_objects], key=_age)
+    operations = sorted([*(entry for _, entry in plain), *of_objects], key=_order)
     # Programs undo each of `mistakes` without asking, and most overwrites of plain keys are meant.
     suspects = [entry for found, entry in plain if found["deleted"] or found["is_among_heartbeats"]]
-    mistakes = sorted([*suspects, *of_objects], key=lambda entry: (not (entry.changed or entry.created), _age(entry)))
+    mistakes = sorted([*suspects, *of_objects], key=_order)
     overwrites, deletions = log["hidden_operations"]
     return Entries(
         tuple(operations), log["hidden"] + deletions + overwrites, tuple(mistakes), log["hidden"] + deletions
     )
 
 
-def _age(entry: Mistake) -> tuple[float, int]:
-    return entry.started_at.timestamp() if entry.started_at else 0, entry.last_revision
+def _order(entry: Mistake) -> tuple[bool, float, int]:
+    """The last line of `log` undoes the newest deletion."""
+    return entry.deleted > 0, entry.started_at.timestamp() if entry.started_at else 0, entry.last_revision
 
 
 def _of_keys(found: FoundOperation, request: Request) -> Mistake:
