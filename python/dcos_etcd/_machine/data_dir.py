@@ -26,10 +26,10 @@ def read_data(data_dir: Path, wal_dir: Path | None = None, *, check_pages: bool 
     return run_quietly(DataDirInspection, task)
 
 
-def inspect(data_dir: Path, wal_dir: Path | None = None) -> DataDirInspection | None:
+def inspect(data_dir: Path, wal_dir: Path | None = None, *, check_pages: bool = False) -> DataDirInspection | None:
     """Read a data directory. Returns `None` if it can't be read, because such data must still be replaceable."""
     try:
-        return read_data(data_dir, wal_dir)
+        return read_data(data_dir, wal_dir, check_pages=check_pages)
     except OSError:
         return None
 

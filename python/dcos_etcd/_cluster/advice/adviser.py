@@ -290,6 +290,13 @@ class Adviser(Situation):
         )
         if self.verdict.assumed:
             text = "Unless the data-dir setting has changed or a volume is not mounted, restore a BACKUP"
+        if unsearched := [member for member in self.verdict.members if member.unsearched]:
+            places = ", ".join(dict.fromkeys(place for member in unsearched for place in member.unsearched))
+            text = (
+                f"The data may still exist: the search on {label(unsearched)} could not read {places}. As root, look "
+                "there for a folder 'member'. If you find one, or a volume is not mounted, correct the data-dir "
+                "setting or the mount instead.\nOtherwise restore a BACKUP"
+            )
         steps = self._carry_out(lambda means: means.restore("BACKUP"))
         return f"{text}; the writes after it are lost. {steps}"
 

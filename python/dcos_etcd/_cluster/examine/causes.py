@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._base.output.formats import format_size
-from dcos_etcd._cluster.examine import peers, search
+from dcos_etcd._cluster.examine import peers
 from dcos_etcd._cluster.examine.sources import parse_version
 from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd._machine import system
@@ -27,6 +27,7 @@ from dcos_etcd.models import Finding
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from dcos_etcd._cluster.examine.search import Search
     from dcos_etcd._cluster.judge.evidence import Evidence, Unknown
     from dcos_etcd.models import DataDirInspection, MemberSetup
 
@@ -85,7 +86,7 @@ def check_stored_alarm(data: DataDirInspection) -> Finding | None:
     )
 
 
-def check_new_start(setup: MemberSetup, own: Evidence) -> Finding | None:
+def check_new_start(setup: MemberSetup, own: Evidence, search: Search) -> Finding | None:
     if not isinstance(own.ids, Ids):
         return None
     is_new_single = len(own.ids.members) == 1 and own.has_restored_revisions is False
@@ -93,7 +94,7 @@ def check_new_start(setup: MemberSetup, own: Evidence) -> Finding | None:
     evidence = platform.find_empty_start(setup, own.ids.member, since, is_new_single=is_new_single)
     if evidence is None and own.has_restored_revisions is False:
         # etcd derives its ids from its settings, so a start in an empty directory has those of the real data.
-        found = search.find_data(setup, newer_than=own.known_revision, reads_log=False)
+        found = search.find_data(newer_than=own.known_revision, reads_log=False)
         is_outdone = any(data.member == own.ids.member and data.revision for data in found)
         evidence = f"it has only revision {own.revision} in {setup.data_dir}" if is_outdone else None
     if evidence is None:

@@ -2,8 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import Any
+
+from dcos_etcd import _core
+from dcos_etcd._calls.arguments import ClusterAccess
+from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd._cluster.examine.sources import Answers, from_answers
 from dcos_etcd._cluster.judge.evidence import Evidence, Ids
+from dcos_etcd._machine import data_dir
 from dcos_etcd._machine.discovery.settings import DEFAULTS, PEER_URLS
 from dcos_etcd.models import DataDirInspection, Finding, MemberSetup
 
@@ -27,7 +34,33 @@ def _uses(server: Evidence, setup: MemberSetup, data: DataDirInspection) -> bool
         return False
     if not isinstance(server.ids, Ids) or data.member_id is None:
         return server.endpoint == setup.client_url
-    return (server.ids.cluster, server.ids.member) == (data.cluster_id, data.member_id)
+    return _has_ids(server, data)
+
+
+def _has_ids(server: Evidence, data: DataDirInspection) -> bool:
+    return isinstance(server.ids, Ids) and (server.ids.cluster, server.ids.member) == (data.cluster_id, data.member_id)
+
+
+def find_unlocked(
+    setup: MemberSetup, data: DataDirInspection, answers: Answers, connection: Mapping[str, Any]
+) -> str | None:
+    """Return the endpoint of the etcd that uses the data on a file system that hides its lock, as NFS can.
+
+    Besides having its ids, the data must grow meanwhile. Or it is intact, and has the server's last entry and writes.
+    """
+    server = next((server for server in from_answers(answers) if server.is_running and _has_ids(server, data)), None)
+    if server is None or data.end_index is None:
+        return None
+    from dcos_etcd._cluster.examine.held import read_keys  # noqa: PLC0415 - slow, and mostly not needed
+    from dcos_etcd._cluster.examine.survey import Status  # noqa: PLC0415
+
+    access = {**connection, "tls": setup.tls}
+    status = run_quietly(Status, _core.request_status(access=ClusterAccess(server.endpoint, **access)))
+    is_current = data.ok and status.applied_index == data.end_index
+    is_equal = is_current and read_keys(data, [server.endpoint], access).is_held
+    later = data_dir.inspect(setup.data_dir, setup.wal_dir, check_pages=is_equal)
+    has_grown = later is not None and (later.end_index or 0) > data.end_index
+    return server.endpoint if has_grown or (is_equal and later and later.ok) else None
 
 
 def _is_unrelated(server: Evidence, setup: MemberSetup, data: DataDirInspection) -> bool:
@@ -46,6 +79,6 @@ def describe_stranger(setup: MemberSetup, endpoint: str) -> Finding:
         severity="warning",
         endpoint=endpoint,
         message=f"the etcd at {endpoint} does not use {setup.data_dir}, so its answer was ignored",
-        evidence="its ids are not those of the data, or no process has the data open",
+        evidence="its ids are not those of the data, or the data is neither locked nor as new as its own",
         advice="If you meant this etcd, name its data directory. Never start a second etcd on a copy of its data.",
     )

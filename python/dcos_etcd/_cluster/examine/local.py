@@ -11,10 +11,11 @@ from dcos_etcd import _core
 from dcos_etcd._base.output.commands import DIAGNOSE, USER_FLAGS, UserFlags, using
 from dcos_etcd._calls.arguments import ClusterAccess, to_seconds
 from dcos_etcd._calls.tasks import run_raw
-from dcos_etcd._cluster.examine import causes, identity, restart, search, sources
+from dcos_etcd._cluster.examine import causes, identity, restart, sources
 from dcos_etcd._cluster.examine.answers import ask_cluster
 from dcos_etcd._cluster.examine.member import MemberExaminer
 from dcos_etcd._cluster.examine.neighbours import Neighbours
+from dcos_etcd._cluster.examine.search import Search
 from dcos_etcd._cluster.examine.sources import NO_ANSWERS, Answers
 from dcos_etcd._cluster.findings import traits_of
 from dcos_etcd._cluster.judge import copies
@@ -77,6 +78,7 @@ class Examiner:
         self._setup, self._connection, self._wanted = setup, connection, wanted
         self._platform = find_platform(setup)
         self._neighbours = Neighbours(setup, connection["dial_timeout"])
+        self._search = Search(setup)
         self.member = MemberExaminer(setup, root)
         self._is_here = self.member.is_here
         self._findings: list[Finding] = []
@@ -103,6 +105,9 @@ class Examiner:
             return answers
         given = [facts.endpoint for facts in answers.diagnosis.endpoints if facts.given]
         own_url, strangers = identity.sort_answers(setup, data, answers)
+        if own_url is None and not data.in_use:
+            own_url = identity.find_unlocked(setup, data, answers, self._connection)
+            strangers = [url for url in strangers if url != own_url]
         if own_url is None and data.in_use and (published := data_dir.read_client_urls(data)):
             own_url, _ = identity.sort_answers(setup, data, self.ask(published))
         self._findings += [identity.describe_stranger(setup, url) for url in strangers if url in given]
@@ -134,7 +139,7 @@ class Examiner:
             answers = self._ask_patiently(own, answers)
             own = self._add_data(self._find_own(answers))
             others = self._neighbours.list_others(own, answers, expected)
-        own = self._add_search(self._add_machine(own, others))
+        own = self._add_search(self._add_machine(own, others, answers))
         if self._is_joining(own, others):
             own = replace(own, process="starting")
         faults = [finding for finding in self._findings if traits_of(finding.id).is_fault]
@@ -241,7 +246,7 @@ class Examiner:
         )
         size = next((facts.db_size for facts in answers.diagnosis.endpoints if facts.endpoint == own.endpoint), None)
         if size is not None and size < _SMALL_SIZE:
-            self._findings += filter(None, [causes.check_new_start(setup, own)])
+            self._findings += filter(None, [causes.check_new_start(setup, own, self._search)])
 
     def _add_data(self, own: Evidence) -> Evidence:
         own = self.member.add_data(own)
@@ -249,7 +254,7 @@ class Examiner:
             self._neighbours.in_database = self.member.data.members
         return own
 
-    def _add_machine(self, own: Evidence, others: Sequence[Evidence]) -> Evidence:
+    def _add_machine(self, own: Evidence, others: Sequence[Evidence], answers: Answers) -> Evidence:
         """Add the settings, the connections, the process and the check of the keys."""
         setup, neighbours = self._setup, self._neighbours
         listed = _find_entry(own, others)
@@ -260,7 +265,7 @@ class Examiner:
         own = replace(own, settings=settings, unreached=neighbours.unreached(), refusals=neighbours.refusals())
         own = self.member.add_process(own, is_alone=not others)
         if self._is_here and own.is_running and listed is not None:
-            self._findings += filter(None, [restart.check_listening(setup, listed)])
+            self._findings += restart.check_peer_urls(setup, answers.diagnosis, listed, has_moved=settings.is_moved)
         # Equal keys in a cluster that does not list this member say nothing about its writes.
         serving = copies.choose_serving(others)
         endpoints = [other.endpoint for other in serving if isinstance(other.ids, Ids) and own.find_in(other.ids)]
@@ -276,17 +281,17 @@ class Examiner:
         warning = next((finding for finding in self._findings if finding.id == "started-empty"), None)
         found: tuple[Elsewhere, ...] = ()
         if data and any(defect.code in ("wal-missing", "wal-behind-database") for defect in data.defects):
-            found = tuple(search.find_wal(self._setup))
+            found = tuple(self._search.find_wal())
         # With a separate WAL, a new data directory looks like a lost or an outdated database.
         is_split = self._setup.wal_dir is not None and (own.is_damaged or own.has_crashed)
         if not found and (warning or is_split or (own.is_blank and own.answer != "serves")):
-            found = search.find_data(self._setup, newer_than=1 if is_split else max(own.known_revision, 1))
+            found = self._search.find_data(newer_than=1 if is_split else max(own.known_revision, 1))
         if warning and found:
             self._findings.remove(warning)
             if own.answer == "serves" and not found[0].is_in_place:  # the operator may have wanted a new start
                 self._findings.append(replace(warning, evidence=f"{warning.evidence}; {found[0]}"))
                 return own
-        return replace(own, elsewhere=found)
+        return replace(own, elsewhere=found, unsearched=tuple(self._search.unread))
 
     def _read_controls(self, own: Evidence) -> Controls:
         setup = self._setup

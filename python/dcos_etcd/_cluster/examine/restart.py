@@ -20,7 +20,7 @@ from dcos_etcd.models import Finding
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from dcos_etcd.models import Diagnosis, Member, MemberSetup
+    from dcos_etcd.models import Diagnosis, EndpointFacts, Member, MemberSetup, PeerSetup
 
 _NOTICE = 30 * 24 * 3600
 """Seconds before the end of a certificate from which on it is reported."""
@@ -31,13 +31,14 @@ _SLOW_SYNC = 0.25
 
 def check(setup: MemberSetup, diagnosis: Diagnosis) -> Iterator[Finding]:
     """Check the member that answers at the client URL of `setup`."""
-    facts = next((one for one in diagnosis.endpoints if one.given and one.endpoint == setup.client_url), None)
-    own = next((one for one in diagnosis.members if facts and one.id == facts.member_id), None)
+    facts = _find_facts(setup, diagnosis)
     yield from check_certificates(setup)
     yield from filter(None, [check_space(setup, (facts and facts.db_size) or 1), _check_sync(setup)])
     yield from check_forcing(setup, is_alone=len(diagnosis.members) == 1)
-    if own is not None and not _is_unreached(setup, own):
-        yield from _check_peers(setup, diagnosis, own)
+
+
+def _find_facts(setup: MemberSetup, diagnosis: Diagnosis) -> EndpointFacts | None:
+    return next((facts for facts in diagnosis.endpoints if facts.given and facts.endpoint == setup.client_url), None)
 
 
 def check_certificates(setup: MemberSetup) -> Iterator[Finding]:
@@ -108,11 +109,15 @@ def _ask(setup: MemberSetup, member: Member) -> peers.Probe:
     return peers.ask(setup.peer, member.peer_urls)
 
 
-def check_listening(setup: MemberSetup, own: Member) -> Finding | None:
-    """Report a running member that does not listen at the peer URL under which it is listed."""
-    peer = setup.peer
-    if peer is None or not _is_unreached(setup, own) or is_moved(setup, own):
-        return None
+def check_peer_urls(setup: MemberSetup, diagnosis: Diagnosis, own: Member, *, has_moved: bool) -> Iterator[Finding]:
+    """Check that a running member listens at the peer URL under which it is listed, and could reach the others."""
+    if not _is_unreached(setup, own):
+        yield from _check_peers(setup, diagnosis)
+    elif setup.peer and not has_moved:
+        yield _describe_unused(setup, setup.peer, own)
+
+
+def _describe_unused(setup: MemberSetup, peer: PeerSetup, own: Member) -> Finding:
     listening = f"; etcd listens at {', '.join(peer.listen_urls)}" if peer.listen_urls else ""
     return Finding(
         id="peer-url-unused",
@@ -131,8 +136,12 @@ def _is_unreached(setup: MemberSetup, own: Member) -> bool:
     return not leads_here(own.peer_urls, setup.peer) and _ask(setup, own).reach == "closed"
 
 
-def _check_peers(setup: MemberSetup, diagnosis: Diagnosis, own: Member) -> Iterator[Finding]:
+def _check_peers(setup: MemberSetup, diagnosis: Diagnosis) -> Iterator[Finding]:
     """Connect to the members that answer clients. Other findings are about those that don't."""
+    facts = _find_facts(setup, diagnosis)
+    own = next((member for member in diagnosis.members if facts and member.id == facts.member_id), None)
+    if own is None:
+        return
     answering = {one.member_id for one in diagnosis.endpoints if one.reachable} - {own.id}
     cluster_id = next(one.cluster_id for one in diagnosis.endpoints if one.member_id == own.id)
     others = [

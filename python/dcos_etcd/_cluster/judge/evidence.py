@@ -167,6 +167,7 @@ class Evidence:
         damage: The defects of its data, as text.
         state: What its manager and its log say, as text.
         elsewhere: What a search has found of the data that its directory lacks, the likeliest first.
+        unsearched: The directories that this search could not read.
     """
 
     host: str
@@ -193,6 +194,7 @@ class Evidence:
     damage: str = ""
     state: str = ""
     elsewhere: tuple[Elsewhere, ...] = ()
+    unsearched: tuple[str, ...] = ()
 
     @property
     def is_running(self) -> bool:

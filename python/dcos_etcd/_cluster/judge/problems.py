@@ -54,7 +54,8 @@ def _check_place(member: Evidence, serving: Sequence[Evidence]) -> tuple[str, st
 
 def _check_data(member: Evidence, serving: Sequence[Evidence]) -> tuple[str, str] | None:
     if member.database == "none":
-        return "data-dir-missing", member.damage
+        gaps = f"the search for its data could not read {', '.join(member.unsearched)}" if member.unsearched else ""
+        return "data-dir-missing", "; ".join(filter(None, (member.damage, gaps)))
     if member.database == "deleted":
         return "database-deleted", member.damage
     # A member that serves the same keys as the others is not replaced, which would put their quorum at risk.
