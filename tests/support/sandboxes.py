@@ -65,6 +65,7 @@ class Sandbox:
         if self._process.poll() is None:
             os.kill(self.pid, signal.SIGKILL)
         for process in (*self._children, self._process):
+            process.send_signal(signal.SIGCONT)  # nsenter stops when its child does
             process.wait()
 
     def path(self, path: str) -> Path:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+SEVERITIES = ("critical", "warning", "info")
+
 
 class Traits(NamedTuple):
     """How the judge and the report treat a finding.

@@ -15,8 +15,8 @@ from dcos_etcd._calls.arguments import (
     ClusterAccess,
     to_list,
 )
-from dcos_etcd._calls.tasks import StartableTask, make_blocking, model_task
-from dcos_etcd._cluster.examine.answers import to_answers, to_diagnosis
+from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking, model_task
+from dcos_etcd._cluster.examine.answers import DiagnosisTask, to_answers, to_diagnosis
 from dcos_etcd._machine.unfinished import add_recovery_finding
 from dcos_etcd.models import Diagnosis, MemberList
 
@@ -37,7 +37,7 @@ def diagnose(
     dial_timeout: Duration = DIAL_TIMEOUT,
     command_timeout: Duration = COMMAND_TIMEOUT,
     expected_members: str | Iterable[str] = (),
-) -> StartableTask[Diagnosis]:
+) -> Task[Diagnosis]:
     """Check the health of a cluster. All members are queried at the same time.
 
     One endpoint is enough: the others are found through its member list. `expected_members` lists the names, IP
@@ -58,7 +58,7 @@ def diagnose(
         with using(access.to_flags()):
             return add_recovery_finding(build_diagnosis(result))
 
-    return StartableTask(core_task, build)
+    return DiagnosisTask(core_task, build, access.command_timeout)
 
 
 def build_diagnosis(result: DiagnosisResult) -> Diagnosis:

@@ -14,9 +14,10 @@ from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, ClusterAcc
 from dcos_etcd._calls.tasks import BlockingTask, Task, make_blocking
 from dcos_etcd._cluster.advice.adviser import Adviser
 from dcos_etcd._cluster.diagnose.repairs import add_repairs
-from dcos_etcd._cluster.diagnose.report import SEVERITIES, Report
+from dcos_etcd._cluster.diagnose.report import Report
 from dcos_etcd._cluster.examine.local import Examiner, to_flags
 from dcos_etcd._cluster.examine.sources import Answers
+from dcos_etcd._cluster.findings import SEVERITIES
 from dcos_etcd._cluster.judge.steps import judge
 from dcos_etcd._machine.discovery.api import discover_member
 from dcos_etcd._machine.discovery.container import find_contained

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd._cluster.diagnose.repairs import complete, put_outage_first
-from dcos_etcd._cluster.findings import FINDINGS, traits_of
+from dcos_etcd._cluster.findings import FINDINGS, SEVERITIES, traits_of
 from dcos_etcd._cluster.judge.evidence import Ids, Settings, Unknown
 from dcos_etcd._cluster.judge.problems import Problem
 from dcos_etcd.models import Finding
@@ -20,8 +20,6 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.judge.evidence import Evidence
     from dcos_etcd._cluster.judge.verdict import Step
     from dcos_etcd.models import Diagnosis
-
-SEVERITIES = ("critical", "warning", "info")
 
 
 class Report:

@@ -2,20 +2,53 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import format_steps
-from dcos_etcd._calls.tasks import StartableTask
+from dcos_etcd._calls.tasks import BlockingTask, StartableTask, Task
 from dcos_etcd.models import Diagnosis
 from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping
 
     from dcos_etcd._calls.arguments import ClusterAccess
     from dcos_etcd._cluster.examine.sources import Answers
     from dcos_etcd._core_types import DiagnosisResult
+
+R = TypeVar("R")
+
+
+@dataclass(frozen=True)
+class DiagnosisTask(Task[R]):
+    """A diagnosis of the core, and then the requests to the members that it has found only by an open peer port."""
+
+    core_task: _core.StartableTask[DiagnosisResult]
+    build_result: Callable[[DiagnosisResult], R]
+    timeout: float
+
+    def run(self) -> R:
+        __tracebackhide__ = True
+        result = StartableTask(self.core_task, lambda result: result).run()
+        return self.build_result(self._confirm(result) if _has_private(result) else result)
+
+    async def run_async(self) -> R:
+        result = await StartableTask(self.core_task, lambda result: result).run_async()
+        if _has_private(result):
+            return self.build_result(await BlockingTask(lambda: self._confirm(result)).run_async())
+        return self.build_result(result)
+
+    def _confirm(self, result: DiagnosisResult) -> DiagnosisResult:
+        from dcos_etcd._cluster.examine import private  # noqa: PLC0415 - slow, and mostly not needed
+
+        confirmed: DiagnosisResult = private.confirm(result, self.timeout)
+        return confirmed
+
+
+def _has_private(result: DiagnosisResult) -> bool:
+    return any(finding.get("id") == "member-private" for finding in result["findings"])
 
 
 def ask_cluster(
@@ -35,7 +68,7 @@ def ask_cluster(
         quota=quota,
         compares_keys=compares_keys,
     )
-    return StartableTask(core_task, to_answers).run()
+    return DiagnosisTask(core_task, to_answers, access.command_timeout).run()
 
 
 def to_diagnosis(result: DiagnosisResult) -> Diagnosis:
