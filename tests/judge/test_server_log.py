@@ -66,3 +66,22 @@ def test_the_log_of_a_pod_under_docker_is_read(tmp_path, monkeypatch):
 
 def test_a_crash_on_a_shorter_raft_log_was_about_other_data():
     assert [server_log.is_crash(OUT_OF_RANGE, last_index) for last_index in (3, 9)] == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("starts", "created", "has_begun_anew"),
+    [
+        (["starting", "restarting", "starting"], 2, True),
+        (["starting", "starting", "restarting"], 0, False),
+        (["starting", "starting", "starting", "restarting"], 1, True),
+        (["starting", "starting", "restarting"], None, True),
+    ],
+    ids=["lost", "corrected", "lost-and-corrected", "unknown"],
+)
+def test_a_start_without_data_counts_only_if_it_has_created_the_data_in_place(
+    starts, created, has_begun_anew, monkeypatch
+):
+    lines = [(6, f"{start} local member ab12") for start in starts]
+    monkeypatch.setattr(server_log, "read_unit_log", lambda _unit, since, *_: lines[since:])
+
+    assert server_log.has_begun_anew("etcd.service", "ab12", 0, created) == has_begun_anew

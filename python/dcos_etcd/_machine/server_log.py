@@ -82,10 +82,22 @@ def _choose_cause(parsed: list[tuple[int, str]]) -> str | None:
     return max(ranked)[2][:_MAX_LENGTH] if ranked else None
 
 
-def has_begun_anew(unit: str, member_id: str, since: float) -> bool:
-    """Return whether etcd has created the data of a member that had run before. A replaced member has a new id."""
+def has_begun_anew(unit: str, member_id: str, since: float, created: float | None = None) -> bool:
+    """Return whether etcd has created the data of a member that had run before. A replaced member has a new id.
+
+    `created` is the Unix time at which the data in place was created. A later start without data was in another
+    directory, or without the volume, and has been corrected.
+    """
+    count = _count_new_starts(unit, member_id, since)
+    if count and created is not None:
+        count -= _count_new_starts(unit, member_id, max(since, created))
+    return count > 0
+
+
+def _count_new_starts(unit: str, member_id: str, since: float) -> int:
+    """Count the starts without data that have followed another start since a Unix time."""
     starts = [line for _, line in read_unit_log(unit, since, _MAX_LINES, _START_LINE) if member_id in line]
-    return any("restarting" not in line for line in starts[1:])
+    return sum("restarting" not in line for line in starts[1:])
 
 
 def list_unit_directories(unit: str) -> list[Path]:

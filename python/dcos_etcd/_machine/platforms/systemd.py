@@ -68,7 +68,11 @@ class Systemd(Platform):
         return server_log.list_unit_directories(self.unit(setup))
 
     def find_empty_start(self, setup: MemberSetup, member_id: str, since: float, *, is_new_single: bool) -> str | None:
-        if server_log.has_begun_anew(self.unit(setup), member_id, since):
+        created = None
+        if setup.wal_dir is None:  # a separate WAL can be lost without a change to `member`
+            with suppress(OSError):
+                created = (setup.data_dir / "member").stat().st_mtime
+        if server_log.has_begun_anew(self.unit(setup), member_id, since, created):
             return f"the log of {self.unit(setup)} shows that the member {member_id} was created again"
         return None
 
