@@ -153,13 +153,12 @@ class _Cluster:
         request = self._request
         if self._fleet.access.runtime:
             return request.hosts or []
-        setup, data = membership.find_own_member(request.unit)
+        setup, data, absence = membership.find_own_member(request.unit)
         self._here = setup.peer_urls if setup else ()
         if (hosts := request.hosts or membership.find_masters(request.without)) is not None:
             return hosts
         if setup is None:
-            reason = membership.explain_absence(request.unit)
-            raise InvalidArgumentError(f"{reason}; list its hosts with {option('hosts')}")
+            raise InvalidArgumentError(f"{absence}; list its hosts with {option('hosts')}")
         own = sources.from_setup(setup)
         listed = [
             one

@@ -15,10 +15,7 @@ from dataclasses import dataclass
 from typing import IO, TYPE_CHECKING, Literal, ParamSpec, TypeAlias, TypeVar
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import (
-    PROGRAM,
-    Command,
-)
+from dcos_etcd._base.output.commands import PROGRAM, Command, UserFlags, hosts_flag, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls import log
 from dcos_etcd._cluster.fleet import session
@@ -86,10 +83,11 @@ class Access:
 
     def command(self, action: str, hosts: Iterable[str], without: Iterable[str], recovery_id: str) -> str:
         """Return the command line that continues a recovery."""
-        listed = "" if self.runtime else ",".join(hosts)
-        values = {"--hosts": listed, "--without": ",".join(without), "--user": self.user and self.user[0]}
-        flags = [word for flag, value in values.items() if value for word in (flag, value)]
-        return str(Command(PROGRAM, "recover", action, "--yes", *flags, *self.transport.flags(), "--id", recovery_id))
+        values = {"--without": ",".join(without), "--user": self.user and self.user[0]}
+        given = [word for flag, value in values.items() if value for word in (flag, value)]
+        with using(UserFlags(members=self.flags())):
+            flags = [*hosts_flag(hosts), *given, *self.transport.flags()]
+        return str(Command(PROGRAM, "recover", action, "--yes", *flags, "--id", recovery_id))
 
 
 class TakenOverError(RecoveryError):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd._base.output.commands import name_members_option
 from dcos_etcd._base.output.options import option
@@ -37,30 +37,28 @@ def find_masters(without: Collection[str]) -> list[str] | None:
     return [host for host in found.addresses if host not in without and local_master.member_name(host) not in without]
 
 
-def find_own_member(unit: str | None) -> tuple[MemberSetup | None, DataDirInspection | None]:
-    """Return the settings and the data of this machine's member, as far as it has one that this user can read."""
+class OwnMember(NamedTuple):
+    """The settings and the data of this machine's member. `absence` says why there are no settings."""
+
+    setup: MemberSetup | None = None
+    data: DataDirInspection | None = None
+    absence: str = ""
+
+
+def find_own_member(unit: str | None) -> OwnMember:
+    """Return this machine's member, as far as it has one that this user can read."""
     from dcos_etcd._machine.discovery.api import discover_member  # noqa: PLC0415 - slow, and `aio` imports this module
 
     try:
         setup = discover_member(unit=unit)
-    except (EtcdError, OSError):
-        return None, None
-    try:
-        return setup, inspect(setup.data_dir, setup.wal_dir)
-    except EtcdError:
-        return setup, None
-
-
-def explain_absence(unit: str | None) -> str:
-    """Return why `find_own_member` finds none."""
-    from dcos_etcd._machine.discovery.api import discover_member  # noqa: PLC0415 - slow, and `aio` imports this module
-
-    try:
-        discover_member(unit=unit)
     except (EtcdError, OSError) as error:
-        if not (isinstance(error, DiscoveryError) and error.is_absent):
-            return f"the cluster of this host is unknown ({error})"
-    return "etcd does not run on this host"
+        if isinstance(error, DiscoveryError) and error.is_absent:
+            return OwnMember(absence="etcd does not run on this host")
+        return OwnMember(absence=f"the cluster of this host is unknown ({error})")
+    try:
+        return OwnMember(setup, inspect(setup.data_dir, setup.wal_dir))
+    except EtcdError:
+        return OwnMember(setup)
 
 
 def refuse_server(setup: MemberSetup | None, write_steps: Callable[[Platform, Controls], str]) -> None:
@@ -75,7 +73,7 @@ def refuse_server(setup: MemberSetup | None, write_steps: Callable[[Platform, Co
 
 def find_address(name: str, unit: str | None) -> str:
     """Return the host of a member that the data of this machine lists by its name or id, or else the name itself."""
-    _, data = find_own_member(unit)
+    data = find_own_member(unit).data
     return next((host_of(one) for one in (data.members_at_start if data else ()) if name in (one.name, one.id)), name)
 
 

@@ -342,7 +342,7 @@ def _write_steps(request: Request, platform: Platform, controls: Controls) -> st
 def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
     request = replace(request, hosts=access.choose_hosts(request.hosts))
     if request.hosts is None:
-        refuse_server(find_own_member(request.unit)[0], partial(_write_steps, request))
+        refuse_server(find_own_member(request.unit).setup, partial(_write_steps, request))
     with planning(access, caller, request.unit) as fleet:
         draft = make_draft(fleet, request)
     work = partial(coordinator.carry_out, access, draft)

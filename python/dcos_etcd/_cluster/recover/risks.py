@@ -48,7 +48,7 @@ def check_own_member(
     surveys: Mapping[str, Survey], without: Collection[str], unit: str | None
 ) -> Iterator[RecoveryRisk]:
     """Check that default hosts include the member of this machine, if it has one."""
-    setup, data = membership.find_own_member(unit)
+    setup, data, _ = membership.find_own_member(unit)
     if setup is None or not {setup.name, *url_hosts(setup.peer_urls)}.isdisjoint(without):
         return
     # A package that was installed for its etcdctl leaves a member with the default URL, and without keys.

@@ -165,7 +165,7 @@ replace_member = apply_at_once(
 def _plan(access: Access, request: Request, caller: Caller) -> ReplacementPlan:
     request = replace(request, hosts=access.choose_hosts(request.hosts))
     if request.hosts is None:
-        refuse_managed(find_own_member(request.unit)[0], request.name)
+        refuse_managed(find_own_member(request.unit).setup, request.name)
     with planning(access, caller, request.unit) as fleet:
         scene = Finder(fleet, request).find()
         warnings = checks.check(fleet, request, scene)

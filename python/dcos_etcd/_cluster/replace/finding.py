@@ -180,7 +180,7 @@ class Finder:
         skipped = [self._request.name]
         if (masters := membership.find_masters(skipped)) is not None:
             return masters
-        setup, data = membership.find_own_member(self._request.unit)
+        setup, data, _ = membership.find_own_member(self._request.unit)
         listed = [one for one in (data.members_at_start if data else ()) if not membership.is_named(one, skipped)]
         return _remote_hosts([*(setup.peer_urls[:1] if setup else ()), *(one.peer_urls[0] for one in listed)])
 
