@@ -79,6 +79,8 @@ if TYPE_CHECKING:
     from dcos_etcd.models import Member, Progress
 
 _PAUSE = 0.02
+_BRIEF_STARTS = 2
+"""How often Bitnami's script can run etcd before the real start: to check the membership, and to set the password."""
 
 
 def serve() -> None:
@@ -418,8 +420,19 @@ class Agent:
 
     def on_prove(self, revision: int, setup: MemberSetup | None = None) -> HashKv:
         own = setup or self._own_member().journal.setup
-        access = local_access(own, self._user, self._timeout)
-        return run_quietly(HashKv, _core.request_hash_kv(access=access, revision=revision))
+
+        def request() -> HashKv:
+            access = local_access(own, self._user, self._timeout)
+            return run_quietly(HashKv, _core.request_hash_kv(access=access, revision=revision))
+
+        platform = find_platform(own)
+        # The etcd that has just served may be one that a start script runs only for a moment.
+        for _ in range(_BRIEF_STARTS if platform.is_hosted else 0):
+            try:
+                return request()
+            except EtcdError:  # noqa: PERF203
+                platform.wait_for_manager(own)
+        return request()
 
     def on_halt(self) -> bool:
         self._own_member().halt(self._pause, self._timeout)

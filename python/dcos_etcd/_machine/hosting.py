@@ -49,6 +49,7 @@ class Container:
         start: The command with which the operator starts it, like `stop` and `log`.
         obstacles: Why it can't be stopped and started safely.
         mark: A random text that the API server has stored in its own etcd.
+        pod_key: The end of the key under which the API server stores the pod with that text.
         certificates: The operator's client certificate.
     """
 
@@ -65,6 +66,7 @@ class Container:
     log: str
     obstacles: tuple[str, ...] = ()
     mark: str = ""
+    pod_key: str = ""
     certificates: Certificates | None = None
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import socket
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -83,7 +82,7 @@ def explain(fault: Finding) -> str:
 
 
 def _check_runtime(path: str) -> Finding | None:
-    if not path.startswith("/") or not _is_refused(path):
+    if not path.startswith("/") or not system.is_refused(path):
         return None
     unit = _RUNTIME_UNITS.get(Path(path).stem)
     return Finding(
@@ -102,10 +101,10 @@ def _check_kubelet(config: dict[str, Any]) -> Finding | None:
     deadline = time.monotonic() + _START_TIME
     # A kubelet that ends at each start is active for a moment, so only its port shows that it works.
     while (state := system.unit_state(Path("/"), UNIT)) == "active" and time.monotonic() < deadline:
-        if not isinstance(port, int) or not port or not _is_refused((host, port)):
+        if not isinstance(port, int) or not port or not system.is_refused((host, port)):
             return None
         time.sleep(0.2)
-    if state in (None, "active") or (isinstance(port, int) and port and not _is_refused((host, port))):
+    if state in (None, "active") or (isinstance(port, int) and port and not system.is_refused((host, port))):
         return None
     return Finding(
         id="kubelet-down",
@@ -114,17 +113,6 @@ def _check_kubelet(config: dict[str, Any]) -> Finding | None:
         evidence=_describe(UNIT),
         advice=f"Correct what its log names, and start it:\n  {Command('systemctl', 'restart', 'kubelet')}",
     )
-
-
-def _is_refused(address: str | tuple[str, int]) -> bool:
-    family = socket.AF_UNIX if isinstance(address, str) else socket.AF_INET6 if ":" in address[0] else socket.AF_INET
-    with socket.socket(family) as connection, suppress(OSError):
-        connection.settimeout(2)
-        try:
-            connection.connect(address)
-        except (ConnectionRefusedError, FileNotFoundError):
-            return True
-    return False
 
 
 def _describe(unit: str) -> str:

@@ -8,6 +8,7 @@ import json
 import os
 import pwd
 import re
+import socket
 import subprocess
 import sys
 import threading
@@ -244,3 +245,14 @@ def find_entry(text: str, name_or_id: str) -> list[str] | None:
 
 def is_remote(url: str) -> bool:
     return any(not is_local(host) for host in url_hosts([url]))
+
+
+def is_refused(address: str | tuple[str, int]) -> bool:
+    family = socket.AF_UNIX if isinstance(address, str) else socket.AF_INET6 if ":" in address[0] else socket.AF_INET
+    with socket.socket(family) as connection, suppress(OSError):
+        connection.settimeout(2)
+        try:
+            connection.connect(address)
+        except (ConnectionRefusedError, FileNotFoundError):
+            return True
+    return False

@@ -152,6 +152,7 @@ class Kubectl(Runtime):
             log=str(Command(self.program, *self._logs(pod))),
             obstacles=(*self._obstacles, *pod.check_hook()),
             mark=self._agents[host],
+            pod_key=f"/pods/{pod.document['metadata']['namespace']}/{host}",
         )
 
     @cached_property

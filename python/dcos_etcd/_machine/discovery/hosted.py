@@ -11,6 +11,7 @@ from pathlib import Path
 
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._machine.data_dir import nearest_dir
+from dcos_etcd._machine.discovery import bitnami
 from dcos_etcd._machine.discovery.container import add_stored
 from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
 from dcos_etcd._machine.discovery.machine import Machine
@@ -24,9 +25,6 @@ from dcos_etcd.exceptions import DiscoveryError
 from dcos_etcd.models import MemberSetup
 
 _STATE_NAME = ".dcos-etcd"
-_BITNAMI_DEFAULTS = {"ETCD_DATA_DIR": "/bitnami/etcd/data", "ETCD_LISTEN_CLIENT_URLS": "http://0.0.0.0:2379"}
-"""What the scripts of Bitnami's image set, unless the container does."""
-_BITNAMI_CONFIG = "/opt/bitnami/etcd/conf/etcd.yaml"
 _MACHINE = Machine(Path("/"))
 
 
@@ -61,7 +59,7 @@ def describe_hosted(container: Container) -> MemberSetup:
     if os.geteuid() != 0:
         setup = replace(setup, owner=(os.geteuid(), os.getegid()))
     obstacles += _check_volume(setup)
-    if launch is None and _is_bitnami(start):
+    if launch is None and bitnami.is_image(start):
         obstacles += _check_bitnami(setup, start)
     return replace(setup, obstacles=(*setup.obstacles, *obstacles))
 
@@ -73,9 +71,7 @@ def find_state_dir(setup: MemberSetup) -> Path:
 def find_login(container: Container) -> tuple[str, str] | None:
     """Return the user with which the start script of Bitnami's image has enabled authentication."""
     launch = _to_launch(container)
-    password = launch.variables.get("ETCD_ROOT_PASSWORD")
-    if (file := launch.variables.get("ETCD_ROOT_PASSWORD_FILE")) and (path := launch.host_path(file)):
-        password = (_MACHINE.read(path) or "").rstrip("\n")
+    password = bitnami.read_files(launch).get("ETCD_ROOT_PASSWORD")
     return ("root", password) if password else None
 
 
@@ -93,24 +89,8 @@ def _to_launch(container: Container) -> Launch:
         in_container=True,
         image=container.image,
     )
-    if not _is_bitnami(launch):
-        return launch
-    config = launch.host_path(_BITNAMI_CONFIG)
-    defaults = _BITNAMI_DEFAULTS | ({"ETCD_CONFIG_FILE": _BITNAMI_CONFIG} if config and _MACHINE.exists(config) else {})
-    # Older scripts ignore ETCD_DATA_DIR.
-    given, usual = (
-        launch.host_path(f"{values['ETCD_DATA_DIR']}/member") for values in (defaults | variables, defaults)
-    )
-    if usual and _MACHINE.exists(usual) and not (given and _MACHINE.exists(given)):
-        del variables["ETCD_DATA_DIR"]
-    return replace(launch, variables=defaults | variables)
-
-
-def _is_bitnami(launch: Launch) -> bool:
-    """A pod shows neither the command nor the variables of its image."""
-    has_scripts = any(word.startswith("/opt/bitnami/") for word in launch.words)
-    has_volume = any(path.startswith("/bitnami/etcd") for path in launch.mounts)
-    return has_scripts or "BITNAMI_DEBUG" in launch.variables or (has_volume and not launch.words)
+    # A command that runs etcd itself skips the scripts of the image.
+    return bitnami.prepare(launch) if bitnami.is_image(launch) and _find_command(launch) is None else launch
 
 
 def _find_command(start: Launch) -> Launch | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import tempfile
 import time
 from collections.abc import Collection, Iterable
@@ -13,12 +14,12 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
-from dcos_etcd._machine import hosting, server_log
+from dcos_etcd._machine import hosting, server_log, system
 from dcos_etcd._machine.platforms.base import Controls, Platform, ServiceState, Ssh
 from dcos_etcd._machine.service import MAX_RESTARTS, Service
 from dcos_etcd.models import MemberSetup, Tls
 
-_BLOCK_SIZE = 4 << 20
+_BLOCK_SIZE, _MAX_MATCH = 4 << 20, 1024
 _SCRIPT_TIME = 10.0
 
 
@@ -56,15 +57,23 @@ class Hosted(Platform):
         return server_log.find_output_cause(hosting.current().control("log").log)
 
     def wait_for_manager(self, setup: MemberSetup) -> bool:
-        """A start script can run for seconds before etcd does, and Bitnami's starts and stops etcd once before."""
-        service, deadline, has_waited = self.service(setup), time.monotonic() + _SCRIPT_TIME, False
+        """A start script can run for seconds before etcd serves.
+
+        With a password, Bitnami's script first runs etcd on loopback and stops it again, at every start. So the lock
+        on the data does not show that the script has ended.
+        """
+        deadline, has_waited = time.monotonic() + _SCRIPT_TIME, False
         with suppress(OSError):
-            while not service.list_users() and hosting.current().control("state").text == "running":
+            while hosting.current().control("state").text == "running" and self._refuses(setup):
                 if time.monotonic() > deadline:
                     break
                 has_waited = True
                 time.sleep(0.5)
         return has_waited
+
+    def _refuses(self, setup: MemberSetup) -> bool:
+        url = urlsplit(self.connect(setup).client_url)
+        return system.is_refused((url.hostname or "", url.port or 0))
 
     def read_controls(self, setup: MemberSetup, *, has_failed: bool = False) -> Controls:
         container = hosting.current().container
@@ -97,9 +106,17 @@ class _Container:
         self._first_restarts: int | None = None
 
     def obstacles(self) -> list[str]:
-        mark = hosting.current().container.mark
-        if not (mark and _contains(self._setup.data_dir / "member/snap/db", mark.encode())):
-            return []
+        container = hosting.current().container
+        try:
+            if not (container.mark and _stores_pod(self._setup, container.mark, container.pod_key)):
+                return []
+        except OSError as error:
+            reason = (
+                f"{self._setup.source} may run the etcd of the API server that kubectl uses, because its data can't be "
+                f"read ({error.filename}: {error.strerror}); give the files to etcd's user, or restore its volumes on "
+                "their nodes with 'dcos-etcdctl restore'"
+            )
+            return [reason]
         reason = (
             f"{self._setup.source} runs the etcd of the API server that kubectl uses, so nothing could start it again; "
             "restore its volumes on their nodes with 'dcos-etcdctl restore'"
@@ -148,12 +165,36 @@ class _Container:
         pass
 
 
-@cache
-def _contains(path: Path, text: bytes) -> bool:
-    with suppress(OSError), path.open("rb") as file:
-        end = b""
-        while block := file.read(_BLOCK_SIZE):
-            if text in end + block:
+def _stores_pod(setup: MemberSetup, mark: str, key: str) -> bool:
+    """Return whether the data has the member's own pod. Raises `OSError` if there are files, and none can be read.
+
+    An encrypted pod hides the mark, but not its key. The end of the WAL has the pod even if the database is corrupt.
+    """
+    # In the database and in the WAL, only a few numbers stand between a key and its value.
+    encrypted = re.escape(key.encode()) + rb"[\x10\x12].{1,40}k8s:enc:"
+    patterns = (re.escape(mark.encode()), *([encrypted] if key else []))
+    segments = sorted((setup.wal_dir or setup.data_dir / "member/wal").glob("*.wal"))
+    errors, is_read = [], False
+    for path in (setup.data_dir / "member/snap/db", *segments[-2:]):
+        try:
+            if _contains(path, patterns):
                 return True
-            end = block[-len(text) :]
+            is_read = True
+        except FileNotFoundError:  # noqa: PERF203
+            pass
+        except OSError as error:
+            errors.append(error)
+    if errors and not is_read:
+        raise errors[0]
+    return False
+
+
+@cache
+def _contains(path: Path, patterns: tuple[bytes, ...]) -> bool:
+    with path.open("rb") as file:
+        text = b""
+        while block := file.read(_BLOCK_SIZE):
+            text = text[-_MAX_MATCH:] + block
+            if any(re.search(pattern, text, re.DOTALL) for pattern in patterns):
+                return True
     return False
