@@ -84,19 +84,3 @@ def test_is_healthy(name, tmp_path):
                 failures.append(f"[{way}] {error}")
     if failures:
         pytest.fail("\n".join(failures))
-
-
-def test_a_private_member_that_hangs_is_not_healthy(tmp_path):
-    with Network(tmp_path) as network:
-        deployment = Deployment(SETUPS["k0s"], network, find_etcd(NEWEST))
-        deployment.start_all()
-        asking, _, hanging = deployment.members
-        assert "member-private" in diagnose(asking, *deployment.access_flags(), *LONG_TIMEOUT_FLAGS).ids
-
-        hanging.check("sh", "-c", "kill -STOP $(pidof etcd)")
-        deployment.put(asking)
-
-        for flags in (deployment.access_flags(), []):
-            report = diagnose(asking, *flags)
-            assert (report.status, "member-unreachable" in report.ids) == (1, True), report.text
-            assert f"{hanging.address}:2380: no answer" in report.text

@@ -8,7 +8,6 @@ from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, is
 from dcos_etcd._cluster.advice.situation import AGAIN, Situation, label
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Log, Unknown
-from dcos_etcd._machine.platforms.base import Platform
 from dcos_etcd._machine.system import is_local
 
 if TYPE_CHECKING:
@@ -48,11 +47,18 @@ def advise_gathering(situation: Situation, step: Step, word_steps: Callable[[Ver
     elif situation.controls and any(case.assumption != "as-shown" for case in step.cases):
         text += f"The safe step depends on the data of {who}. {platform.examine(who)}\n"
     cases = [_advise_case(situation, case, word_steps) for case in step.cases]
-    return text + ("\n".join(cases) or _advise_looking(platform, step))
+    return text + ("\n".join(cases) or _advise_looking(situation, step))
 
 
-def _advise_looking(platform: Platform, step: Step) -> str:
+def _advise_looking(situation: Situation, step: Step) -> str:
+    platform, failed = situation.platform, set(situation.here.unreached if situation.here else ())
     if unreached := [member for member in step.unknown if member.is_running and not member.endpoint]:
+        # Another endpoint would not help, because the certificates of this machine are used there too.
+        if rejecting := [member for member in unreached if failed.intersection(member.peer_urls)]:
+            return (
+                f"etcd runs on {label(rejecting)}, but connections from this machine fail. First check that all "
+                f"members have certificates of the same CA, and trust it. {AGAIN}"
+            )
         return f"etcd runs on {label(unreached)}, but was not reached as a client. {platform.reach()}"
     return platform.examine(label(step.unknown))
 

@@ -121,7 +121,9 @@ def _compare_lists(member: Evidence, ids: Ids, serving: Sequence[Evidence], clus
 
 def _check_process(member: Evidence, members: Sequence[Evidence], cluster: Ids | None) -> tuple[str, str] | None:
     if member.is_moved:
-        return "address-changed", _describe_move(member, cluster)
+        # A second fault can hide behind the address, such as certificates that the others don't accept.
+        found = (_describe_move(member, cluster), _describe_partition(member, members))
+        return "address-changed", "; ".join(filter(None, found))
     if member.answer in ("serves", "stuck", "denies") or member.is_private:
         return None
     if member.answer == "follows":
