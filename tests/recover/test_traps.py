@@ -173,6 +173,24 @@ def test_proof_works_after_clients_have_written(site: Site) -> None:
 
 
 @on_sites("systemd-3.4", "systemd")
+def test_a_certificate_needs_the_role_root_only_in_the_backup(own_site: Site) -> None:
+    site, backup = own_site, f"{TEMPORARY}/root.tar.zst"
+    for member in site.members:
+        member.write_certificate("server", site.group.authority.issue_cert(member.ip, "127.0.0.1", common_name="node"))
+    first = site.members[0]
+    etcdctl = f"etcdctl {' '.join(site.access[:4])} --user=root:secret"
+    first.run(f"{etcdctl} user add root:secret && {etcdctl} user add node --no-password && {etcdctl} auth enable")
+    first.run(f"{etcdctl} role add reader && {etcdctl} role grant-permission reader read '' --prefix")
+    first.run(f"{etcdctl} user grant-role node reader")
+    site.back_up(f"{TEMPORARY}/other.tar.zst", "--user=root:secret")
+    first.run(f"{etcdctl} user grant-role node root")
+    site.back_up(backup, "--user=root:secret")
+    first.run(f"{etcdctl} user revoke-role node root")
+
+    check_error(site.recover(f"{TEMPORARY}/other.tar.zst", "--yes"), "is not for a user with the role root")
+    site.succeed(backup, "--yes")
+
+
 def test_authentication_needs_a_user_before_anything_stops(own_site: Site) -> None:
     site, backup = own_site, f"{TEMPORARY}/auth.tar.zst"
     gateway = site.members[0].connect()

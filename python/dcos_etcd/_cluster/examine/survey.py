@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
@@ -29,6 +30,9 @@ _STATUS_TIMEOUT = 2.0
 
 _MAX_TERMS = 10_000
 
+_COMMON_NAME = re.compile(rb"\x06\x03\x55\x04\x03[\x0c\x13\x14\x16]([\x00-\x7f])")
+"""In DER: the id of a common name, the type of its text, and its length."""
+
 LATE_WRITES = (
     "etcd has got writes since its data was copied, and they would be lost; before a new recovery, stop its clients, "
     "or stop etcd on the other members"
@@ -37,7 +41,12 @@ LATE_WRITES = (
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Status:
-    """The answer of the member's etcd. `denied` is true if it has rejected the certificate or the user."""
+    """The answer of the member's etcd.
+
+    Attributes:
+        denied: True if it has rejected the certificate or the user.
+        cert_names: The common names in the certificate, if etcd accepts it but denies its user.
+    """
 
     answers: bool
     cluster_id: str | None
@@ -50,6 +59,7 @@ class Status:
     is_learner: bool = False
     version: str | None = None
     applied_index: int | None = None
+    cert_names: tuple[str, ...] = ()
 
     @property
     def is_leader(self) -> bool:
@@ -329,15 +339,24 @@ def take_survey(
 
 def _check_root(setup: MemberSetup, status: Status) -> Status:
     """Any valid certificate gets the status, but only that of a user with the role root gets the hash for the proof."""
-    if status.answers and not status.denied and setup.tls is not None and setup.tls.cert is not None:
+    if not status.answers or setup.tls is None or setup.tls.cert is None:
+        return status
+    if not status.denied:
         try:
             # etcd checks the user before it rejects the revision, so nothing is hashed.
             access = local_access(setup, None, _STATUS_TIMEOUT)
             run_quietly(HashKv, _core.request_hash_kv(access=access, revision=1 << 62))
         except EtcdError as error:
             if isinstance(error, AccessDeniedError):
-                return replace(status, denied=True, error=f"{setup.tls.cert} is not for a user with the role root")
-    return status
+                status = replace(status, denied=True, error=f"{setup.tls.cert} is not for a user with the role root")
+    return replace(status, cert_names=_read_names(str(setup.tls.cert))) if status.denied else status
+
+
+def _read_names(path: str) -> tuple[str, ...]:
+    """Return the common names in a certificate. That of its subject is etcd's user, and another is its issuer's."""
+    der = next(iter(_core.read_certificates(path)), b"")
+    names = (der[found.end() : found.end() + found[1][0]] for found in _COMMON_NAME.finditer(der))
+    return tuple(name.decode(errors="replace") for name in names)
 
 
 def _examine(setup: MemberSetup, own: Evidence, data: DataDirInspection | None, *, is_for_plan: bool) -> Evidence:

@@ -1,5 +1,6 @@
 """Writes the data for a whole cluster into one archive, from which every member is restored."""
 
+import warnings
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -11,6 +12,7 @@ from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath,
 from dcos_etcd._calls.moments import Revision, Time, choose_moment
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import StartableTask
+from dcos_etcd.exceptions import SnapshotWarning
 from dcos_etcd.models import LeasedKeys, Member, Salvage
 from dcos_etcd.models._convert import build_model
 
@@ -138,6 +140,16 @@ def export_member(
     options: MemberExportOptions = {**(changes or Rewrite()).to_core(None), "user": user, "salvage": salvage}
     task = _core.export_member(clean_local_path("data_dir", data_dir), _fd_path(target), options)
     return StartableTask(task, lambda result: build_model(Export, result), progress)
+
+
+def list_root_users(file: IO[bytes]) -> set[str]:
+    """Return the users with the role root in an exported archive."""
+    from dcos_etcd._commands import read  # noqa: PLC0415 - slow, and mostly not needed
+
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", SnapshotWarning)
+        with read.open(_fd_path(file)) as snapshot:
+            return {user.name for user in snapshot.users if "root" in user.roles}
 
 
 def _fd_path(file: IO[bytes]) -> str:

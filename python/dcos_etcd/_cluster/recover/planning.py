@@ -24,7 +24,7 @@ from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd._cluster.judge.steps import judge
 from dcos_etcd._cluster.recover import calls, identity, locks, loss, risks
-from dcos_etcd._cluster.recover.export import Export, export_snapshot
+from dcos_etcd._cluster.recover.export import Export, export_snapshot, list_root_users
 from dcos_etcd._machine.data_dir import WAL_SPACE
 from dcos_etcd._machine.journal import Journal, Recovery, newest_journals
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
@@ -377,10 +377,14 @@ class _Planner:
                 "with the role root and the password from the time of this data, or restore with "
                 f"{switch('disable_auth')}"
             )
+        # The new data decides who is root afterwards, whatever the running cluster says.
+        is_doubted = export.auth_enabled and any(survey.status.cert_names for survey in self._surveys.values())
+        roots = list_root_users(self._file) if is_doubted else set()
         failures: dict[str, str] = {}
         for host, survey in self._surveys.items():
             setup, status = survey.setup, survey.status
-            has_name = setup.tls is not None and setup.tls.cert is not None and not status.denied
+            is_accepted = not status.denied or not roots.isdisjoint(status.cert_names)
+            has_name = setup.tls is not None and setup.tls.cert is not None and is_accepted
             if survey.free_space is not None and survey.free_space < needed:
                 failures[host] = (
                     f"not enough free space in {setup.data_dir}: the new data needs {format_size(needed)} next to the "
