@@ -54,7 +54,8 @@ def _check_place(member: Evidence, serving: Sequence[Evidence]) -> tuple[str, st
 
 def _check_data(member: Evidence, serving: Sequence[Evidence]) -> tuple[str, str] | None:
     if member.database == "none":
-        return "data-dir-missing", member.damage
+        gaps = f"the search for its data could not read {', '.join(member.unsearched)}" if member.unsearched else ""
+        return "data-dir-missing", "; ".join(filter(None, (member.damage, gaps)))
     if member.database == "deleted":
         return "database-deleted", member.damage
     # A member that serves the same keys as the others is not replaced, which would put their quorum at risk.
@@ -120,7 +121,9 @@ def _compare_lists(member: Evidence, ids: Ids, serving: Sequence[Evidence], clus
 
 def _check_process(member: Evidence, members: Sequence[Evidence], cluster: Ids | None) -> tuple[str, str] | None:
     if member.is_moved:
-        return "address-changed", _describe_move(member, cluster)
+        # A second fault can hide behind the address, such as certificates that the others don't accept.
+        found = (_describe_move(member, cluster), _describe_partition(member, members))
+        return "address-changed", "; ".join(filter(None, found))
     if member.answer in ("serves", "stuck", "denies") or member.is_private:
         return None
     if member.answer == "follows":
