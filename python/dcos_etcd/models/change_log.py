@@ -104,11 +104,11 @@ class Mistake(_Revertible):
         started_at: When the recorder received the first change, or `None` in a backup.
         first_revision: The revision of the first change.
         last_revision: The revision of the last change.
-        deleted: The number of deleted keys.
-        changed: The number of changed keys or objects.
+        deleted: The number of deleted keys or objects.
+        changed: The number of those that were only changed.
         revert: The shell command that undoes it. It prints its plan, and asks.
         note: What to know about the command, or why there is none.
-        created: The number of new webhooks, policies and quotas.
+        created: The number of new webhooks, policies, quotas and default classes.
         manager: The field manager that has made a change. It is `None` for kubectl, and deletions show none.
         taken_back_at: When `revert` has undone it, by its note in the repository.
     """
@@ -176,7 +176,8 @@ class ChangeLog(ReportDisplay):
         mistakes: The `operations` without those that only overwrite plain keys, unless there are heartbeats next to
             these keys.
         hidden_mistakes: The number of further ones, above the limit.
-        undo: A command as in `ChangeGroup` that undoes the last deletion, if there is one.
+        undo: A command as in `ChangeGroup` that undoes the last deletion, if there is one. If that deletion is a step
+            of an operation with changes, the command undoes the whole operation.
         step: The length of each item of `counts`, in seconds. Without times, it is in revisions.
         counts: The changes over time, in at most 240 steps. Steps without changes and `routine` changes are left out.
         compact_revision: In a backup, the revision before which etcd has removed the history. Otherwise 0.

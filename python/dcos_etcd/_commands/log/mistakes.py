@@ -163,7 +163,7 @@ def _summarize(
     else:
         verb = deleted if mistake["counts"] else f"{deleted}{by_author}"
         yield from _list_objects(mistake["dropped_counts"], mistake["dropped"], verb, mistake, subjects)
-    if pending := sorted(_name(one, subjects) for one in mistake["pending"]):
+    if pending := sorted(objects.name_object(one, subjects) for one in mistake["pending"]):
         yield f"still being deleted: {list_some(pending, _MAX_LISTED)}"
 
 
@@ -173,7 +173,7 @@ def _list_objects(
     """Yield the names of a few objects, or the numbers of many, with what has happened to them."""
     counts = sorted(by_tag.items(), key=lambda item: -item[1])
     if 0 < sum(by_tag.values()) <= _MAX_NAMED:
-        yield f"{', '.join(sorted(_name(name, subjects) for name in names))} {verb}"
+        yield f"{', '.join(sorted(objects.name_object(name, subjects) for name in names))} {verb}"
     elif counts:
         kinds = [objects.count_objects(subjects[tag], count) for tag, count in counts[:_MAX_LISTED]]
         others = sum(count for _, count in counts[_MAX_LISTED:])
@@ -191,7 +191,3 @@ def _warn(
         yield "with access to etcd it stops the deletion, so do not wait for its end"
     if request.has_locked and request.encryption_config is None:
         yield "for encrypted objects, add --encryption-config FILE"
-
-
-def _name(name: ObjectName, subjects: list[Subject]) -> str:
-    return f"{objects.name_kind(subjects[name[0]])} {'/'.join(filter(None, name[1:]))}"
