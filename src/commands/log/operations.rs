@@ -114,7 +114,9 @@ impl<'a> Operations<'a> {
     fn add_rare(&mut self, entries: &[&Entry], lane: Option<Lane>, routine: &Routine) {
         let Some(first) = entries.first() else { return };
         let mut common = first.key.clone();
-        entries.iter().for_each(|entry| shorten(&mut common, &entry.key));
+        for entry in entries {
+            shorten(&mut common, &entry.key);
+        }
         let (top, deletions) = (folder(&common, 0, 1), entries.iter().filter(|entry| entry.is_deletion()).count());
         let is_timed = first.stamp.is_timed();
         let lane = lane.unwrap_or(if is_timed || deletions > 0 { Lane::Main } else { Lane::Overwrites });

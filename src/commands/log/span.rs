@@ -244,9 +244,9 @@ impl Span {
             is_moving,
             is_open,
             signed,
+            bounds,
             location,
             identities,
-            bounds,
         })
     }
 

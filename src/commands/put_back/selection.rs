@@ -80,6 +80,7 @@ pub enum Exemption {
 
 /// The keys of a put-back.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct Selection {
     /// Has their values.
     pub versions: Arc<Versions>,

@@ -199,12 +199,12 @@ impl Objects {
             is_beat = !known.spec.differs(&state.spec) || self.change(act, &mut state, writer, is_pruned);
         }
         if is_revision && !change.is_own {
-            let is_pending = metadata.is_some_and(|metadata| metadata.is_pending);
+            let is_deploying = metadata.is_some_and(|metadata| metadata.is_pending);
             // The other revisions of the release are written during the upgrade too.
-            if is_pending != state.is_pending {
-                self.mistakes.track_upgrade(act, &state.origin(), is_pending);
+            if is_deploying != state.is_pending {
+                self.mistakes.track_upgrade(act, &state.origin(), is_deploying);
             }
-            state.is_pending = is_pending;
+            state.is_pending = is_deploying;
         }
         let meaning = Meaning { began: state.began, is_derived: is_derived || state.is_transient, is_beat };
         if !change.is_deletion && self.states.len() < MAX_STATES {
