@@ -188,6 +188,19 @@ def test_the_only_member_that_has_started_empty_says_so(new_site):
     assert [one["id"] for one in diagnose(member)] == ["started-empty"]
 
 
+def test_a_corrected_data_dir_is_no_empty_start(new_site):
+    member = make_single(new_site)
+
+    def restart_in(directory):
+        member.configure({"data-dir": str(directory)})
+        member.machine.run("systemctl", "reset-failed", member.unit)
+        member.systemctl("restart", member.unit)
+        return [finding["id"] for finding in diagnose(member)]
+
+    assert "data-dir-elsewhere" in restart_in(f"{member.data_dir}/other")
+    assert restart_in(member.data_dir) == []
+
+
 @on_sites("systemd-3.5")
 def test_a_database_at_the_quota_in_the_settings_is_not_healthy(own_site):
     member = own_site.members[2]

@@ -247,6 +247,19 @@ def is_remote(url: str) -> bool:
     return any(not is_local(host) for host in url_hosts([url]))
 
 
+def read_creation(path: Path) -> float:
+    """Return the Unix time at which a file was created. Where that is not recorded, return that of its last change.
+
+    etcd changes its folder `member` at each start, and Python does not have the time of the creation on Linux.
+    """
+    changed = path.stat().st_mtime
+    with suppress(DiscoveryError, OSError, ValueError, subprocess.SubprocessError):
+        words = [str(_find_program(Path("/"), "stat")), "--dereference", "--format=%W", "--", str(path)]
+        done = subprocess.run(words, capture_output=True, timeout=_TIMEOUT, check=True)  # noqa: S603 - the path is fixed
+        return int(done.stdout) or changed
+    return changed
+
+
 def is_refused(address: str | tuple[str, int]) -> bool:
     family = socket.AF_UNIX if isinstance(address, str) else socket.AF_INET6 if ":" in address[0] else socket.AF_INET
     with socket.socket(family) as connection, suppress(OSError):

@@ -73,7 +73,7 @@ class Kubeadm(Platform):
 
     def find_empty_start(self, setup: MemberSetup, member_id: str, since: float, *, is_new_single: bool) -> str | None:
         with suppress(OSError):
-            created = (setup.data_dir / "member").stat().st_mtime
+            created = system.read_creation(setup.data_dir / "member")
             if is_new_single and created > max(_ADMIN_CONFIG.stat().st_mtime + _INIT_TIME, since):
                 return f"{setup.data_dir} is newer than {_ADMIN_CONFIG}, was not restored, and lists no other member"
         return None

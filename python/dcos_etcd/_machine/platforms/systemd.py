@@ -12,7 +12,7 @@ from dcos_etcd._base.output.commands import Command
 from dcos_etcd._machine import server_log
 from dcos_etcd._machine.platforms.base import Controls, Platform, ServiceState, Ssh
 from dcos_etcd._machine.service import MAX_RESTARTS, Service
-from dcos_etcd._machine.system import RUNNING, show_unit, systemctl, unit_state
+from dcos_etcd._machine.system import RUNNING, read_creation, show_unit, systemctl, unit_state
 from dcos_etcd.exceptions import DiscoveryError
 from dcos_etcd.models import Finding
 
@@ -71,7 +71,7 @@ class Systemd(Platform):
         created = None
         if setup.wal_dir is None:  # a separate WAL can be lost without a change to `member`
             with suppress(OSError):
-                created = (setup.data_dir / "member").stat().st_mtime
+                created = read_creation(setup.data_dir / "member")
         if server_log.has_begun_anew(self.unit(setup), member_id, since, created):
             return f"the log of {self.unit(setup)} shows that the member {member_id} was created again"
         return None
