@@ -136,6 +136,7 @@ class Finder:
         request = self._request
         self._add(filter(None, [request.host]))
         self._add(self._first_hosts() if request.hosts is None else request.hosts)
+        request = self._request = replace(request, name=self._resolve_name())
         for survey in self._surveys.values():
             refuse_managed(survey.setup, request.name)
         if request.hosts is None and not self._serving():
@@ -163,6 +164,14 @@ class Finder:
         self._check_quorum(members, others)
         _find_helper(others)
         return Scene(host=host, target=target, others=others, members=members, old=tuple(old))
+
+    def _resolve_name(self) -> str:
+        """Return the member's name for that of its container, unless another container is set up with it too."""
+        name, names = self._request.name, [survey.setup.name for survey in self._surveys.values()]
+        if self._fleet.access.runtime is None or name in names or name not in self._surveys:
+            return name
+        member = self._surveys[name].setup.name
+        return member if names.count(member) == 1 else name
 
     def _add(self, hosts: Iterable[str]) -> None:
         new = [host for host in dict.fromkeys(hosts) if host not in (*self._surveys, *self._failures)]
