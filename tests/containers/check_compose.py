@@ -1,6 +1,7 @@
 """`--containers` with a real Docker. No set-up publishes a port."""
 
 import json
+import re
 import shlex
 import sys
 from functools import partial
@@ -52,13 +53,42 @@ def test_replace_a_member_and_recover_from_a_survivor(host):
 
 
 @pytest.mark.parametrize(
-    ("name", "phases"), [("trio", steps.PHASES), ("bitnami", steps.PHASES[2:3])], ids=["trio", "bitnami"]
+    ("name", "phases"),
+    [("trio", steps.PHASES), ("milvus", steps.PHASES), ("bitnami", steps.PHASES[2:3])],
+    ids=["trio", "milvus", "bitnami"],
 )
 def test_diagnostic_says_how_to_end_a_killed_recovery(host, name, phases):
     with Project(host, name) as project:
         backup = steps.back_up(project)
         for point, flag in phases:
             steps.kill_and_go_on(project, backup, point, flag)
+
+
+def test_diagnostic_says_how_to_end_a_killed_replacement(host):
+    with Project(host, "trio") as project:
+        for point in steps.REPLACEMENT_STEPS:
+            steps.replace_member(project, point)
+
+
+def test_recover_prints_the_backup_that_a_member_with_defaults_needs(host):
+    with Project(host, "milvus") as project:
+        repository = f"{project.directory}/backups/"
+        project.put(steps.SAVED)
+        project.run("backup", repository)
+
+        for words in ((repository, "--at=now"), ("--undo",)):
+            output = project.run("recover", *words, "--yes")
+            [command] = re.findall(r'run "(dcos-etcdctl backup [^"]*)"', output)
+            project.run("backup", repository, status=2)
+            project.paste(command)
+            project.run("backup", repository)
+
+
+def test_diagnostic_waits_for_the_start_script(host):
+    with Project(host, "bitnami") as project:
+        project.compose("restart")
+
+        project.run("diagnostic")
 
 
 def test_the_start_script_deletes_neither_the_old_data_nor_the_journal(host):

@@ -19,6 +19,9 @@ PHASES = [
 ]
 """A point in each phase of a recovery, and the way out after a kill there."""
 
+REPLACEMENT_STEPS = [Point("halt", 1), Point("remove", 1), Point("join", 1), Point("start", 1)]
+"""The points of a replacement at which the member is stopped, unlisted, listed without a process, and a learner."""
+
 WRAPPER = """\
 #!/bin/sh
 case " $* " in *" run "*" agent "* | *" exec "*" agent "*) exec {relay} $$ {client} "$@" ;; esac
@@ -27,13 +30,13 @@ exec {client} "$@"
 
 
 class HeldRecovery(Coordinator):
-    """Holds `recover` at a point, through a wrapper of docker or kubectl."""
+    """Holds `recover` or `replace-member` at a point, through a wrapper of docker or kubectl."""
 
     timeout = COMMAND_TIMEOUT
 
-    def __init__(self, set_up, point, *words):
+    def __init__(self, set_up, point, *words, command="recover"):
         self.set_up = set_up
-        super().__init__(set_up, point, *words, *set_up.flags)
+        super().__init__(set_up, point, *words, *set_up.flags, command=command)
 
     def build_command(self, host, relay, *words):
         client, directory = Path(self.set_up.client), f"{self.set_up.directory}/bin"
@@ -120,11 +123,15 @@ def salvage(set_up):
     assert set_up.read() == {LATER}, output
 
 
-def replace_member(set_up):
+def replace_member(set_up, killed_at=None):
+    """With `killed_at`, a first `replace-member` gets only to that point."""
     broken, *others = set_up.members
     set_up.put(LATER)
     broken.crash(corrupt=True)
     with undisturbed(others):
+        if killed_at:
+            with HeldRecovery(set_up, killed_at, broken.container, command="replace-member") as coordinator:
+                coordinator.kill()
         follow_advice(set_up, "replace-member")
     assert set_up.read() == {LATER}
     listed = set_up.etcdctl(broken, "member", "list")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from abc import ABC, abstractmethod
 from contextlib import suppress
@@ -43,10 +44,11 @@ class Member:
         return self.host.machine.path(self.data_dir / "member/snap/db")
 
     def find_process(self) -> str | None:
-        """Return the id of the etcd that has the database open."""
+        """Return the id of the etcd that has the database open, unless a start script runs it only for a moment."""
         for process in self.host.machine.path("/proc").glob("[0-9]*"):
             with suppress(OSError):
-                if (process / "comm").read_text() == "etcd\n" and any(map(self._is_database, process.glob("fd/*"))):
+                is_first = re.match(r"Name:\tetcd\n(?s:.*)\nNSpid:.*\t1\n", (process / "status").read_text())
+                if is_first and any(map(self._is_database, process.glob("fd/*"))):
                     return process.name
         return None
 

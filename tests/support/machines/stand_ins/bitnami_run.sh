@@ -2,8 +2,8 @@
 # Stands in for the start script of Bitnami's image, with the habits that matter to a recovery.
 set -eu
 
-# Unless the container sets these, only the running process shows them.
-export ETCD_DATA_DIR="${ETCD_DATA_DIR:-/bitnami/etcd/data}"
+# Only the running process shows these. The container can't choose the data directory.
+export ETCD_DATA_DIR=/bitnami/etcd/data
 export ETCD_LISTEN_CLIENT_URLS="${ETCD_LISTEN_CLIENT_URLS:-http://0.0.0.0:2379}"
 export ETCD_ADVERTISE_CLIENT_URLS="${ETCD_ADVERTISE_CLIENT_URLS:-http://127.0.0.1:2379}"
 password=${ETCD_ROOT_PASSWORD:-}
@@ -16,14 +16,19 @@ if [ -s $note ]; then
     rm $note
 fi
 
-# The first member of a new cluster runs for a moment, to enable authentication.
+# At each start, the first member runs for a moment on loopback, to enable authentication.
 first=${ETCD_INITIAL_CLUSTER:-default}
-if [ -n "$password" ] && [ ! -d "$ETCD_DATA_DIR/member" ] && [ "${first%%=*}" = "${ETCD_NAME:-default}" ]; then
-    url=http://127.0.0.1:12379
+if [ -n "$password" ] && [ "${first%%=*}" = "${ETCD_NAME:-default}" ]; then
+    is_new=
+    [ -d "$ETCD_DATA_DIR/member" ] || is_new=yes
+    url=http://127.0.0.1:2379
     ETCD_LISTEN_CLIENT_URLS=$url etcd &
-    until etcdctl --endpoints $url endpoint health; do sleep 1; done
-    echo "$password" | etcdctl --endpoints $url user add root --interactive=false
-    etcdctl --endpoints $url auth enable
+    sleep 3
+    if [ -n "$is_new" ]; then
+        until etcdctl --endpoints $url endpoint health; do sleep 1; done
+        echo "$password" | etcdctl --endpoints $url user add root --interactive=false
+        etcdctl --endpoints $url auth enable
+    fi
     kill $!
     wait
 fi
