@@ -1,9 +1,14 @@
 """What the agent next to a container concludes from its variables and its volume."""
 
 import os
+import shutil
+from contextlib import nullcontext
+from dataclasses import replace
 
 import pytest
 
+from dcos_etcd._cluster.agent import Agent
+from dcos_etcd._cluster.fleet.pod import Pod
 from dcos_etcd._machine import hosting
 from dcos_etcd._machine.discovery.hosted import describe_hosted, find_login
 from dcos_etcd._machine.platforms.hosted import Hosted
@@ -99,3 +104,38 @@ def test_data_that_cannot_be_read_may_be_that_of_the_api_server(tmp_path, monkey
     [obstacle] = list_obstacles(tmp_path, monkeypatch)
 
     assert "may run the etcd of the API server" in obstacle
+
+
+@pytest.mark.parametrize("kind", ["docker", "statefulset"])
+@pytest.mark.parametrize(
+    ("is_running", "has_copy", "is_own"), [(True, False, True), (False, False, False), (True, True, False)]
+)
+def test_an_answer_counts_only_if_the_container_runs_with_its_data(
+    etcd_cluster, tmp_path, monkeypatch, kind, is_running, has_copy, is_own
+):
+    with etcd_cluster(1, extra_args=QUICK_START) as cluster:
+        [member] = cluster.members
+        volume = shutil.copytree(member.data_dir, tmp_path / "copy") if has_copy else member.data_dir
+        words = ("etcd", "--data-dir=/bitnami/etcd", f"--listen-client-urls={member.client_url}")
+        state = hosting.ContainerState(name="active", text="restarting", is_running=is_running)
+        container = replace(describe(volume, words=words), kind=kind)
+        monkeypatch.setattr(hosting, "_current", hosting.Hosting(container, lambda _: state, tmp_path / "state"))
+        agent = Agent(None, nullcontext())
+
+        forwarded = agent.on_forward().status
+        surveyed = agent.on_survey(None, None, as_is=True).status
+        found = agent.on_examine(None, (), dial_timeout=5, command_timeout=5)
+
+    assert [forwarded.answers, surveyed.answers, found.own.answer == "serves"] == [is_own] * 3
+    assert ("other-etcd-answers" in [finding.id for finding in found.findings]) != is_own
+
+
+@pytest.mark.parametrize("phase", ["running", "waiting", "terminated"])
+def test_a_pod_runs_only_while_its_etcd_container_does(phase):
+    document = {
+        "metadata": {},
+        "spec": {"containers": [{"name": "etcd", "image": "etcd"}]},
+        "status": {"containerStatuses": [{"name": "etcd", "state": {phase: {}}}]},
+    }
+
+    assert Pod(document).read_state("agent").is_running == (phase == "running")

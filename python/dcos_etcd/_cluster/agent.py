@@ -63,6 +63,7 @@ from dcos_etcd._machine.hosting import Container
 from dcos_etcd._machine.journal import Recovery, read_journal
 from dcos_etcd._machine.lock import SILENCE
 from dcos_etcd._machine.member_files import open_view
+from dcos_etcd._machine.platforms.hosted import explain_silence
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.unfinished import find_unfinished
 from dcos_etcd.exceptions import EtcdError, RecoveryError, SnapshotWarning
@@ -273,7 +274,10 @@ class Agent:
         certificates = None
         if url.scheme == "https":
             certificates = hosting.read_certificates(replace(tls, server_name=tls.server_name or url.hostname))
-        return calls.Forwarding(status=request_status(setup, self._user), certificates=certificates)
+        status = request_status(setup, self._user)
+        if reason := explain_silence(reached):
+            status = replace(status, answers=False, denied=False, error=reason)
+        return calls.Forwarding(status=status, certificates=certificates)
 
     def on_reach(self, urls: Sequence[str]) -> bool:
         return peers.probe(None, urls).is_listening

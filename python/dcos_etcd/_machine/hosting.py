@@ -76,12 +76,14 @@ class ContainerState:
 
     Attributes:
         name: `active` if etcd runs, or will be started without anybody's doing.
+        is_running: True only while its process exists. A container that waits for its next start is `active` too.
         address: The address at which an agent with another network reaches it. Empty while it is stopped.
         log: The last lines of its log, if they were asked for.
     """
 
     name: Literal["active", "inactive", "failed"]
     text: str
+    is_running: bool = False
     restarts: int = 0
     address: str = ""
     log: tuple[str, ...] = ()

@@ -131,8 +131,13 @@ class Docker(Runtime):
         state = found["State"]
         if state["Running"] or state.get("Restarting"):
             network = (found["NetworkSettings"].get("Networks") or {}).get(_choose_network(found), {})
-            address = network.get("IPAddress", "")
-            return ContainerState(name="active", text=state["Status"], restarts=found["RestartCount"], address=address)
+            return ContainerState(
+                name="active",
+                text=state["Status"],
+                is_running=not state.get("Restarting"),
+                restarts=found["RestartCount"],
+                address=network.get("IPAddress", ""),
+            )
         if state.get("OOMKilled"):
             return ContainerState(name="failed", text="stopped, because it ran out of memory")
         if state["ExitCode"] in _STOPPED:

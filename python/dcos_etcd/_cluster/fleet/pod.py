@@ -109,15 +109,16 @@ class Pod:
     def read_state(self, agent: str) -> ContainerState:
         status = self.find_status(self.etcd["name"])
         phase, details = next(iter((status.get("state") or {"waiting": {}}).items()))
+        is_running = phase == "running"
         if self.held_image in (None, self.etcd["image"]):
             text = f"{phase} ({details['reason']})" if "reason" in details else phase
-            return ContainerState(name="active", text=text, restarts=status.get("restartCount", 0))
+            return ContainerState(name="active", text=text, is_running=is_running, restarts=status.get("restartCount", 0))
         # Until the kubelet reports the other image, it may start etcd once more.
         images = (self.etcd["image"], self.find_status(agent).get("image"))
         is_confirmed = status.get("image") in images or self.etcd["image"] in details.get("message", "")
         if is_confirmed:
             return ContainerState(name="inactive", text="held stopped by another image")
-        return ContainerState(name="active", text="stopping")
+        return ContainerState(name="active", text="stopping", is_running=is_running)
 
     def check_hook(self) -> Iterator[str]:
         """What a script in the image does is unknown, so only a pause counts as harmless."""

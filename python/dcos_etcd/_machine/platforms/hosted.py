@@ -15,12 +15,14 @@ from urllib.parse import urlsplit
 
 from dcos_etcd import _core
 from dcos_etcd._machine import hosting, server_log, system
-from dcos_etcd._machine.platforms.base import Controls, Platform, ServiceState, Ssh
+from dcos_etcd._machine.platforms.base import Condition, Controls, Platform, ServiceState, Ssh
 from dcos_etcd._machine.service import MAX_RESTARTS, Service
-from dcos_etcd.models import MemberSetup, Tls
+from dcos_etcd.models import Finding, MemberSetup, Tls
 
 _BLOCK_SIZE, _MAX_MATCH = 4 << 20, 1024
 _SCRIPT_TIME = 10.0
+_NOWHERE = "/etcd-does-not-run"
+"""A socket that does not exist. It stands in for the address of a member while another program listens there."""
 
 
 class Hosted(Platform):
@@ -39,7 +41,8 @@ class Hosted(Platform):
             cacert = _to_file(given.cacert) if given.cacert else own.cacert
             tls = Tls(cacert=cacert, cert=cert, key=key, server_name=given.server_name or own.server_name)
         if self.shares_network():
-            return replace(setup, tls=tls)
+            nowhere = f"{'unixs' if url.scheme == 'https' else 'unix'}://{_NOWHERE}"
+            return replace(setup, client_url=nowhere if _is_taken(setup) else setup.client_url, tls=tls)
         # A container can get another address at each start. Without one, the agent's own loopback refuses at once.
         address = hosting.current().control("state").address or "127.0.0.1"
         if url.scheme == "https" and tls:
@@ -73,7 +76,17 @@ class Hosted(Platform):
 
     def _refuses(self, setup: MemberSetup) -> bool:
         url = urlsplit(self.connect(setup).client_url)
-        return system.is_refused((url.hostname or "", url.port or 0))
+        return system.is_refused(url.path if url.path == _NOWHERE else (url.hostname or "", url.port or 0))
+
+    def check(self, setup: MemberSetup, condition: Condition) -> Iterable[Finding]:
+        if reason := explain_silence(setup):
+            yield Finding(
+                id="other-etcd-answers",
+                severity="warning",
+                message="another program listens at the client port, so its answer was ignored",
+                evidence=reason,
+                advice="This etcd can't start until that port is free. If you meant the other etcd, name its container.",
+            )
 
     def read_controls(self, setup: MemberSetup, *, has_failed: bool = False) -> Controls:
         container = hosting.current().container
@@ -87,6 +100,30 @@ class Hosted(Platform):
 
     def reach(self) -> str:
         return "It may still be starting, or wait for the other members."
+
+
+def _is_taken(setup: MemberSetup) -> bool:
+    """Return whether another program listens at the client URL of a member whose network outlives its etcd.
+
+    The ids can't show this, because every etcd with default settings has the same. A container also runs while its
+    start script does, or until etcd finds the port taken. So its database must be locked too, unless that is deleted.
+    """
+    url = urlsplit(setup.client_url)
+    if url.scheme not in ("http", "https") or system.is_refused((url.hostname or "", url.port or 0)):
+        return False
+    if not hosting.current().control("state").is_running:
+        return True
+    with suppress(OSError):
+        return (setup.data_dir / "member/snap/db").exists() and not _Container(setup).list_users()
+    return False
+
+
+def explain_silence(reached: MemberSetup) -> str | None:
+    """Return why `connect` has given a member no address, if it has."""
+    if not reached.client_url.endswith(_NOWHERE):
+        return None
+    state = hosting.current().control("state")
+    return f"{reached.source} is {state.text}, and the program at its client port is not its etcd"
 
 
 @cache
