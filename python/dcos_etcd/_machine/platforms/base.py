@@ -150,6 +150,10 @@ class Platform:
         """Return the member with the client URL and the certificates with which this process reaches it now."""
         return setup
 
+    def explain_silence(self, reached: MemberSetup) -> str | None:
+        """Return why `connect` has given the member a URL at which nothing answers, if it has."""
+        return None
+
     def shares_network(self) -> bool:
         """Return whether this process connects from the member's address, which peers check against its certificate."""
         return True

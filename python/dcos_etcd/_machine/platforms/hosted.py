@@ -49,6 +49,12 @@ class Hosted(Platform):
             tls = replace(tls, server_name=tls.server_name or url.hostname)
         return replace(setup, client_url=f"{url.scheme}://{address}:{url.port}", tls=tls)
 
+    def explain_silence(self, reached: MemberSetup) -> str | None:
+        if not reached.client_url.endswith(_NOWHERE):
+            return None
+        state = hosting.current().control("state")
+        return f"{reached.source} is {state.text}, and the program at its client port is not its etcd"
+
     def shares_network(self) -> bool:
         return hosting.current().container.shares_network
 
@@ -79,13 +85,13 @@ class Hosted(Platform):
         return system.is_refused(url.path if url.path == _NOWHERE else (url.hostname or "", url.port or 0))
 
     def check(self, setup: MemberSetup, condition: Condition) -> Iterable[Finding]:
-        if reason := explain_silence(setup):
+        if reason := self.explain_silence(setup):
             yield Finding(
                 id="other-etcd-answers",
                 severity="warning",
                 message="another program listens at the client port, so its answer was ignored",
                 evidence=reason,
-                advice="This etcd can't start until that port is free. If you meant the other etcd, name its container.",
+                advice="This etcd can't start until that port is free. If you meant the other, name its container.",
             )
 
     def read_controls(self, setup: MemberSetup, *, has_failed: bool = False) -> Controls:
@@ -116,14 +122,6 @@ def _is_taken(setup: MemberSetup) -> bool:
     with suppress(OSError):
         return (setup.data_dir / "member/snap/db").exists() and not _Container(setup).list_users()
     return False
-
-
-def explain_silence(reached: MemberSetup) -> str | None:
-    """Return why `connect` has given a member no address, if it has."""
-    if not reached.client_url.endswith(_NOWHERE):
-        return None
-    state = hosting.current().control("state")
-    return f"{reached.source} is {state.text}, and the program at its client port is not its etcd"
 
 
 @cache
