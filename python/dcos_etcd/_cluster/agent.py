@@ -48,7 +48,7 @@ from dcos_etcd._cluster.fleet.wire import (
     choose_silence,
 )
 from dcos_etcd._cluster.recover import calls as recover_calls
-from dcos_etcd._cluster.recover import locks
+from dcos_etcd._cluster.recover import locks, past
 from dcos_etcd._cluster.recover.export import Holder, export_member
 from dcos_etcd._cluster.recover.member import LocalMember
 from dcos_etcd._cluster.replace import calls as replace_calls
@@ -63,7 +63,6 @@ from dcos_etcd._machine.hosting import Container
 from dcos_etcd._machine.journal import Recovery, read_journal
 from dcos_etcd._machine.lock import SILENCE
 from dcos_etcd._machine.member_files import open_view
-from dcos_etcd._machine.platforms.hosted import explain_silence
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.unfinished import find_unfinished
 from dcos_etcd.exceptions import EtcdError, RecoveryError, SnapshotWarning
@@ -131,6 +130,7 @@ class Agent:
             recover_calls.journal.bind(self.on_journal),
             recover_calls.export.bind(self.on_export),
             recover_calls.moved_locks.bind(self.on_moved_locks),
+            recover_calls.past.bind(self.on_past),
             recover_calls.open.bind(self.on_open),
             recover_calls.stage.bind(self.on_stage),
             recover_calls.begin.bind(self.on_begin),
@@ -260,7 +260,8 @@ class Agent:
         if not find_platform(setup).is_examinable:
             raise RecoveryError(". ".join(setup.obstacles))
         setup = find_platform(setup).connect(setup)
-        with using(to_flags(setup, self._user)._replace(members=tuple(flags))):
+        launcher = hosted.container.launcher if (hosted := hosting.find()) else ()
+        with using(to_flags(setup, self._user)._replace(members=tuple(flags), launcher=launcher)):
             examiner = Examiner(setup, {"user": self._user, **timeouts})
             found = examiner.run(examiner.ask())
             self._has_examined = True
@@ -275,7 +276,7 @@ class Agent:
         if url.scheme == "https":
             certificates = hosting.read_certificates(replace(tls, server_name=tls.server_name or url.hostname))
         status = request_status(setup, self._user)
-        if reason := explain_silence(reached):
+        if reason := find_platform(setup).explain_silence(reached):
             status = replace(status, answers=False, denied=False, error=reason)
         return calls.Forwarding(status=status, certificates=certificates)
 
@@ -296,6 +297,11 @@ class Agent:
     ) -> Export:
         """With `has_base`, the file that was received last is the base of the salvage."""
         data_dir = setup.data_dir
+        if isinstance(salvage, str) and not has_base and hosting.find() and not os.access(salvage, os.R_OK):
+            raise RecoveryError(
+                f"the base {salvage} is no file on your machine, and the user {os.geteuid()} can't read it in "
+                f"{setup.source}; name a backup on your machine, or a file in a volume by its path in the container"
+            )
         base = os.dup(self._current_file().fileno()) if has_base else None
         salvage = salvage if base is None else f"/proc/self/fd/{base}"
         # A salvage says itself which writes it lacks. Only later ones may stop the recovery.
@@ -329,6 +335,9 @@ class Agent:
     def on_moved_locks(self, setup: MemberSetup, holders: tuple[Holder, ...]) -> list[str]:
         with open_view(setup.data_dir, setup.wal_dir) as view:
             return locks.find_moved(view.path, holders)
+
+    def on_past(self, setup: MemberSetup, revision: int) -> recover_calls.Past | None:
+        return past.read_member(setup, revision)
 
     def on_members(self, setup: MemberSetup) -> tuple[Member, ...]:
         return list_members(setup, self._user)

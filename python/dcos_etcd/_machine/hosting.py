@@ -51,6 +51,7 @@ class Container:
         mark: A random text that the API server has stored in its own etcd.
         pod_key: The end of the key under which the API server stores the pod with that text.
         certificates: The operator's client certificate.
+        launcher: As in `UserFlags`.
     """
 
     kind: Literal["docker", "statefulset"]
@@ -68,6 +69,7 @@ class Container:
     mark: str = ""
     pod_key: str = ""
     certificates: Certificates | None = None
+    launcher: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

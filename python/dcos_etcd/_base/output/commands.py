@@ -48,6 +48,7 @@ class UserFlags(NamedTuple):
 
     Attributes:
         login: The certificates and the user, by the names of their flags. A switch has the value `True`.
+        launcher: The words that run this program next to a container, whose endpoints and paths the command has.
     """
 
     path: str = "PATH"
@@ -56,6 +57,7 @@ class UserFlags(NamedTuple):
     endpoints: str = ""
     login: Mapping[str, str | bool] = {}
     members: tuple[str, ...] = ()
+    launcher: tuple[str, ...] = ()
 
 
 USER_FLAGS = ContextVar("USER_FLAGS", default=UserFlags())  # noqa: B039 - it is never changed
@@ -95,7 +97,9 @@ class Command:
             for name, value in variables.items()
             if value
         )
-        words = (word for one in self._words for word in ([one] if isinstance(one, str) else _expand(one, user)))
+        words = [word for one in self._words for word in ([one] if isinstance(one, str) else _expand(one, user))]
+        if user.launcher and words[0] == PROGRAM and f"--{name_members_option()}" not in words:
+            words[:1] = user.launcher
         return " ".join([*assignments, *map(quote, words)])
 
 

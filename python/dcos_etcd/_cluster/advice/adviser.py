@@ -247,7 +247,8 @@ class Adviser(Situation):
     def _replace(self, step: Step, member: Evidence) -> Advice:
         text = f"Give {'this member' if member is self.here else member.name} the data of the others."
         if member.is_gone:
-            text = f"Set up etcd on a new machine NEW_HOST, and give it the place of {member.name}."
+            place = "in a new container" if self.platform.is_hosted else "on a new machine"
+            text = f"Set up etcd {place} NEW_HOST, and give it the place of {member.name}."
         if isinstance(step.loss, Gap):
             text = f"The cluster lacks writes of {member.name}: {step.loss.evidence}. {text}"
         steps = self._carry_out(lambda means: means.replace(member, step.loss))
@@ -257,7 +258,7 @@ class Adviser(Situation):
         controls = self.controls_of(member)
         file, note = self.platform.place_only_copy(f"etcd-rescue-{_core.now_stamp()}.tar.zst")
         with using(USER_FLAGS.get()._replace(endpoints=member.endpoint, login=_login(controls))):
-            save = str(Command(PROGRAM, "backup", file, Need.CLUSTER))
+            save = str(Command(PROGRAM, "backup", file, Need.MEMBERS if self.platform.is_hosted else Need.CLUSTER))
         if isinstance(member.version, tuple) and member.version < (3, 5) and controls.descriptor is not None:
             # This release opens the database by its name to send it.
             database = controls.data_dir / "member/snap/db"

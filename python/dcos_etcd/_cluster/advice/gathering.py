@@ -87,11 +87,13 @@ def _describe_timeouts(step: Step) -> str:
 
 def _explain_failures(situation: Situation, step: Step) -> str:
     """Return the advice for machines that the diagnosis of all members could not examine."""
-    text = _describe_timeouts(step)
+    # A removed container is as silent as a machine that is off, but the reason is known.
+    is_hosted = situation.platform.is_hosted
+    text = "" if is_hosted else _describe_timeouts(step)
     if text:
         text += "If machines have new addresses, name all of them with --hosts. "
     for member in step.unknown:
-        if member.answer != "times-out":
+        if is_hosted or member.answer != "times-out":
             reason = member.database.reason if isinstance(member.database, Unknown) else "its keys could not be read"
             text += f"{label([member])} could not be examined: {reason}. "
             # A machine that refuses a login is there, so nobody should give it up.

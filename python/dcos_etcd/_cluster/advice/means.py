@@ -57,7 +57,9 @@ class WithAgents:
     def spread(self, survivor: Evidence, loss: Gap | Unknown | None) -> str:
         text = f"{_KEPT} " if isinstance(loss, Gap) else ""
         if survivor.is_damaged:
-            text += "The plan says whether the result is exact. A backup can help: add --salvage-base with its path. "
+            place = " on your machine" if self._situation.platform.is_hosted else ""
+            text += "The plan says whether the result is exact. A backup can help: add --salvage-base with its path"
+            text += f"{place}. "
         return f"{text}{self._introduce()}:\n  {self._recovery(survivor)}"
 
     def restore(self, file: str) -> str:

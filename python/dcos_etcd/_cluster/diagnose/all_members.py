@@ -21,7 +21,7 @@ from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check
 from dcos_etcd._cluster.fleet.hosts import describe_failures
 from dcos_etcd._cluster.fleet.progress import open_progress
 from dcos_etcd._cluster.fleet.signatures import OTHER_RELEASE
-from dcos_etcd._cluster.fleet.surveys import survey_hosts
+from dcos_etcd._cluster.fleet.surveys import check_one_cluster, survey_hosts
 from dcos_etcd._cluster.fleet.transport import is_host, is_refusal
 from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Log, Unknown
 from dcos_etcd._cluster.judge.steps import can_replace, judge
@@ -88,7 +88,7 @@ def diagnose_all_members(
         progress: See `dcos_etcd.recovering`.
 
     Raises:
-        RecoveryError: No machine could be examined.
+        RecoveryError: No machine could be examined, or the containers are different clusters.
     """
     timeouts = {
         "dial_timeout": to_seconds("dial_timeout", dial_timeout),
@@ -140,10 +140,15 @@ class _Cluster:
             place_finding(finding, owns[host], here) for host, one in self._found.items() for finding in one.findings
         ]
         others += [_describe_absent(one) for one in absent if one.answer == "serves"]
+        if self._fleet.access.runtime and not absent:
+            others += [_describe_failure(host, text) for host, text in self._failures.items()]
         # The commands in the findings of the core have the endpoint and the certificates of that machine.
         flags, host = USER_FLAGS.get(), None if main.own.peer_urls == self._here else main.own.host
         with using(flags._replace(endpoints=main.own.endpoint, login={**dict(main.controls.login), **flags.login})):
             diagnosis = Report(adviser, main.answers).build(others, host)
+        if runtime := self._fleet.access.runtime:
+            placed = (_place_with_operator(finding, runtime.program) for finding in diagnosis.findings)
+            diagnosis = replace(diagnosis, findings=tuple(placed))
         for name, found in self._found.items():
             if found.unfinished:
                 return _add_unfinished(found.unfinished, owns[name], adviser.verdict, diagnosis)
@@ -209,6 +214,7 @@ class _Cluster:
             self._fleet.caller.report(RecoveryProgress(host=host, step="checking"))
         found, failures = self._fleet.attempt(hosts, examine)
         self._failures |= failures
+        check_one_cluster(self._fleet, {host: _read_ids(examined.own) for host, examined in found.items()})
         for host, one in found.items():
             is_twice = any(
                 (it.own.name, it.own.peer_urls) == (one.own.name, one.own.peer_urls)
@@ -268,6 +274,9 @@ class _Cluster:
                     None,
                 )
                 reason = failure or f"it is not in {option(name_members_option())}"
+                if not failure and self._failures and self._fleet.access.runtime:
+                    # Only a container itself shows which member it runs.
+                    reason = describe_failures(self._failures)
                 # It has never started, and its machine is set up for another peer URL.
                 is_mistake = not one.name and one.host in self._found
                 is_gone = is_mistake or (self._is_gone(one) and not one.is_running)
@@ -286,6 +295,10 @@ def _add_unfinished(finding: Finding, own: Evidence, verdict: Verdict, diagnosis
     return put_first(finding, diagnosis)
 
 
+def _read_ids(own: Evidence) -> tuple[str, str] | None:
+    return (own.ids.cluster, own.ids.member) if isinstance(own.ids, Ids) else None
+
+
 def _add_keys(own: Evidence, main: Examination) -> Evidence:
     """Only the hashes of one diagnosis can be compared."""
     same = (
@@ -296,6 +309,13 @@ def _add_keys(own: Evidence, main: Examination) -> Evidence:
     return replace(own, keys=next((one.keys for one in same), Unknown("its keys were not compared")))
 
 
+def _place_with_operator(finding: Finding, client: str) -> Finding:
+    """Drop the host of a finding whose commands reach the containers from the operator's machine."""
+    commands = [line.split() for line in finding.advice.split("\n") if line.startswith("  ")]
+    are_remote = all(words[0] == client or f"--{name_members_option()}" in words for words in commands)
+    return replace(finding, host=None) if commands and are_remote else finding
+
+
 def _describe_absent(one: Evidence) -> Finding:
     return Finding(
         id="member-not-examined",
@@ -304,6 +324,16 @@ def _describe_absent(one: Evidence) -> Finding:
         message=f"member {one.name} serves, but its machine was not examined",
         evidence=one.database.reason if isinstance(one.database, Unknown) else "",
         advice="Remove this cause, or run the diagnosis on that machine.",
+    )
+
+
+def _describe_failure(host: str, text: str) -> Finding:
+    return Finding(
+        id="member-not-examined",
+        severity="warning",
+        message=f"{host} was not examined",
+        evidence=text,
+        advice="Remove this cause, or leave it out.",
     )
 
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple
 
-from dcos_etcd._base.output.commands import PROGRAM, Command, UserFlags, using
+from dcos_etcd._base.output.commands import PROGRAM, Command, Need, UserFlags, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import check_pair, to_list, to_seconds
+from dcos_etcd._cluster.examine.local import to_flags
 from dcos_etcd._cluster.fleet.hosts import Access, Fleet
 from dcos_etcd._cluster.fleet.runtime import Runtime
 from dcos_etcd._cluster.fleet.transport import Transport, check_host, split_command
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._calls.arguments import Duration
     from dcos_etcd._calls.job import Caller
+    from dcos_etcd.models import MemberSetup
 
 # The kubelet waits up to five minutes before it starts a container that has crashed.
 TIMEOUT = 360.0
@@ -88,15 +90,23 @@ def planning(access: Access, caller: Caller, unit: str | None = None) -> Generat
         raise RecoveryError(f"{error}; {caller.note}") from None
 
 
-def advise_put_back(host: str, kept: Path, access: Access, *, is_damaged: bool) -> str:
+def advise_put_back(
+    host: str, kept: Path, access: Access, *, is_damaged: bool, setup: MemberSetup | None = None
+) -> str:
     """Return the warning for old data with keys that the cluster lacks."""
     source = f"{kept}-saved" if is_damaged else str(kept)
     save = [Command(PROGRAM, "restore", str(kept), "--salvage", "--data-dir", source)] if is_damaged else []
     user = [f"--user={access.user[0]}"] if access.user else []
-    put_back = Command(PROGRAM, "put-back", source, "--prefix", "", "--missing", *user, "--dry-run")
+    flags, place = UserFlags(), " there"
+    if access.runtime and setup:
+        # Next to a container, no settings of a member can be found.
+        flags = to_flags(setup, access.login)._replace(launcher=access.runtime.launcher(host))
+        user, place = [], ""
+    put_back = Command(PROGRAM, "put-back", source, "--prefix", "", "--missing", *user, Need.CLUSTER, "--dry-run")
+    with using(flags):
+        commands = " && ".join(map(str, [*save, put_back]))
     return (
-        f"to list the keys that only the old data of {host} has, run there: "
-        f'"{" && ".join(map(str, [*save, put_back]))}". '
+        f'to list the keys that only the old data of {host} has, run{place}: "{commands}". '
         "They include those that the cluster has deleted since. With --yes instead of --dry-run, put-back creates "
         "them. "
         "It brings back no changed value and no deletion: without --missing, and with --delete-extra, it lists these "

@@ -7,7 +7,8 @@ import posixpath
 import re
 import tarfile
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from functools import cached_property
 from typing import Any
 
 from dcos_etcd._base.output.commands import Command
@@ -19,6 +20,7 @@ from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Tls
 
 _NAME = re.compile(r"[a-zA-Z0-9][\w.-]*", re.ASCII)
+_MISSING = re.compile(r"No such (?:container|object): (\S+)")
 _STOPPED = (0, 137, 143)
 """The exit statuses after `docker stop`."""
 _GRACE = 2
@@ -38,13 +40,41 @@ class Docker(Runtime):
             raise InvalidArgumentError(f"{option('containers')}: list each container once, as 'docker ps -a' names it")
         self._names = names
         self._found: dict[str, dict[str, Any]] = {}
+        self._users: dict[str, str] = {}
         self._pulling, self._has_image = threading.Lock(), False
 
     def list_hosts(self) -> list[str]:
         return self._names
 
     def _choice(self) -> list[str]:
-        return ["--containers", ",".join(self._names)]
+        return ["--containers", ",".join(name for name in self._names if name not in self._missing)]
+
+    def list_missing(self) -> list[str]:
+        return self._missing
+
+    @cached_property
+    def _missing(self) -> list[str]:
+        missing = self._find_missing(self._names) if len(self._names) > 1 else []
+        return missing if missing != self._names else []
+
+    def _find_missing(self, names: list[str]) -> list[str]:
+        """A daemon that does not answer says nothing about a container."""
+        done = self._try("inspect", "--type=container", "--format={{.Id}}", "--", *names)
+        reported = _MISSING.findall(done.stderr.decode(errors="replace"))
+        return [name for name in names if name in reported]
+
+    def share_network(self, hosts: Iterable[str]) -> bool:
+        networks = set()
+        for host in hosts:
+            found = self._found[host]
+            network = _choose_network(found)
+            owner = self._inspect(network.partition(":")[2]) if network.startswith("container:") else found
+            networks.add(network if network == "host" else owner["Id"])
+        return len(networks) == 1
+
+    def launcher(self, host: str) -> tuple[str, ...]:
+        flags = (f"--user={self._users[host]}", f"--network=container:{host}", f"--volumes-from={host}")
+        return (self.program, "run", "--rm", "-i", "--env=ETCDCTL_PASSWORD", *flags, self.image)
 
     def command(self, host: str) -> list[str]:
         self._found[host] = found = self._inspect(host)
@@ -52,7 +82,8 @@ class Docker(Runtime):
             raise RecoveryError(f"it has Docker's socket at {sockets[0]}, which no agent may get; remove this mount")
         self._pull()
         limits = found["HostConfig"]
-        flags = [f"--user={self._find_user(found)}", f"--network={_choose_network(found)}"]
+        self._users[host] = self._find_user(found)
+        flags = [f"--user={self._users[host]}", f"--network={_choose_network(found)}"]
         for flag, key in (("cap-drop", "CapDrop"), ("group-add", "GroupAdd"), ("add-host", "ExtraHosts")):
             flags += [f"--{flag}={value}" for value in limits.get(key) or ()]
         if limits.get("UsernsMode"):
@@ -70,6 +101,11 @@ class Docker(Runtime):
             )
             names = ", ".join(service.stdout.decode(errors="replace").split())
             hint = f"the Compose service {host} has the containers {names}" if names else "see 'docker ps -a'"
+            if not names and self._find_missing([host]):
+                hint += (
+                    ". If it was removed, as by 'docker compose down', recreate it with 'docker compose up "
+                    "--no-start', or work on its volume with 'diagnostic --data-dir' and 'restore --data-dir'"
+                )
             raise RecoveryError(f"{error}; {hint}") from None
         return found
 

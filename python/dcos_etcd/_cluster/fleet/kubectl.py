@@ -91,6 +91,10 @@ class Kubectl(Runtime):
         self._pods[host], self._agents[host] = self._wait_for_agent(pod, agent), agent
         return [self.program, "exec", "-i", self._namespace, host, f"--container={agent}", "--", *ENTRYPOINT, "agent"]
 
+    def launcher(self, host: str) -> tuple[str, ...]:
+        agent = f"--container={self._agents[host]}"
+        return (self.program, "exec", "-i", self._namespace, host, agent, "--", *ENTRYPOINT)
+
     def _get_started(self, host: str) -> Pod:
         if not re.fullmatch(rf"{re.escape(self._name)}-\d+", host):
             raise RecoveryError(f"it is no pod of {self._statefulset}")

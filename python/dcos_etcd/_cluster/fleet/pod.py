@@ -112,7 +112,9 @@ class Pod:
         is_running = phase == "running"
         if self.held_image in (None, self.etcd["image"]):
             text = f"{phase} ({details['reason']})" if "reason" in details else phase
-            return ContainerState(name="active", text=text, is_running=is_running, restarts=status.get("restartCount", 0))
+            return ContainerState(
+                name="active", text=text, is_running=is_running, restarts=status.get("restartCount", 0)
+            )
         # Until the kubelet reports the other image, it may start etcd once more.
         images = (self.etcd["image"], self.find_status(agent).get("image"))
         is_confirmed = status.get("image") in images or self.etcd["image"] in details.get("message", "")

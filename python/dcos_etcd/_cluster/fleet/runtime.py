@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 from abc import ABC, abstractmethod
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
@@ -44,6 +45,18 @@ class Runtime(ABC):
     def list_hosts(self) -> list[str]:
         """Return the containers or pods that the operator has chosen."""
 
+    def list_missing(self) -> list[str]:
+        """Return those of the hosts that do not exist, if others do."""
+        return []
+
+    def share_network(self, _hosts: Iterable[str]) -> bool:
+        """Return whether the members of these hosts have one loopback."""
+        return False
+
+    @abstractmethod
+    def launcher(self, host: str) -> tuple[str, ...]:
+        """Return the words with which the operator runs this program with the network and the volumes of a member."""
+
     @abstractmethod
     def command(self, host: str) -> list[str]:
         """Prepare an agent, and return the command whose stdin and stdout lead to it."""
@@ -70,7 +83,7 @@ class Runtime(ABC):
 
     def describe(self, host: str) -> Container:
         """Return the container as the last `command` has found it."""
-        return replace(self._describe(host), certificates=self._certificates)
+        return replace(self._describe(host), certificates=self._certificates, launcher=self.launcher(host))
 
     def accept(self, host: str, greeting: Greeting) -> bool:  # noqa: ARG002 - a subclass needs it
         """Return false if the host needs another agent."""

@@ -12,12 +12,14 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from dcos_etcd._base.output.commands import UserFlags, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.job import Caller
 from dcos_etcd._cluster.fleet import calls
 from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access
 from dcos_etcd._cluster.fleet.hosts import Fleet, Host, describe_failures
 from dcos_etcd._cluster.fleet.relay import Relay
+from dcos_etcd._cluster.fleet.surveys import check_one_cluster
 from dcos_etcd._cluster.fleet.wire import Channel, ChannelLostError
 from dcos_etcd._machine.hosting import TLS_FILES, Certificates
 from dcos_etcd.exceptions import InvalidArgumentError, NoEndpointAvailableError, RecoveryError
@@ -42,14 +44,15 @@ def open_tunnel(
 
     Raises:
         NoEndpointAvailableError: No member answers.
-        RecoveryError: No agent can be started.
+        RecoveryError: No agent can be started, or the containers are different clusters.
     """
     choice = Choice(containers=containers, statefulset=statefulset, image=image, client_tls=client_tls)
     access = check_access(None, None, user, TIMEOUT, choice)
     if access.runtime is None:
         raise InvalidArgumentError(f"give {option('containers')} or {option('statefulset')}")
     with Fleet(access, Caller()) as fleet, tempfile.TemporaryDirectory(prefix="dcos-etcd-") as name:
-        host, found = _choose_member(fleet)
+        with using(UserFlags(members=access.flags())):
+            host, found = _choose_member(fleet)
         path = Path(name, host.name[-30:])  # the path of a socket has only about 100 bytes
         tls = _write_certificates(found.certificates, Path(name)) if found.certificates else None
         with _forward(host.channel, path):
@@ -64,6 +67,13 @@ def _choose_member(fleet: Fleet) -> tuple[Host, calls.Forwarding]:
     if not found:
         raise RecoveryError(describe_failures(failures))
     statuses = {name: forwarding.status for name, (_, forwarding) in found.items()}
+    check_one_cluster(
+        fleet,
+        {
+            name: (status.cluster_id, status.member_id) if status.cluster_id and status.member_id else None
+            for name, status in statuses.items()
+        },
+    )
     answering = {name: status for name, status in statuses.items() if status.answers or status.denied}
     if not answering:
         failures |= {name: f"etcd does not answer ({status.error})" for name, status in statuses.items()}

@@ -155,7 +155,8 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
         path: A snapshot, or a repository. Of a repository, the newest data that can be restored is used.
         hosts: The machines. By default, they are the masters of DC/OS, or else the members that the data lists.
         from_member: The host or name of a member whose data is used instead of a backup, with the writes in its WAL.
-        salvage: As in `restore`, for `from_member`. The path of a backup is one on that member.
+        salvage: As in `restore`, for `from_member`. The path of a backup is one on that member. For containers, a
+            file on this machine comes first.
         without: Members that are gone for good. The new cluster is smaller.
         at: As in `restore`.
         revision: As in `restore`.
@@ -341,6 +342,10 @@ def _write_steps(request: Request, platform: Platform, controls: Controls) -> st
 
 def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
     request = replace(request, hosts=access.choose_hosts(request.hosts))
+    if access.runtime and request.without:
+        # Nothing shows which member a removed container had. The plan still refuses a member that nobody has named.
+        missing = set(access.runtime.list_missing()) - set(request.without)
+        request = replace(request, hosts=[host for host in access.runtime.list_hosts() if host not in missing])
     if request.hosts is None:
         refuse_server(find_own_member(request.unit).setup, partial(_write_steps, request))
     with planning(access, caller, request.unit) as fleet:

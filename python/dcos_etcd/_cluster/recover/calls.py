@@ -20,6 +20,19 @@ class StopNeeds:
     has_dependents: bool = False
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Past:
+    """What the data of a member still has of an earlier revision.
+
+    Attributes:
+        digests: The keys that were written last up to that revision, in hexadecimal, each with a digest of its entry.
+        count: The number of keys at that revision, unless it is compacted.
+    """
+
+    digests: tuple[tuple[str, str], ...]
+    count: int | None
+
+
 @Call
 def journal(*, recovery_id: str | None) -> Journal | None:
     """Read the machine's journal."""
@@ -33,6 +46,11 @@ def export(*, setup: MemberSetup, changes: Rewrite, salvage: bool | str = False,
 @Call
 def moved_locks(*, setup: MemberSetup, holders: tuple[Holder, ...]) -> list[str]:
     """Return the keys that another lease has in the member's data. Needs level 3."""
+
+
+@Call
+def past(*, setup: MemberSetup, revision: int) -> Past | None:
+    """Read the member's data at an earlier revision, if possible. Fails on an agent of version 0.3.0 or older."""
 
 
 @Call

@@ -143,8 +143,7 @@ def warn_about_unfinished(journals: Mapping[str, Journal], surveys: Mapping[str,
 def _has_fallen(survey: Survey, surveys: Mapping[str, Survey], export: Export) -> bool:
     """Return whether a cluster is below the revision of its backup. It was emptied or restored with the same ids.
 
-    If the cluster was emptied or restored with its old token, and has since passed the backup's revision, the fall
-    can't be seen here. The count is then too low: it leaves out the new writes up to the backup's revision.
+    If it has since passed the backup's revision, only its keys show the fall. `past.py` compares them.
     """
     if (survey.revision or 0) >= export.revision:
         return False

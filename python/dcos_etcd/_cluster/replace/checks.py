@@ -12,6 +12,7 @@ from dcos_etcd._cluster.examine.local import to_flags
 from dcos_etcd._cluster.fleet import membership
 from dcos_etcd._cluster.fleet.hosts import describe_failures
 from dcos_etcd._cluster.fleet.proof import compare_members
+from dcos_etcd._cluster.fleet.relatives import refuse_unrelated_containers
 from dcos_etcd._cluster.fleet.surveys import check_agents, check_peers, survey_hosts
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Unknown
@@ -29,8 +30,9 @@ if TYPE_CHECKING:
 
 def check(fleet: Fleet, request: Request, scene: Scene) -> list[str]:
     """Return the warnings of a replacement that can be carried out."""
+    refuse_unrelated_containers(scene.surveys)
     _check_journals(fleet, scene)
-    _check_place(scene)
+    _check_place(fleet, scene)
     if failures := compare_members(fleet, scene.helpers, scene.setups).failures:
         raise RecoveryError(
             f'the other members must have the same keys. {describe_failures(failures)}. Run "{DIAGNOSE}"'
@@ -139,10 +141,11 @@ def _check_journals(fleet: Fleet, scene: Scene) -> None:
             raise RecoveryError(f'the recovery {recovery.id} is unfinished; first end it with "{command}"')
 
 
-def _check_place(scene: Scene) -> None:
+def _check_place(fleet: Fleet, scene: Scene) -> None:
     """Refuse a machine that can't become this member."""
     setup, host = scene.target.setup, scene.host
-    if all(map(is_loopback, url_hosts(scene.peer_urls))):
+    runtime = fleet.access.runtime
+    if all(map(is_loopback, url_hosts(scene.peer_urls))) and not (runtime and runtime.share_network(scene.surveys)):
         raise RecoveryError(f"{host} has no peer URL that the others can reach; set one in {setup.source}")
     for other in (one for one in scene.members if one not in (*scene.old, *scene.unstarted)):
         if other.name == setup.name or set(other.peer_urls) & set(scene.peer_urls):

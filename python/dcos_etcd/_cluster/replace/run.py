@@ -275,7 +275,8 @@ class _Run:
         kept = target.replacement.kept if target and target.replacement else None
         if self._may_have_writes and kept:
             is_damaged = scene.target.to_evidence(scene.host).is_damaged
-            warnings.append(advise_put_back(scene.host, kept, self._fleet.access, is_damaged=is_damaged))
+            access, setup = self._fleet.access, scene.target.setup
+            warnings.append(advise_put_back(scene.host, kept, access, is_damaged=is_damaged, setup=setup))
         return ReplacementReport(
             name=scene.target.setup.name,
             host=scene.host,

@@ -1,0 +1,97 @@
+"""Decides whether hosts belong to one cluster. Ids, peer URLs and journals count; names never do."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from dcos_etcd._base.output.commands import name_members_option
+from dcos_etcd._base.output.options import option
+from dcos_etcd._machine.system import is_loopback, url_hosts
+from dcos_etcd.exceptions import RecoveryError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping, Sequence
+
+    from dcos_etcd._cluster.examine.survey import Survey
+
+
+def refuse_unrelated_containers(surveys: Mapping[str, Survey]) -> None:
+    """Refuse containers of several clusters, of which a command would otherwise pick one, or call one broken.
+
+    A container without keys may be a member that has lost its data, unless all are set up to be alone.
+    """
+    if name_members_option() != "containers":
+        return
+    are_all_single = all(map(_is_single, surveys.values()))
+    holders = [host for host, survey in surveys.items() if survey.members and (survey.has_keys or are_all_single)]
+    groups = group_hosts(surveys, holders, _belong_together)
+    if len(groups) > 1:
+        listed = " and ".join(", ".join(group) for group in groups)
+        choices = ", and once with ".join(option("containers", ",".join(group)) for group in groups)
+        raise RecoveryError(
+            f"{listed} are different clusters: neither their data nor their settings list each other. Run this "
+            f"command once with {choices}"
+        )
+
+
+def _belong_together(first: Survey, second: Survey) -> bool:
+    # Single members with equal settings have equal ids and URLs, as in two Compose projects from one file.
+    if _is_single(first) and _is_single(second):
+        return False
+    return are_related(first, second) or (_is_set_up_with(first, second) and _is_set_up_with(second, first))
+
+
+def _is_single(survey: Survey) -> bool:
+    """Return whether the data lists only this member, and the settings name no other."""
+    configured = survey.setup.peer.initial_urls if survey.setup.peer else ()
+    return len(survey.members) == 1 and survey.peer_urls.issuperset(configured)
+
+
+def group_hosts(
+    surveys: Mapping[str, Survey], hosts: Sequence[str], are_linked: Callable[[Survey, Survey], bool]
+) -> list[list[str]]:
+    """Return the groups of hosts that are linked, directly or through others."""
+    groups: list[list[str]] = []
+    while hosts:
+        group = [hosts[0]]
+        for host in group:  # the list grows
+            group += [other for other in hosts if other not in group and are_linked(surveys[host], surveys[other])]
+        groups.append(group)
+        hosts = [host for host in hosts if host not in group]
+    return groups
+
+
+def list_lineage(survey: Survey) -> tuple[str, ...]:
+    """Return the ids in the data of a host, and in its journal, unless the machine has got other data since."""
+    journal = survey.journal
+    if journal is None or (survey.has_keys and not survey.has_new_data and not survey.has_old_data):
+        return survey.ids
+    ids = (one.cluster_id for one in (journal.staged, journal.before) if one)
+    return (*survey.ids, *filter(None, ids), *journal.recovery.former_ids)
+
+
+def are_related(first: Survey, second: Survey) -> bool:
+    is_split = _is_set_up_with(first, second) and _is_set_up_with(second, first)
+    # A restore without `--initial-cluster` makes each member a cluster of its own.
+    is_alone = min(len(first.members), len(second.members)) == 1
+    return _includes(first, second) or _includes(second, first) or (is_split and is_alone)
+
+
+def _is_set_up_with(first: Survey, second: Survey) -> bool:
+    return first.setup.peer is not None and not keep_remote(first.setup.peer.initial_urls).isdisjoint(second.peer_urls)
+
+
+def _includes(first: Survey, second: Survey) -> bool:
+    """Return whether the data or the journal of the first host shows that the second one is a member."""
+    listed, other_listed = (keep_remote(url for one in it.members for url in one.peer_urls) for it in (first, second))
+    # Every etcd that has started with its defaults has the same ids.
+    if (other_listed or len(second.members) > 1) and not set(list_lineage(first)).isdisjoint(second.ids):
+        return True
+    # An address may have been given to a member of a cluster with other machines.
+    is_mutual = other_listed <= listed or not other_listed.isdisjoint(first.peer_urls)
+    return is_mutual and not listed.isdisjoint(second.peer_urls)
+
+
+def keep_remote(urls: Iterable[str]) -> set[str]:
+    """Leave out the URLs that every machine has."""
+    return {url for url in urls if not all(map(is_loopback, url_hosts([url])))}

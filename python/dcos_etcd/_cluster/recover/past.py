@@ -1,0 +1,100 @@
+"""Finds out whether the members have continued the timeline of a backup.
+
+Ids and revisions can't show this. A cluster that is wiped gets the same ids again, and soon passes the revision of its
+backup. But a stored version of a key never changes, so the versions up to that revision must be those of the backup.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import heapq
+import warnings
+from contextlib import suppress
+from typing import IO, TYPE_CHECKING
+
+from dcos_etcd._cluster.recover import calls, identity
+from dcos_etcd._commands import read
+from dcos_etcd._machine.member_files import open_view
+from dcos_etcd.exceptions import EtcdError, SnapshotWarning
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from pathlib import Path
+
+    from dcos_etcd._cluster.examine.survey import Survey
+    from dcos_etcd._cluster.fleet.hosts import Fleet, Host
+    from dcos_etcd._cluster.recover.export import Export
+    from dcos_etcd.models import Entry, MemberSetup
+
+_COMPARED_KEYS = 50
+
+
+def compare_members(
+    fleet: Fleet, surveys: Mapping[str, Survey], export: Export, file: IO[bytes]
+) -> dict[str, bool | None]:
+    """Return whether each member that has the backup's ids and revision has its past too. `None` is unknown.
+
+    A member with an agent of level 1 is left out. The plan says that only its revision is compared.
+    """
+    hosts = [
+        host
+        for host, survey in surveys.items()
+        if identity.is_from(export, survey.cluster_id, survey.member_ids) and not survey.is_older
+        if 1 < export.revision <= (survey.revision or 0)
+    ]
+
+    def ask(host: Host) -> calls.Past | None:
+        return host.call(calls.past, setup=surveys[host.name].setup, revision=export.revision)
+
+    # Data that can't be read must not stop the plan: it may be the reason for the recovery.
+    pasts, _ = fleet.attempt(hosts, ask)
+    found: dict[str, bool | None] = {}
+    if any(pasts.values()):
+        with warnings.catch_warnings(), suppress(EtcdError, OSError):
+            warnings.simplefilter("ignore", SnapshotWarning)
+            with read.open(f"/proc/self/fd/{file.fileno()}", revision=export.cut_revision) as backup:
+                found = {host: matches(past, backup) for host, past in pasts.items() if past}
+    # One corrupt member is no reason to doubt what the other members of its cluster show.
+    shown = {host: is_same for host, is_same in found.items() if is_same is not None}
+    return dict.fromkeys(hosts, all(shown.values()) if shown else None) | shown
+
+
+def matches(past: calls.Past, backup: read.SnapshotAtRevision) -> bool | None:
+    """Return whether a backup has the past of a member, or `None` if a compaction has left nothing to compare."""
+    if past.count is None and not past.digests:
+        return None
+    has_entries = all(_digest(backup.get(bytes.fromhex(key))) == digest for key, digest in past.digests)
+    return has_entries and past.count in (None, len(backup))
+
+
+def read_member(setup: MemberSetup, revision: int) -> calls.Past | None:
+    """Read the database in place. A copy with the WAL is made only if the database lags or changes meanwhile."""
+    with suppress(EtcdError, OSError):
+        if past := read_past(setup.data_dir / "member/snap/db", revision):
+            return past
+    with suppress(EtcdError, OSError), open_view(setup.data_dir, setup.wal_dir) as view:
+        return read_past(view.path, revision)
+    return None
+
+
+def read_past(path: Path, revision: int) -> calls.Past | None:
+    """Return `None` if the data has not reached the revision."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", SnapshotWarning)
+        with read.open(path) as snapshot:
+            if snapshot.revision < revision:
+                return None
+            view = snapshot.at_revision(max(revision, snapshot.compact_revision))
+            older = (entry for entry in view.range(keys_only=True) if entry.mod_revision <= revision)
+            last = heapq.nlargest(_COMPARED_KEYS, older, key=lambda entry: entry.mod_revision)
+            return calls.Past(
+                digests=tuple((entry.key.hex(), _digest(view[entry.key])) for entry in last),
+                count=len(view) if view.revision == revision else None,
+            )
+
+
+def _digest(entry: Entry | None) -> str:
+    if entry is None:
+        return ""
+    numbers = f"{entry.create_revision} {entry.mod_revision} {entry.version} "
+    return hashlib.sha256(numbers.encode() + entry.value).hexdigest()
