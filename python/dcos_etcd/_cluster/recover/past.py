@@ -56,7 +56,8 @@ def compare_members(
                 found = {host: matches(past, backup) for host, past in pasts.items() if past}
     # One corrupt member is no reason to doubt what the other members of its cluster show.
     shown = {host: is_same for host, is_same in found.items() if is_same is not None}
-    return dict.fromkeys(hosts, all(shown.values()) if shown else None) | shown
+    assumed = all(shown.values()) if shown else None
+    return {host: shown.get(host, assumed) for host in hosts}
 
 
 def matches(past: calls.Past, backup: read.SnapshotAtRevision) -> bool | None:

@@ -1,0 +1,115 @@
+"""What the commands conclude from the containers that are listed. A stand-in for `docker` runs the agents here."""
+
+import json
+import os
+import sys
+
+import pytest
+
+import dcos_etcd
+from dcos_etcd.exceptions import RecoveryError
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
+
+DOCKER = """\
+#!/bin/sh
+status=0
+case "$1" in
+run) exec {python} -m dcos_etcd agent ;;
+inspect)
+    while [ "$1" != -- ]; do shift; done
+    shift
+    for name; do
+        cat "{directory}/$name.json" 2>/dev/null || {{ echo "Error: No such container: $name" >&2; status=1; }}
+    done ;;
+esac
+exit $status
+"""
+
+
+@pytest.fixture
+def register(tmp_path, monkeypatch):
+    """A function that presents the members of a cluster as containers on the host's network."""
+    program = tmp_path / "docker"
+    program.write_text(DOCKER.format(python=sys.executable, directory=tmp_path))
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+
+    def register(cluster, *names):
+        initial = ",".join(f"{member.name}={member.peer_url}" for member in cluster.members)
+        for name, member in zip(names, cluster.members, strict=False):
+            flags = {"name": member.name, "data-dir": member.data_dir, "initial-cluster": initial}
+            flags |= dict.fromkeys(("listen-client-urls", "advertise-client-urls"), member.client_url)
+            flags |= dict.fromkeys(("listen-peer-urls", "initial-advertise-peer-urls"), member.peer_url)
+            container = {
+                "Id": name,
+                "Path": "etcd",
+                "Args": [f"--{flag}={value}" for flag, value in flags.items()],
+                "Config": {"Image": "etcd", "Hostname": name},
+                "HostConfig": {"NetworkMode": "host"},
+                "NetworkSettings": {},
+                "Mounts": [{"Source": "/volume", "Destination": str(member.data_dir), "Type": "bind"}],
+                "State": {"Running": member.running, "Status": "running", "ExitCode": 0, "StartedAt": ""},
+                "RestartCount": 0,
+            }
+            (tmp_path / f"{name}.json").write_text(json.dumps([container]))
+
+    return register
+
+
+def put(cluster, key, value=b""):
+    connect(cluster, cluster.members[0].client_url).put(key, value)
+
+
+def test_unrelated_containers_are_refused(etcd_cluster, register):
+    with etcd_cluster(1, extra_args=QUICK_START) as first, etcd_cluster(1, extra_args=QUICK_START) as second:
+        put(first, b"key")
+        register(first, "a")
+        register(second, "b")
+        refusal = "a and b are different clusters"
+
+        with pytest.raises(RecoveryError, match=refusal), dcos_etcd.open_tunnel(containers="a,b"):
+            pass
+        with pytest.raises(RecoveryError, match=refusal):
+            dcos_etcd.diagnose_all_members(containers="a,b")
+
+
+@pytest.mark.damages
+def test_a_removed_container_is_named_and_left_out_of_the_advice(etcd_cluster, register):
+    with etcd_cluster(3, extra_args=QUICK_START) as cluster:
+        put(cluster, b"key")
+        for member in cluster.members[1:]:
+            member.kill()
+        register(cluster, "a", "b")
+        survivor, _, removed = cluster.members
+
+        advice = "\n".join(finding.advice for finding in dcos_etcd.diagnose_all_members(containers="a,b,c").findings)
+        plan = dcos_etcd.plan_recovery(from_member=survivor.name, without=removed.name, containers="a,b,c")
+        with pytest.raises(RecoveryError, match="docker compose up --no-start"):
+            dcos_etcd.plan_recovery(from_member=survivor.name, containers="a,b,c")
+
+    assert "a,b,c" not in advice
+    assert [member.host for member in plan.members] == ["a", "b"]
+
+
+@pytest.mark.damages
+def test_a_member_with_a_loopback_url_can_be_replaced_on_a_shared_network(etcd_cluster, register):
+    with etcd_cluster(3, extra_args=QUICK_START) as cluster:
+        put(cluster, b"key")
+        cluster.members[2].stop()
+        register(cluster, "a", "b", "c")
+
+        assert dcos_etcd.plan_replacement(cluster.members[2].name, containers="a,b,c").host == "c"
+
+
+def test_the_advice_for_a_full_database_runs_the_image_next_to_etcd(etcd_cluster, register):
+    with etcd_cluster(1, extra_args=[*QUICK_START, "--quota-backend-bytes=100000"]) as cluster:
+        with pytest.raises(Exception, match=r"space|429"):
+            put(cluster, b"key", bytes(200_000))
+        register(cluster, "full")
+
+        finding = dcos_etcd.diagnose_all_members(containers="full", image="ours").findings[0]
+
+    assert (finding.id, finding.host) == ("alarm-nospace", None)
+    assert "\n  docker run --rm " in finding.advice
+    assert "--network=container:full --volumes-from=full ours defrag " in finding.advice
