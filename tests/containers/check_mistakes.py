@@ -131,7 +131,7 @@ def test_the_advice_for_a_full_database_works_as_pasted(host):
         assert etcdctl(host, 2379, "alarm", "list") == ""
 
 
-def test_the_base_of_a_salvage_is_on_the_machine_of_the_operator(host):
+def test_the_base_of_a_salvage_is_a_path_in_the_container(host):
     with Project(host, "bitnami") as project:
         [member], backup = project.members, f"{project.directory}/base.tar.zst"
         project.put(steps.SAVED)
@@ -141,11 +141,11 @@ def test_the_base_of_a_salvage_is_on_the_machine_of_the_operator(host):
         host.machine.run_checked("truncate", "--size=8K", f"{member.data_dir}/member/snap/db")
         words = ("recover", f"--from-member={member.container}", "--yes")
 
-        assert "by its path in the container" in project.run(*words, "--salvage-base=/missing", status=1)
-        output = project.run(*words, f"--salvage-base={backup}")
+        assert "by its path in the container" in project.run(*words, f"--salvage-base={backup}", status=1)
+        host.machine.run_checked("install", "--owner=1001", backup, str(member.volume))
+        project.run(*words, "--salvage-base=/bitnami/etcd/base.tar.zst")
 
         assert project.read() == {steps.LATER}
-        assert "/proc/self" not in output
 
 
 def test_a_member_with_a_loopback_url_on_a_shared_network_is_replaced(host):

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import sys
 
 import pytest
@@ -113,3 +114,50 @@ def test_the_advice_for_a_full_database_runs_the_image_next_to_etcd(etcd_cluster
     assert (finding.id, finding.host) == ("alarm-nospace", None)
     assert "\n  docker run --rm " in finding.advice
     assert "--network=container:full --volumes-from=full ours defrag " in finding.advice
+
+
+@pytest.mark.damages
+@pytest.mark.parametrize("is_repository", [False, True])
+def test_lost_revisions_are_counted_only_on_the_timeline_of_the_backup(etcd_cluster, register, tmp_path, is_repository):
+    backup = f"{tmp_path}/backups/" if is_repository else tmp_path / "backup.tar.zst"
+    with etcd_cluster(1, extra_args=QUICK_START) as cluster:
+        [member] = cluster.members
+        put(cluster, b"saved")
+        dcos_etcd.backup(backup, endpoints=member.client_url)
+        put(cluster, b"later")
+        register(cluster, "etcd")
+        continued = dcos_etcd.plan_recovery(backup, containers="etcd")
+        member.stop()
+        shutil.rmtree(member.data_dir / "member")
+        member.start()
+        put(cluster, b"after the wipe")
+        wiped = dcos_etcd.plan_recovery(backup, containers="etcd")
+
+    assert (continued.lost_revisions, continued.risks) == (1, ())
+    assert (wiped.lost_revisions, wiped.risks) == (None, ())
+    assert "the timeline of etcd" in wiped.replaced
+
+
+@pytest.mark.damages
+def test_a_base_that_the_container_lacks_is_refused_with_the_remedy(etcd_cluster, register, tmp_path):
+    with etcd_cluster(1, extra_args=QUICK_START) as cluster:
+        put(cluster, b"key")
+        cluster.members[0].stop()
+        register(cluster, "etcd")
+
+        with pytest.raises(RecoveryError, match="by its path in the container"):
+            dcos_etcd.plan_recovery(from_member="etcd", salvage=tmp_path / "missing.db", containers="etcd")
+
+
+@pytest.mark.damages
+def test_a_member_that_has_started_empty_is_no_other_cluster(etcd_cluster, register):
+    with etcd_cluster(3, extra_args=QUICK_START) as cluster:
+        put(cluster, b"key")
+        emptied = cluster.members[2]
+        emptied.stop()
+        shutil.rmtree(emptied.data_dir / "member")
+        register(cluster, "a", "b", "c")
+
+        finding = dcos_etcd.diagnose_all_members(containers="a,b,c").findings[0]
+
+    assert f"replace-member {emptied.name} " in finding.advice

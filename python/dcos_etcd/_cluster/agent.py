@@ -299,8 +299,8 @@ class Agent:
         data_dir = setup.data_dir
         if isinstance(salvage, str) and not has_base and hosting.find() and not os.access(salvage, os.R_OK):
             raise RecoveryError(
-                f"the base {salvage} is no file on your machine, and the user {os.geteuid()} can't read it in "
-                f"{setup.source}; name a backup on your machine, or a file in a volume by its path in the container"
+                f"the user {os.geteuid()} can't read the base {salvage} in {setup.source}; copy the backup into etcd's "
+                "volume, let that user read it, and name it by its path in the container"
             )
         base = os.dup(self._current_file().fileno()) if has_base else None
         salvage = salvage if base is None else f"/proc/self/fd/{base}"

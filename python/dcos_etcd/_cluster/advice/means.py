@@ -57,9 +57,10 @@ class WithAgents:
     def spread(self, survivor: Evidence, loss: Gap | Unknown | None) -> str:
         text = f"{_KEPT} " if isinstance(loss, Gap) else ""
         if survivor.is_damaged:
-            place = " on your machine" if self._situation.platform.is_hosted else ""
-            text += "The plan says whether the result is exact. A backup can help: add --salvage-base with its path"
-            text += f"{place}. "
+            way = "add --salvage-base with its path"
+            if self._situation.platform.is_hosted:
+                way = f"copy it into etcd's volume, let etcd's user read it, and {way} in the container"
+            text += f"The plan says whether the result is exact. A backup can help: {way}. "
         return f"{text}{self._introduce()}:\n  {self._recovery(survivor)}"
 
     def restore(self, file: str) -> str:

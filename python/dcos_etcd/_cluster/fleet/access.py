@@ -81,13 +81,16 @@ def _choose_runtime(choice: Choice, ssh: Transport, timeout: float) -> Runtime |
 @contextmanager
 def planning(access: Access, caller: Caller, unit: str | None = None) -> Generator[Fleet]:
     """Connect to the members. The commands that a plan advises reach them in the same way."""
-    login = {"user": access.user[0]} if access.user else {}
-    flags = UserFlags(login=login, members=(*access.flags(), *(("--unit", unit) if unit else ())))
+    flags = UserFlags(login=_name_user(access.user), members=(*access.flags(), *(("--unit", unit) if unit else ())))
     try:
         with Fleet(access, caller) as fleet, using(flags):
             yield fleet
     except RecoveryError as error:
         raise RecoveryError(f"{error}; {caller.note}") from None
+
+
+def _name_user(user: tuple[str, str] | None) -> dict[str, str]:
+    return {"user": user[0]} if user else {}
 
 
 def advise_put_back(
@@ -98,9 +101,10 @@ def advise_put_back(
     save = [Command(PROGRAM, "restore", str(kept), "--salvage", "--data-dir", source)] if is_damaged else []
     user = [f"--user={access.user[0]}"] if access.user else []
     flags, place = UserFlags(), " there"
-    if access.runtime and setup:
+    if access.runtime:
         # Next to a container, no settings of a member can be found.
-        flags = to_flags(setup, access.login)._replace(launcher=access.runtime.launcher(host))
+        flags = to_flags(setup, access.login) if setup else UserFlags(login=_name_user(access.login))
+        flags = flags._replace(launcher=access.runtime.launcher(host))
         user, place = [], ""
     put_back = Command(PROGRAM, "put-back", source, "--prefix", "", "--missing", *user, Need.CLUSTER, "--dry-run")
     with using(flags):

@@ -18,7 +18,7 @@ from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
 from dcos_etcd._cluster.fleet.membership import find_own_member, refuse_server
 from dcos_etcd._cluster.fleet.progress import open_progress
-from dcos_etcd._cluster.recover import coordinator, loss
+from dcos_etcd._cluster.recover import coordinator, loss, past
 from dcos_etcd._cluster.recover.forward import warn_about_left_out
 from dcos_etcd._cluster.recover.pending import find_pending
 from dcos_etcd._cluster.recover.planning import Request, make_draft
@@ -155,8 +155,7 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
         path: A snapshot, or a repository. Of a repository, the newest data that can be restored is used.
         hosts: The machines. By default, they are the masters of DC/OS, or else the members that the data lists.
         from_member: The host or name of a member whose data is used instead of a backup, with the writes in its WAL.
-        salvage: As in `restore`, for `from_member`. The path of a backup is one on that member. For containers, a
-            file on this machine comes first.
+        salvage: As in `restore`, for `from_member`. The path of a backup is one on that member, or in its container.
         without: Members that are gone for good. The new cluster is smaller.
         at: As in `restore`.
         revision: As in `restore`.
@@ -350,6 +349,7 @@ def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
         refuse_server(find_own_member(request.unit).setup, partial(_write_steps, request))
     with planning(access, caller, request.unit) as fleet:
         draft = make_draft(fleet, request)
+        draft.recovery = past.check_timeline(fleet, draft)
     work = partial(coordinator.carry_out, access, draft)
     weakref.finalize(work, draft.file.close)
     summary = "send the data to all members while etcd runs; then stop etcd, swap the data, and start it"

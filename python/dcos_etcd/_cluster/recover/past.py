@@ -10,6 +10,7 @@ import hashlib
 import heapq
 import warnings
 from contextlib import suppress
+from dataclasses import replace
 from typing import IO, TYPE_CHECKING
 
 from dcos_etcd._cluster.recover import calls, identity
@@ -24,12 +25,27 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.examine.survey import Survey
     from dcos_etcd._cluster.fleet.hosts import Fleet, Host
     from dcos_etcd._cluster.recover.export import Export
+    from dcos_etcd._cluster.recover.planning import Draft
+    from dcos_etcd._machine.journal import Recovery
     from dcos_etcd.models import Entry, MemberSetup
 
 _COMPARED_KEYS = 50
 
 
-def compare_members(
+def check_timeline(fleet: Fleet, draft: Draft) -> Recovery:
+    """Return the recovery of a draft, which counts lost revisions only where the keys show one timeline."""
+    recovery = draft.recovery
+    if recovery.survivor is not None:
+        return recovery
+    has_past = _compare_members(fleet, draft.surveys, draft.export, draft.file)
+    targets = tuple(
+        replace(target, base=None) if has_past.get(target.host) is False else target for target in recovery.members
+    )
+    unproven = tuple(target.name for target in targets if has_past.get(target.host, True) is None)
+    return replace(recovery, members=targets, uncompared=recovery.uncompared or unproven)
+
+
+def _compare_members(
     fleet: Fleet, surveys: Mapping[str, Survey], export: Export, file: IO[bytes]
 ) -> dict[str, bool | None]:
     """Return whether each member that has the backup's ids and revision has its past too. `None` is unknown.
