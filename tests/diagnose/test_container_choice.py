@@ -161,3 +161,13 @@ def test_a_member_that_has_started_empty_is_no_other_cluster(etcd_cluster, regis
         finding = dcos_etcd.diagnose_all_members(containers="a,b,c").findings[0]
 
     assert f"replace-member {emptied.name} " in finding.advice
+
+
+def test_lost_revisions_are_counted_from_an_earlier_revision_of_the_backup(etcd_cluster, register, tmp_path):
+    with etcd_cluster(1, extra_args=QUICK_START) as cluster:
+        for value in (b"2", b"3", b"4"):
+            put(cluster, b"key", value)
+        dcos_etcd.backup(tmp_path / "backup.db", endpoints=cluster.members[0].client_url)
+        register(cluster, "etcd")
+
+        assert dcos_etcd.plan_recovery(tmp_path / "backup.db", revision=2, containers="etcd").lost_revisions == 2
