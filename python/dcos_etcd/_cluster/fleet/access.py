@@ -81,7 +81,8 @@ def _choose_runtime(choice: Choice, ssh: Transport, timeout: float) -> Runtime |
 @contextmanager
 def planning(access: Access, caller: Caller, unit: str | None = None) -> Generator[Fleet]:
     """Connect to the members. The commands that a plan advises reach them in the same way."""
-    flags = UserFlags(login=_name_user(access.user), members=(*access.flags(), *(("--unit", unit) if unit else ())))
+    login = {"user": access.user[0]} if access.user else {}
+    flags = UserFlags(login=login, members=(*access.flags(), *(("--unit", unit) if unit else ())))
     try:
         with Fleet(access, caller) as fleet, using(flags):
             yield fleet
@@ -89,13 +90,7 @@ def planning(access: Access, caller: Caller, unit: str | None = None) -> Generat
         raise RecoveryError(f"{error}; {caller.note}") from None
 
 
-def _name_user(user: tuple[str, str] | None) -> dict[str, str]:
-    return {"user": user[0]} if user else {}
-
-
-def advise_put_back(
-    host: str, kept: Path, access: Access, *, is_damaged: bool, setup: MemberSetup | None = None
-) -> str:
+def advise_put_back(host: str, kept: Path, access: Access, setup: MemberSetup, *, is_damaged: bool) -> str:
     """Return the warning for old data with keys that the cluster lacks."""
     source = f"{kept}-saved" if is_damaged else str(kept)
     save = [Command(PROGRAM, "restore", str(kept), "--salvage", "--data-dir", source)] if is_damaged else []
@@ -103,8 +98,7 @@ def advise_put_back(
     flags, place = UserFlags(), " there"
     if access.runtime:
         # Next to a container, no settings of a member can be found.
-        flags = to_flags(setup, access.login) if setup else UserFlags(login=_name_user(access.login))
-        flags = flags._replace(launcher=access.runtime.launcher(host))
+        flags = to_flags(setup, access.login)._replace(launcher=access.runtime.launcher(host))
         user, place = [], ""
     put_back = Command(PROGRAM, "put-back", source, "--prefix", "", "--missing", *user, Need.CLUSTER, "--dry-run")
     with using(flags):

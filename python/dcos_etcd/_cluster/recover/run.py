@@ -140,8 +140,8 @@ class Run:
                 continue
             old = planned.to_evidence(target.host)
             if target.has_own_writes or (target.name in unknown and old.has_keys):
-                kept = survey.journal.side_dir
-                yield advise_put_back(target.host, kept, self.fleet.access, is_damaged=old.is_damaged)
+                kept, access = survey.journal.side_dir, self.fleet.access
+                yield advise_put_back(target.host, kept, access, survey.setup, is_damaged=old.is_damaged)
 
     def _advise_backup(self, *, is_undo: bool) -> Iterator[str]:
         """A repository knows a recovered cluster by a name or a peer URL, unless these are etcd's defaults."""

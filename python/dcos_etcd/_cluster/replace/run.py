@@ -276,7 +276,7 @@ class _Run:
         if self._may_have_writes and kept:
             is_damaged = scene.target.to_evidence(scene.host).is_damaged
             access, setup = self._fleet.access, scene.target.setup
-            warnings.append(advise_put_back(scene.host, kept, access, is_damaged=is_damaged, setup=setup))
+            warnings.append(advise_put_back(scene.host, kept, access, setup, is_damaged=is_damaged))
         return ReplacementReport(
             name=scene.target.setup.name,
             host=scene.host,
