@@ -51,6 +51,7 @@ class Container:
         mark: A random text that the API server has stored in its own etcd.
         pod_key: The end of the key under which the API server stores the pod with that text.
         certificates: The operator's client certificate.
+        launcher: As in `UserFlags`.
     """
 
     kind: Literal["docker", "statefulset"]
@@ -68,6 +69,7 @@ class Container:
     mark: str = ""
     pod_key: str = ""
     certificates: Certificates | None = None
+    launcher: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -76,12 +78,14 @@ class ContainerState:
 
     Attributes:
         name: `active` if etcd runs, or will be started without anybody's doing.
+        is_running: True only while its process exists. A container that waits for its next start is `active` too.
         address: The address at which an agent with another network reaches it. Empty while it is stopped.
         log: The last lines of its log, if they were asked for.
     """
 
     name: Literal["active", "inactive", "failed"]
     text: str
+    is_running: bool = False
     restarts: int = 0
     address: str = ""
     log: tuple[str, ...] = ()
