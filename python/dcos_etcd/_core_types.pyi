@@ -230,6 +230,7 @@ class FoundOperation(Found):
     is_among_heartbeats: bool
     prefixes: list[bytes]
     keys: list[bytes]
+    is_burst: bool
     is_crowded: bool
 
 class Logins(TypedDict):

@@ -183,6 +183,7 @@ fn convert_operation<'py>(py: Python<'py>, operation: &Operation) -> PyResult<Bo
         is_among_heartbeats: operation.is_among_heartbeats,
         prefixes: &operation.filter.prefixes,
         keys: Vec::from_iter(&operation.filter.keys),
+        is_burst: operation.is_burst,
         is_crowded: operation.is_crowded,
     ))
 }

@@ -81,6 +81,7 @@ def test_a_deletion_in_steps_is_one_operation(tmp_path):
     assert list_commands(path, deleted=True) == [whole]
     found = dcos_etcd.log(path)
     assert [(entry.first_revision, entry.last_revision) for entry in found.mistakes] == [(6, 11)]
+    assert "add --deleted if those were intended" in found.mistakes[0].note
     assert found.undo == found.mistakes[0].revert
     assert "(2023-11-14T22:13:20Z, revision 6-11)" in " ".join(str(found).split())
 
@@ -94,6 +95,19 @@ def test_a_burst_that_ends_is_no_heartbeat(tmp_path):
 
     assert list_commands(timeline.store(tmp_path / "store")) == [
         ("/app/certificate changed", "--exact-key /app/certificate")
+    ]
+
+
+def test_a_heartbeat_that_its_deletion_ends_is_no_burst(tmp_path):
+    timeline = Timeline(["/app/marker", "/other/status"])
+    for second in range(0, 40, 3):
+        timeline.put(second, "/app/marker")
+    timeline.delete(41, "/app/marker")
+    for second in range(1, 200, 5):
+        timeline.put(second, "/other/status")
+
+    assert list_commands(timeline.store(tmp_path / "store")) == [
+        ("/app/marker deleted", "--deleted --exact-key /app/marker")
     ]
 
 

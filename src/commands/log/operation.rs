@@ -49,6 +49,8 @@ pub struct Operation {
     pub has_writes: bool,
     /// True if all its keys are next to heartbeats.
     pub is_among_heartbeats: bool,
+    /// True if it is many overwrites of one key, which can also be a heartbeat that has stopped.
+    pub is_burst: bool,
     /// The keys that its command chooses.
     pub filter: KeyFilter,
     /// True if `filter` also chooses other changes.

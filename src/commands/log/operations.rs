@@ -126,6 +126,7 @@ impl<'a> Operations<'a> {
             self.end(ended.operation);
         }
         let mut open = open.unwrap_or_else(|| Open { lane, operation: Operation::new(first), range, has_steps: false });
+        open.operation.is_burst = matches!(open.lane, Lane::Burst(_));
         for entry in entries {
             if entry.created >= open.operation.first.revision {
                 // The operation goes on with a key that it has created.

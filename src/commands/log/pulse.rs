@@ -45,6 +45,11 @@ impl Pulse {
         end.saturating_sub(last) <= MISSED_BEATS * interval
     }
 
+    /// Takes the deletion of the key. A heartbeat that it ends has not stopped by itself, and so is no burst.
+    pub(super) fn interrupt(&mut self, deletion: Stamp) {
+        self.has_lasted |= self.is_busy() && deletion.is_timed() && !self.is_brief() && self.goes_on(deletion);
+    }
+
     /// Returns whether the newest changes were made within a few seconds, as the steps of one operation are.
     pub(super) fn is_brief(self) -> bool {
         !self.has_lasted && self.last.time.is_some() && !DELETION_PAUSE.is_between(self.first, self.last)

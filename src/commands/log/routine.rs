@@ -149,6 +149,10 @@ impl Routine {
         if change.kv.version > 1 && !change.is_deletion {
             return self.learn_overwrite(change);
         }
+        if let Some(overwrites) = self.keys.get_mut(&self.hasher.hash_one(change.kv.key)).filter(|_| change.is_deletion)
+        {
+            overwrites.pulse.interrupt(change.stamp);
+        }
         if self.folders.len() >= MAX_ENTRIES {
             self.folders.retain(|_, folder| folder.turns > 1 || folder.repeats.0.is_frequent());
             if self.folders.len() >= MAX_ENTRIES / 2 {

@@ -77,8 +77,13 @@ def _of_keys(found: FoundOperation, request: Request) -> Mistake:
     has_times = found["started_at"] is not None and not found["is_late"]
     if not has_times and found["has_writes"] and found["first_revision"] < found["last_revision"]:
         notes.append("the times of these changes are unknown, so they can be unrelated")
+    if found["is_burst"]:
+        notes.append("it was overwritten many times, so this can also be a heartbeat that has stopped")
+    members = keys.read_members(found["members"])
+    if found["deleted"] and any(member.is_changed for member in members):
+        notes.append("it also undoes the overwrites, so add --deleted if those were intended")
     counts = {"changed": found["changed"], "deleted": found["deleted"]}
-    summary = keys.summarize(keys.read_members(found["members"]), counts, found["prefix"])
+    summary = keys.summarize(members, counts, found["prefix"])
     return _build(
         found, arguments, request, summary=summary, **counts, note=found["obstacle"] or "; ".join(notes) or None
     )
