@@ -65,5 +65,7 @@ def test_a_backup_shows_the_edges_too(cluster, gateway, tmp_path):
     plan = json.loads(call_main("revert", backup, *flags).stdout)["plan"]
 
     assert [nearby["first_revision"] for nearby in plan["nearby"]] == [first, first + 1]
-    report = json.loads(call_main(*shlex.split(plan["wider"][0])[1:], "--yes", "-w", "json").stdout)["result"]
+    whole = json.loads(call_main(*shlex.split(plan["wider"][0])[1:], "--yes", "-w", "json").stdout)
+    report, details = whole["result"], {step["key"]: step["detail"] for step in whole["plan"]["steps"]}
+    assert "also overwritten" in details["/net/pool"]
     assert (report["nearby"], report["wider"], read(gateway)) == ([], [], BEFORE)

@@ -282,7 +282,7 @@ def _plan(changes: Changes, request: Request, notes: tuple[str, ...], caller: Ca
         path=found["path"],
         first_revision=found["first"],
         last_revision=found["last"],
-        steps=tuple(sorted(work.steps, key=_urgency)),
+        steps=tuple(sorted(map(edges.explain, work.steps), key=_urgency)),
         routine=work.routine,
         warnings=tuple(dict.fromkeys((*notes, *work.warnings, *edges.warnings))),
         nearby=edges.nearby,

@@ -7,6 +7,7 @@ if it can belong to the same mistake: an earlier change of a chosen key, or one 
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd._base.output.commands import flag
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
 _NAMED_SECONDS = 60
 """The distance from the span up to which changes are named."""
 _JOINED_SECONDS = 20
-"""The distance up to which the wider command undoes them. It is twice the pause that ends an operation."""
+"""The distance up to which the wider command undoes changes of other keys: twice the pause that ends an operation."""
 _NAMED_REVISIONS = 100
 """Both distances in a backup, which has no times."""
 
@@ -50,6 +51,14 @@ class Edges(NamedTuple):
     nearby: tuple[NearbyChanges, ...] = ()
     wider: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+    overwritten: frozenset[bytes] = frozenset()
+    """The keys that the span has overwritten."""
+
+    def explain(self, step: RevertStep) -> RevertStep:
+        """Say if a key comes back without its last value. Somebody may have meant that value."""
+        if step.action == "create" and step.key in self.overwritten and not step.detail:
+            return replace(step, detail="it was also overwritten in these revisions, and gets the value from before")
+        return step
 
 
 def find_edges(
@@ -69,6 +78,7 @@ def find_edges(
         nearby=tuple(sorted(finder.nearby, key=lambda nearby: nearby.first_revision)),
         wider=tuple(filter(None, wider)),
         warnings=tuple(f"{unchecked}: {message}" for message in log["damaged"]),
+        overwritten=frozenset() if changes.only_deleted else finder.list_overwritten(),
     )
 
 
@@ -106,12 +116,23 @@ class _Finder:
         self._folders = {_top_folder(step.key) for step in steps if step.resource is None}
         self.nearby: list[NearbyChanges] = []
 
+    def list_overwritten(self) -> frozenset[bytes]:
+        members = (member for operation in self._log["operations"] for member in read_members(operation["members"]))
+        first, last = self._bounds
+        return frozenset(
+            member.key
+            for member in members
+            if member.is_changed and first.revision <= member.first.revision <= last.revision
+        )
+
     def visit_keys(self) -> str | None:
         """Name the plain keys that are left, and return the wider command for them."""
         joined = []
         for operation in self._log["operations"]:
-            left = [] if operation["taken_back"] else self._name_keys(read_members(operation["members"]))
-            if any(self._is_joined(member.first, member.last) for member in left):
+            members, is_burst = read_members(operation["members"]), operation["is_burst"]
+            left = [] if operation["taken_back"] else self._name_keys(members, is_doubtful=is_burst)
+            is_close = any(member.key in self._chosen or self._is_joined(member.first, member.last) for member in left)
+            if is_close and not is_burst:
                 joined.append(operation)
         strays = read_members(self._log["strays"])
         self._name_keys([member for member in strays if member.action != "created"], is_doubtful=True)
