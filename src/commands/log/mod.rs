@@ -35,6 +35,7 @@ use std::path::PathBuf;
 pub use self::filter::KeyFilter;
 pub use self::group::{Group, Kind, Role};
 use self::lookahead::{Entry, Leases, Lookahead};
+use self::notes::Notes;
 pub use self::operation::{Member, Operation};
 pub use self::operations::Found;
 use self::operations::Operations;
@@ -325,7 +326,8 @@ fn collect(
     on_change: &mut dyn FnMut(&Change<'_>) -> Result<()>,
     progress: &dyn Progress,
 ) -> Result<Log> {
-    let (mut runs, mut operations) = (Runs::new(&options.filter.prefixes, options.limit), Operations::new(options));
+    let mut runs = Runs::new(&options.filter.prefixes, options.limit);
+    let mut operations = Operations::new(options, source.notes().map(Notes::list_undone).unwrap_or_default());
     let (mut lookahead, mut activity, mut starts) = (Lookahead::new(leases), Activity::default(), Vec::<Stamp>::new());
     let mut sink = |entries: &[Entry], routine: &Routine| {
         entries.iter().filter(|entry| entry.is_deletion() || !options.only_deleted).for_each(|entry| runs.add(entry));

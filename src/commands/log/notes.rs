@@ -15,6 +15,20 @@ pub(super) struct Notes {
     pub(super) warning: Option<String>,
 }
 
+/// The revisions that earlier runs of `revert` have undone, each with the Unix time in seconds of its note.
+#[derive(Debug, Default)]
+pub(super) struct Undone(Vec<((i64, i64), u64)>);
+
+impl Undone {
+    /// Returns whether a `revert` has chosen only one of two changes.
+    pub(super) fn separates(&self, earlier: Stamp, later: Stamp) -> bool {
+        self.0.iter().any(|((first, last), noted)| {
+            let has = |stamp: Stamp| (*first..=*last).contains(&stamp.revision);
+            has(earlier) != has(later) && later.time.is_none_or(|time| time / 1000 <= noted + MAX_SKEW)
+        })
+    }
+}
+
 impl Notes {
     /// Reads the notes that can be about changes since a time.
     pub(super) fn read(repository: &Repository, since: u64) -> Result<Self> {
@@ -35,6 +49,10 @@ impl Notes {
                 && (stamp.is_late || stamp.time.is_none_or(|time| time / 1000 <= note.time + MAX_SKEW))
                 && note.keys.contains(&KeyHash::of(key))
         })
+    }
+
+    pub(super) fn list_undone(&self) -> Undone {
+        Undone(self.all.iter().map(|note| (note.span, note.time)).collect())
     }
 
     /// Returns whether `revert` may have written after a change.

@@ -15,6 +15,7 @@ use hashbrown::HashMap;
 use super::LogOptions;
 use super::group::shorten;
 use super::lookahead::Entry;
+use super::notes::Undone;
 use super::operation::{Member, Operation};
 use super::routine::{Routine, STEP_PAUSE, Verdict, parent};
 use super::runs::DELETION_PAUSE;
@@ -60,14 +61,16 @@ pub struct Found {
 
 pub(super) struct Operations<'a> {
     options: &'a LogOptions,
+    /// If a user has undone only a part of an operation, that part is one of its own.
+    undone: Undone,
     /// By top folder.
     open: HashMap<Vec<u8>, Vec<Open>>,
     found: Found,
 }
 
 impl<'a> Operations<'a> {
-    pub(super) fn new(options: &'a LogOptions) -> Self {
-        Self { options, open: HashMap::new(), found: Found::default() }
+    pub(super) fn new(options: &'a LogOptions, undone: Undone) -> Self {
+        Self { options, undone, open: HashMap::new(), found: Found::default() }
     }
 
     /// Takes the changes of one revision.
@@ -122,7 +125,12 @@ impl<'a> Operations<'a> {
         let lane = lane.unwrap_or(if is_timed || deletions > 0 { Lane::Main } else { Lane::Overwrites });
         let range = (!is_timed && deletions > 1).then(|| parent(&common).to_vec());
         let mut open = self.take(top, &lane);
-        if let Some(ended) = open.take_if(|open| open.range != range || !continues(&open.operation, entries)) {
+        let has_ended = |open: &mut Open| {
+            open.range != range
+                || !continues(&open.operation, entries)
+                || self.undone.separates(open.operation.last, first.stamp)
+        };
+        if let Some(ended) = open.take_if(has_ended) {
             self.end(ended.operation);
         }
         let mut open = open.unwrap_or_else(|| Open { lane, operation: Operation::new(first), range, has_steps: false });
@@ -137,7 +145,7 @@ impl<'a> Operations<'a> {
             open.operation.is_among_heartbeats &= routine.is_among_heartbeats(&entry.key);
             self.avoid(entry);
             if entry.is_deletion() && is_timed {
-                adopt_steps(&mut open.operation, entry);
+                adopt_steps(&mut open.operation, entry, &self.undone);
             } else if entry.is_deletion() && open.range.is_none() {
                 self.join_overwrites(top, &mut open, entry);
             }
@@ -262,10 +270,10 @@ fn continues(operation: &Operation, entries: &[&Entry]) -> bool {
 }
 
 /// Lets an operation include the overwrites that have led to a deletion, even if the key is overwritten all the time.
-fn adopt_steps(operation: &mut Operation, deletion: &Entry) {
+fn adopt_steps(operation: &mut Operation, deletion: &Entry, undone: &Undone) {
     let Some((first, last)) = deletion.steps.as_deref().copied() else { return };
     let is_near = last.revision >= operation.first.revision || !STEP_PAUSE.is_between(last, operation.first);
-    if is_near && first.revision > operation.created {
+    if is_near && first.revision > operation.created && !undone.separates(first, deletion.stamp) {
         operation.has_writes = true;
         operation.begin_at(first);
         if let Some(member) = operation.members.get_mut(&deletion.key) {
