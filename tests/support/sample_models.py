@@ -245,7 +245,6 @@ REPORTS: dict[str, Any] = {
         warnings=(),
         revisions=(5, 7),
         nearby=(NearbyChanges(first_revision=4, last_revision=4, summary="/<b> changed", keys=(b"/<b>",)),),
-        wider=("dcos-etcdctl revert backups --revisions 4-7 --exact-key '/<b>'",),
     ),
     "export": ExportReport(
         path=Path("<b>\x1b.db"),

@@ -170,8 +170,8 @@ class ChangeLog(ReportDisplay):
         path: The repository, or the backup that was read.
         has_times: True for recorded changes. A backup has no times.
         groups: The changes, in the order in which the groups begin.
-        operations: What is not routine, and can be undone with one command each: first those without a deletion,
-            then the others, each oldest first.
+        operations: What is not routine, and can be undone with one command each: first those with changes,
+            then those that only delete, each oldest first.
         hidden_operations: The number of further ones, above the limit.
         mistakes: The `operations` without those that only overwrite plain keys, unless there are heartbeats next to
             these keys.

@@ -129,7 +129,7 @@ class RevertReport(ReportDisplay):
         return self.complete
 
     def to_pandas(self, table: str | None = None) -> Any:  # noqa: ANN401 - pandas has no types
-        """Return `done`, `left` or `ledger` as a `pandas.DataFrame`. The default is the first two."""
+        """Return `done`, `left`, `ledger` or `nearby` as a `pandas.DataFrame`. The default is the first two."""
         return steps_frame((*self.done, *self.left)) if table is None else table_frame(self, table)
 
     def _printable(self) -> PrintableReport:

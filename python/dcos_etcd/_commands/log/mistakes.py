@@ -59,8 +59,12 @@ def build_entries(log: Log, request: Request) -> Entries:
 
 
 def _order(entry: Mistake) -> tuple[bool, float, int]:
-    """The last line of `log` undoes the newest deletion."""
-    return entry.deleted > 0, entry.started_at.timestamp() if entry.started_at else 0, entry.last_revision
+    """The entries that only delete come last, where scripts look for the newest one."""
+    return (
+        not (entry.changed or entry.created),
+        entry.started_at.timestamp() if entry.started_at else 0,
+        entry.last_revision,
+    )
 
 
 def _of_keys(found: FoundOperation, request: Request) -> Mistake:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import USER_FLAGS, flag, with_flags
 from dcos_etcd._base.output.formats import format_large_count
+from dcos_etcd._base.output.frames import table_frame
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
@@ -41,8 +42,8 @@ from dcos_etcd._commands.revert.kubectl import Kubectl
 from dcos_etcd._commands.revert.request import ETCD_FINDER, Request
 from dcos_etcd._commands.revert.work import make_work
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import Mistake, RevertReport
-from dcos_etcd.models.revert import FAULTS, WRITES, count_actions, nearby_blocks, steps_frame, steps_table
+from dcos_etcd.models import Mistake, NearbyChanges, RevertReport, RevertStep
+from dcos_etcd.models.revert import FAULTS, WRITES, count_actions, nearby_blocks, steps_table
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -50,7 +51,7 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, ProgressArgument, StrPath
     from dcos_etcd._calls.job import Caller
     from dcos_etcd._calls.moments import Revisions, Time
-    from dcos_etcd.models import NearbyChanges, RevertStep, Tls
+    from dcos_etcd.models import Tls
 
 R = TypeVar("R")
 
@@ -102,13 +103,13 @@ class RevertPlan(ReportDisplay):
         """
         return _start(self._work, progress)
 
-    def to_pandas(self) -> Any:  # noqa: ANN401 - pandas has no types
-        """Return `steps` as a `pandas.DataFrame`.
+    def to_pandas(self, table: str | None = None) -> Any:  # noqa: ANN401 - pandas has no types
+        """Return `steps` or `nearby` as a `pandas.DataFrame`. The default is `steps`.
 
         Raises:
             MissingDependencyError: pandas is not installed.
         """
-        return steps_frame(self.steps)
+        return table_frame(self, table)
 
     def _printable(self) -> PrintableReport:
         table = steps_table("Steps", self.steps)
