@@ -43,10 +43,16 @@ class Neighbours:
         return tuple(f"{url}: {probe.error}" for url, probe in self._list_failed().items())
 
     def _list_failed(self) -> dict[str, peers.Probe]:
-        failures = ["unreachable", "closed"]
-        if find_platform(self._setup).shares_network():
-            failures.append("rejected")
-        return {url: probe for url, probe in self._probes.items() if probe.reach in failures}
+        has_certificate = self._setup.peer is not None and self._setup.peer.cert is not None
+        shares_network = find_platform(self._setup).shares_network()
+
+        def has_failed(url: str, probe: peers.Probe) -> bool:
+            if probe.reach == "rejected":
+                # A probe without the member's address or certificate says nothing about the member's connections.
+                return shares_network and (has_certificate or not url.startswith("https://"))
+            return probe.reach in ("unreachable", "closed")
+
+        return {url: probe for url, probe in self._probes.items() if has_failed(url, probe)}
 
     def add_unlisted(self) -> None:
         """Count the members that only the platform shows as configured."""
