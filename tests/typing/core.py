@@ -16,5 +16,5 @@ def convert_to_wrong_model(access: ClusterAccess) -> None:
 
 
 def use_wrong_keys(access: ClusterAccess) -> None:
-    run_raw(_core.request_status(access=access))["answer"]  # type: ignore[index]
+    run_raw(_core.request_status(access=access))["answer"]  # type: ignore[call-overload]
     _core.export_member("data", "target", {"salvage": True})  # type: ignore[typeddict-item]

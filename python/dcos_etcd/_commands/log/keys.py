@@ -54,7 +54,7 @@ def name_key(key: bytes) -> str:
 
 
 def common_prefix(keys: Sequence[bytes]) -> bytes:
-    return commonprefix(keys)  # noqa: RUF071 - keys are no paths
+    return commonprefix(keys) or b""  # noqa: RUF071 - keys are no paths
 
 
 def parent_folder(prefix: bytes) -> bytes:
