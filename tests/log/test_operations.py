@@ -98,6 +98,17 @@ def test_a_burst_that_ends_is_no_heartbeat(tmp_path):
     ]
 
 
+def test_bursts_of_many_keys_are_normal_in_their_folder(tmp_path):
+    keys = [f"/app/jobs/{number}" for number in range(30)]
+    timeline = Timeline([*keys, "/app/limits"])
+    for number, key in enumerate(keys):
+        for second in range(0, 30, 5):
+            timeline.put(number / 10 + second, key)
+    timeline.put(200, "/app/limits")
+
+    assert list_commands(timeline.store(tmp_path / "store")) == [("/app/limits changed", "--exact-key /app/limits")]
+
+
 def test_a_heartbeat_that_its_deletion_ends_is_no_burst(tmp_path):
     timeline = Timeline(["/app/marker", "/other/status"])
     for second in range(0, 40, 3):

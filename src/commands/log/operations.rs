@@ -27,6 +27,9 @@ const MAX_MEMBERS: usize = 1000;
 /// Number of top folders with operations that can still grow. If there are more, all are ended.
 const MAX_OPEN: usize = 256;
 
+/// Number of such operations in one top folder, above which a burst is ended. Each change is compared with all of them.
+const MAX_LANES: usize = 16;
+
 /// Which changes of a top folder an operation takes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Lane {
@@ -153,7 +156,14 @@ impl<'a> Operations<'a> {
         if self.open.len() >= MAX_OPEN && !self.open.contains_key(top) {
             self.end_all();
         }
-        self.open.entry_ref(top).or_default().push(open);
+        let lanes = self.open.entry_ref(top).or_default();
+        lanes.push(open);
+        if lanes.len() > MAX_LANES
+            && let Some(oldest) = lanes.iter().position(|open| open.operation.is_burst)
+        {
+            let ended = lanes.remove(oldest);
+            self.end(ended.operation);
+        }
     }
 
     /// Joins the overwrites in a backup to its deletions, at the second key that was overwritten and then deleted.
@@ -220,7 +230,7 @@ impl<'a> Operations<'a> {
 
     fn take(&mut self, top: &[u8], lane: &Lane) -> Option<Open> {
         let lanes = self.open.get_mut(top)?;
-        Some(lanes.swap_remove(lanes.iter().position(|open| open.lane == *lane)?))
+        Some(lanes.remove(lanes.iter().position(|open| open.lane == *lane)?))
     }
 
     fn end_all(&mut self) {

@@ -24,6 +24,9 @@ const MAX_ENTRIES: usize = 50_000;
 /// Number of turns from which a folder is a queue.
 const TURNS: u8 = 5;
 
+/// Number of keys that are overwritten often, from which a burst is normal in their folder.
+const BUSY_KEYS: u8 = 20;
+
 /// A job can have a folder of its own. So a queue is searched among this many folders above a key.
 const LEVELS: usize = 3;
 
@@ -82,6 +85,8 @@ struct Folder {
     largest: [Decline; 3],
     /// The occasions on which a key was overwritten again, and the hash of the last of these keys.
     repeats: (Occasions, u64),
+    /// Number of keys that were overwritten often.
+    busy_keys: u8,
 }
 
 impl Folder {
@@ -190,6 +195,8 @@ impl Routine {
         if overwrites.pulse.is_busy() {
             if !was_busy {
                 self.beating.insert(self.hasher.hash_one(folder(key, 0, 2)));
+                let folder = self.folders.entry(self.hasher.hash_one((parent(key), 0_usize))).or_default();
+                folder.busy_keys = folder.busy_keys.saturating_add(1);
             }
         } else if is_repeat && change.kv.lease == 0 && self.folders.len() < MAX_ENTRIES {
             let (occasions, last_key) =
@@ -252,7 +259,11 @@ impl Routine {
         if change.kv.lease != 0 || folder.is_some_and(|folder| folder.repeats.0.is_frequent()) {
             return Verdict::Doubtful;
         }
-        if pulse.is_some() { Verdict::Burst } else { Verdict::Rare }
+        match pulse {
+            Some(_) if folder.is_some_and(|folder| folder.busy_keys >= BUSY_KEYS) => Verdict::Doubtful,
+            Some(_) => Verdict::Burst,
+            None => Verdict::Rare,
+        }
     }
 }
 
