@@ -281,8 +281,7 @@ def test_an_upgrade_that_only_drops_objects_has_its_release(story):
     story.delete("ConfigMap", "ci/policy")
 
     assert story.list_mistakes() == [("ConfigMap ci/policy, ConfigMap shop/policy deleted by helm", "--delete-created")]
-    found = story.log(deleted=True)
-    assert found.undo == f"{found.mistakes[0].revert} --yes"
+    assert shlex.split(story.log(deleted=True).undo)[5:] == ["--deleted", "--yes"]
 
 
 def test_an_upgrade_lasts_as_long_as_its_revision_is_pending(story):
@@ -327,6 +326,7 @@ def test_a_change_belongs_to_the_deletion_that_it_prepares(story):
     assert story.list_mistakes() == [
         ("Deployment shop/web changed; Deployment shop/web, Service shop/web deleted", "-n shop")
     ]
+    assert shlex.split(story.log().undo)[5:] == ["-n", "shop", "--yes"]
 
 
 def test_a_command_for_all_namespaces_is_not_joined_with_another_command(story):

@@ -86,6 +86,19 @@ def test_a_deletion_in_steps_is_one_operation(tmp_path):
     assert "(2023-11-14T22:13:20Z, revision 6-11)" in " ".join(str(found).split())
 
 
+def test_the_command_for_the_last_deletion_leaves_the_overwrites_of_other_keys(tmp_path):
+    timeline = Timeline(["/net/pools/a", "/net/pools/b", "/app/limits", "/app/old"])
+    timeline.put(0, "/net/pools/a")
+    timeline.delete(1, "/net/pools/a")
+    timeline.put(2, "/app/limits")
+    timeline.delete(3, "/app/old")
+    timeline.put(4, "/net/pools/b")
+
+    command = shlex.split(dcos_etcd.log(timeline.store(tmp_path / "store")).undo)
+
+    assert (command[1], *command[3:]) == ("put-back", "--deleted", "9", "--prefix", "/app/old")
+
+
 def test_a_burst_that_ends_is_no_heartbeat(tmp_path):
     timeline = Timeline(["/app/status", "/app/certificate"])
     for second in range(0, 200, 5):

@@ -176,8 +176,8 @@ class ChangeLog(ReportDisplay):
         mistakes: The `operations` without those that only overwrite plain keys, unless there are heartbeats next to
             these keys.
         hidden_mistakes: The number of further ones, above the limit.
-        undo: A command as in `ChangeGroup` that undoes the last deletion, if there is one. If that deletion is a step
-            of an operation with changes, the command undoes the whole operation.
+        undo: A command as in `ChangeGroup` that undoes the last deletion, if there is one. If its operation has
+            changed a key and then deleted it, the command undoes the whole operation.
         step: The length of each item of `counts`, in seconds. Without times, it is in revisions.
         counts: The changes over time, in at most 240 steps. Steps without changes and `routine` changes are left out.
         compact_revision: In a backup, the revision before which etcd has removed the history. Otherwise 0.

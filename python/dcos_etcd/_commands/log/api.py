@@ -12,17 +12,18 @@ from dcos_etcd._calls.arguments import check_integer, core_path, encode_filter, 
 from dcos_etcd._calls.moments import choose_window
 from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
 from dcos_etcd._commands.log.groups import build_groups
+from dcos_etcd._commands.log.last_deletion import undo_last_deletion
 from dcos_etcd._commands.log.mistakes import build_entries
 from dcos_etcd._commands.log.request import Request, to_time
 from dcos_etcd._commands.lost_logins import compare_backups
-from dcos_etcd.models import ChangeCounts, ChangeGroup, ChangeLog, LoggedChange, Mistake
+from dcos_etcd.models import ChangeCounts, ChangeGroup, ChangeLog, LoggedChange
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath
     from dcos_etcd._calls.moments import Revisions, Time
-    from dcos_etcd._core_types import ChangeFields, FoundGroup, Log
+    from dcos_etcd._core_types import ChangeFields, Log
 
 
 DEFAULT_LIMIT = 50
@@ -117,7 +118,7 @@ def _build_log(found: Log, request: Request, notes: tuple[str, ...]) -> ChangeLo
         hidden_operations=entries.hidden_operations,
         mistakes=entries.mistakes,
         hidden_mistakes=entries.hidden_mistakes,
-        undo=_find_last_undo(found["groups"], groups, entries.mistakes),
+        undo=undo_last_deletion(found, groups, request),
         step=step,
         counts=tuple(
             ChangeCounts(start=number * step, created=created, changed=changed, deleted=deleted)
@@ -138,33 +139,3 @@ def _list_hints(groups: tuple[ChangeGroup, ...], request: Request) -> Iterator[s
     yield f"To undo any other change, pass its revisions{same} to {either('revert', '`plan_revert`')}."
     if request.has_locked and request.encryption_config is None:
         yield f"Changes of encrypted objects get a command only with {option('encryption_config')}."
-
-
-def _find_last_undo(
-    found: list[FoundGroup], groups: tuple[ChangeGroup, ...], mistakes: tuple[Mistake, ...]
-) -> str | None:
-    """Return the command of the deletion that ends last. If it is a step of an operation, that undoes all steps."""
-    deletions = [
-        (one, raw["subject"]) for one, raw in zip(groups, found, strict=True) if one.undo or (one.note and one.deleted)
-    ]
-    if not deletions:
-        return None
-    last, subject = max(deletions, key=lambda pair: (pair[0].ended_at or 0, pair[0].last_revision))
-    if subject is None:
-        in_steps = (
-            entry.revert
-            for entry in reversed(mistakes)
-            if entry._arguments
-            and not entry._arguments["deleted"]
-            and entry.first_revision <= last.last_revision <= entry.last_revision
-            and entry.deleted
-        )
-        return next(in_steps, last.undo)
-    whole = [
-        one.revert
-        for one in mistakes
-        if one._arguments
-        and (one._arguments["deleted"] or (one.deleted and (one.changed or one.manager)))
-        and one.first_revision <= last.last_revision <= one.last_revision
-    ]
-    return f"{whole[-1]} --yes" if whole and whole[-1] else last.undo

@@ -61,6 +61,11 @@ def parent_folder(prefix: bytes) -> bytes:
     return prefix[: prefix.rfind(b"/") + 1]
 
 
+def top_folder(key: bytes) -> bytes:
+    """Return the first folder of a key. The core joins changes only within such a folder."""
+    return key[: key.find(b"/", 1) + 1]
+
+
 def name_place(prefix: bytes) -> str:
     """Return a text such as ` below /team/` for keys with this common prefix."""
     if b"/" in prefix:
@@ -68,21 +73,22 @@ def name_place(prefix: bytes) -> str:
     return f" with the prefix {name_key(prefix)}" if prefix else ""
 
 
-def summarize(members: Sequence[Member], counts: Mapping[str, int], prefix: bytes) -> str:
+def summarize(members: Sequence[Member], counts: Mapping[str, int], prefix: bytes, remark: str = "") -> str:
     """Return a text such as `2 keys changed and 1 deleted below /app/: limits, routes/`.
 
     Args:
         members: The keys in their order. Of very many, only some.
         counts: The number of all keys, by their action.
         prefix: The common prefix of all keys.
+        remark: A text that comes before the list of keys.
     """
     if sum(counts.values()) == 1:
-        return f"{name_key(members[0].key)} {members[0].action}"
+        return f"{name_key(members[0].key)} {members[0].action}{remark}"
     (action, count), *others = ((action, count) for action, count in counts.items() if count)
     parts = [f"{format_large_count(count, 'key')} {action}", *(f"{count:,} {action}" for action, count in others)]
     start = len(parent_folder(prefix))
     places = [name_key(place[start:] or place) for place in _condense([member.key for member in members])]
-    return f"{' and '.join(parts)}{name_place(prefix)}: {list_some(places, _MAX_PLACES)}"
+    return f"{' and '.join(parts)}{name_place(prefix)}{remark}: {list_some(places, _MAX_PLACES)}"
 
 
 def _condense(keys: list[bytes]) -> list[bytes]:

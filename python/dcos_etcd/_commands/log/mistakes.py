@@ -67,14 +67,32 @@ def _order(entry: Mistake) -> tuple[bool, float, int]:
     )
 
 
-def _of_keys(found: FoundOperation, request: Request) -> Mistake:
-    arguments = request.choose(
+def choose_keys(found: FoundOperation, request: Request) -> dict[str, Any]:
+    """Return the arguments of `plan_revert` that undo an operation on plain keys."""
+    return request.choose(
         found["first_revision"],
         found,
         deleted=not found["has_writes"],
         prefix=found["prefixes"] or None,
         exact_key=found["keys"] or None,
     )
+
+
+def choose_objects(found: FoundMistake, subjects: list[Subject], request: Request) -> dict[str, Any]:
+    """Return the arguments of `plan_revert` that undo an operation on Kubernetes objects."""
+    mistake = found["objects"]
+    sort, namespaces = mistake["sort"], mistake["namespaces"]
+    return request.choose(
+        found["first_revision"],
+        found,
+        deleted=sort == "deleted" and not mistake["is_replacement"],
+        delete_created=sort == "created" or mistake["is_release"],
+        **(_narrow(mistake, subjects) or {}),
+        **objects.choose(namespaces[0] if len(namespaces) == 1 else None, mistake["root"], request),
+    )
+
+
+def _of_keys(found: FoundOperation, request: Request) -> Mistake:
     notes = []
     if found["is_crowded"]:
         notes.append("other keys changed there at the same time and would be undone too, so read its plan")
@@ -88,9 +106,8 @@ def _of_keys(found: FoundOperation, request: Request) -> Mistake:
         notes.append("it also undoes the overwrites, so add --deleted if those were intended")
     counts = {"changed": found["changed"], "deleted": found["deleted"]}
     summary = keys.summarize(members, counts, found["prefix"])
-    return _build(
-        found, arguments, request, summary=summary, **counts, note=found["obstacle"] or "; ".join(notes) or None
-    )
+    note = found["obstacle"] or "; ".join(notes) or None
+    return _build(found, choose_keys(found, request), request, summary=summary, **counts, note=note)
 
 
 def _of_objects(found: FoundMistake, subjects: list[Subject], request: Request) -> Mistake:
@@ -99,25 +116,16 @@ def _of_objects(found: FoundMistake, subjects: list[Subject], request: Request) 
     counts = {"deleted": 0, "changed": 0, mistake["sort"]: sum(mistake["counts"].values())}
     counts["deleted"] += sum(mistake["dropped_counts"].values())
     counts["deleted"] += sum(teardown["objects"] + teardown["is_finished"] for _, teardown in teardowns)
-    sort, namespaces, narrowed = mistake["sort"], mistake["namespaces"], _narrow(mistake, subjects)
-    arguments = request.choose(
-        found["first_revision"],
-        found,
-        deleted=sort == "deleted" and not mistake["is_replacement"],
-        delete_created=sort == "created" or mistake["is_release"],
-        **(narrowed or {}),
-        **objects.choose(namespaces[0] if len(namespaces) == 1 else None, mistake["root"], request),
-    )
     notes = [found["obstacle"]] if found["obstacle"] else [*_warn(mistake["pending"], teardowns, subjects, request)]
     notes += ["it also deletes what this upgrade of Helm has created"] * mistake["is_release"]
-    notes += ["other clients wrote at the same time, so read its plan"] * (narrowed is None)
+    notes += ["other clients wrote at the same time, so read its plan"] * (_narrow(mistake, subjects) is None)
     return _build(
         found,
-        arguments,
+        choose_objects(found, subjects, request),
         request,
         summary=escape_line("; ".join(_summarize(mistake, teardowns, subjects))),
         **counts,
-        manager=None if sort == "deleted" else mistake["author"],
+        manager=None if mistake["sort"] == "deleted" else mistake["author"],
         note=escape_line("; ".join(notes)) or None,
     )
 
@@ -149,7 +157,7 @@ def _narrow(mistake: MistakeObjects, subjects: list[Subject]) -> dict[str, Any] 
     has_content = any(subjects[tag]["kind"] in ("Namespace", "CustomResourceDefinition") for tag in tags)
     if len(names) > _MAX_OBJECTS and not has_content and tags.isdisjoint(mistake["crowd"]):
         return {"kind": ",".join(sorted(objects.name_resource(subjects[tag]) for tag in tags))}
-    words = sorted("/".join(filter(None, (objects.name_resource(subjects[tag]), *place))) for tag, *place in names)
+    words = sorted(objects.format_found(name, subjects) for name in names)
     return {"object": words} if mistake["is_named"] else None
 
 

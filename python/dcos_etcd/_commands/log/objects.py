@@ -77,9 +77,19 @@ def _plural(kind: str) -> str:
 
 
 def name_resource(subject: Subject) -> str:
-    """The name of a custom resource can be that of a built-in one, so it gets its group."""
-    resource = subject["resource"]
-    return resource + f".{subject['group']}" * ("." in subject["group"])
+    return format_object(subject["resource"], subject["group"])
+
+
+def format_found(name: ObjectName, subjects: list[Subject]) -> str:
+    """Return the argument of `--object` for an object of the log."""
+    tag, *place = name
+    return format_object(subjects[tag]["resource"], subjects[tag]["group"], *place)
+
+
+def format_object(resource: str, group: str, *place: str | None) -> str:
+    """Return a text such as `deployments/shop/web`."""
+    # A custom resource can have the name of a built-in one, so it gets its group.
+    return "/".join(filter(None, (f"{resource}.{group}" if "." in group else resource, *place)))
 
 
 def choose(namespace: str | None, root: str, request: Request) -> dict[str, Any]:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from dcos_etcd._base.output.commands import flag
 from dcos_etcd._base.output.formats import escape_line, format_span, format_time
 from dcos_etcd._commands.log import objects
-from dcos_etcd._commands.log.keys import Member, Moment, common_prefix, read_members, summarize
+from dcos_etcd._commands.log.keys import Member, Moment, common_prefix, read_members, summarize, top_folder
 from dcos_etcd._commands.log.request import key_flags, prefix_flags, to_time
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.kubernetes._errors import list_some
@@ -113,7 +113,7 @@ class _Finder:
         self._log, self._bounds, self._changes, self._request = log, bounds, changes, request
         self._steps = steps
         self._chosen = {step.key for step in steps}
-        self._folders = {_top_folder(step.key) for step in steps if step.resource is None}
+        self._folders = {top_folder(step.key) for step in steps if step.resource is None}
         self.nearby: list[NearbyChanges] = []
 
     def list_overwritten(self) -> frozenset[bytes]:
@@ -154,7 +154,7 @@ class _Finder:
         if self._bounds.measure(member.first, member.last) is None:
             return False
         if member.key not in self._chosen:
-            return _top_folder(member.key) in self._folders
+            return top_folder(member.key) in self._folders
         has_steps = member.is_changed and member.is_deleted and member.first.revision <= self._bounds.last.revision
         return member.first.revision < self._bounds.first.revision or (has_steps and self._changes.only_deleted)
 
@@ -168,13 +168,12 @@ class _Finder:
             if not part:
                 continue
             keys = [member.key for member in part]
-            summary = summarize(part, Counter(member.action for member in part), common_prefix(keys))
-            head, colon, places = summary.partition(": ") if len(part) > 1 else (summary, "", "")
+            summary = summarize(part, Counter(member.action for member in part), common_prefix(keys), remark)
             self.nearby.append(
                 NearbyChanges(
                     first_revision=min(member.first.revision for member in part),
                     last_revision=max(member.last.revision for member in part),
-                    summary=f"{head}{remark}{colon}{places}",
+                    summary=summary,
                     keys=tuple(keys),
                     is_doubtful=is_doubtful,
                 )
@@ -203,7 +202,7 @@ class _Finder:
         steps = [step for step in self._steps if step.resource]
         chosen: set[Name] = {((step.resource or "").partition(".")[0], step.namespace, step.name) for step in steps}
         homes = {name if resource == "namespaces" else namespace for resource, namespace, name in chosen}
-        words = {_name_object(step.resource, step.namespace, step.name) for step in steps if step.action in WRITES}
+        words = {_format_step(step) for step in steps if step.action in WRITES}
         joined = []
         for mistake in self._log["mistakes"]:
             first, last = (
@@ -215,7 +214,8 @@ class _Finder:
             if not self._name_objects(mistake, chosen, homes) or not self._is_joined(first, last):
                 continue
             joined.append(mistake)
-            words |= {self._to_word(name) for name in (*_list_objects(mistake), *mistake["objects"]["extras"])}
+            names = (*_list_objects(mistake), *mistake["objects"]["extras"])
+            words |= {objects.format_found(name, self._log["subjects"]) for name in names}
         if not joined:
             return None
         if len(words) <= _MAX_CHOICES:
@@ -244,9 +244,6 @@ class _Finder:
             self.nearby.append(NearbyChanges(first_revision=first, last_revision=last, summary=summary))
         return bool(left)
 
-    def _to_word(self, name: ObjectName) -> str:
-        return _name_object(objects.name_resource(self._log["subjects"][name[0]]), name[1], name[2])
-
     def _join_revisions(self, parts: Sequence[FoundOperation | FoundMistake]) -> tuple[int, int]:
         first = min(self._bounds.first.revision, *(part["first_revision"] for part in parts))
         return first, max(self._bounds.last.revision, *(part["last_revision"] for part in parts))
@@ -262,16 +259,11 @@ class _Finder:
         return self._request.command(format_span(*self._join_revisions(parts)), *words)
 
 
-def _top_folder(key: bytes) -> bytes:
-    return key[: key.find(b"/", 1) + 1]
-
-
 def _list_objects(mistake: FoundMistake) -> set[ObjectName]:
     found = mistake["objects"]
     return {*found["names"], *found["pending"]}
 
 
-def _name_object(resource: str | None, namespace: str | None, name: str | None) -> str:
-    """Return an argument for `--object`. The group of a built-in resource is left out, as in the commands of `log`."""
-    plural, _, group = (resource or "").partition(".")
-    return "/".join(filter(None, (resource if "." in group else plural, namespace, name)))
+def _format_step(step: RevertStep) -> str:
+    resource, _, group = (step.resource or "").partition(".")
+    return objects.format_object(resource, group, step.namespace, step.name)
