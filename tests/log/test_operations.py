@@ -39,7 +39,7 @@ def list_nearby(arguments, keys):
     caller, request = SimpleNamespace(report=None), SimpleNamespace(delete_created=False, command=lambda *_: "")
     steps = [RevertStep(key=key.encode(), action="update") for key in keys]
     edges = find_edges(changes.find_span(caller), steps, changes, request, caller)
-    assert not edges.warnings
+    assert not any("corrupt" in cause for cause in edges.unchecked)
     return {key.decode() for nearby in edges.nearby for key in nearby.keys}
 
 

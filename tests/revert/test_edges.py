@@ -68,4 +68,29 @@ def test_a_backup_shows_the_edges_too(cluster, gateway, tmp_path):
     whole = json.loads(call_main(*shlex.split(plan["wider"][0])[1:], "--yes", "-w", "json").stdout)
     report, details = whole["result"], {step["key"]: step["detail"] for step in whole["plan"]["steps"]}
     assert "also overwritten" in details["/net/pool"]
-    assert (report["nearby"], report["wider"], read(gateway)) == ([], [], BEFORE)
+    assert (report["nearby"], report["wider"], report["unchecked"], read(gateway)) == ([], [], [], BEFORE)
+
+
+def test_compacted_changes_before_the_span_are_called_unchecked(cluster, gateway, tmp_path):
+    _, last = delete_pool(gateway)
+    gateway.compact(last - 1)
+    backup = dcos_etcd.backup(tmp_path / "a.db", **cluster.access).path
+
+    done = call_main("revert", backup, f"--revisions={last}", "--deleted", "--yes", *cluster_flags(cluster.access))
+
+    for text in done.stdout.split("\ndone:"):
+        assert "Some nearby changes could not be checked" in text
+        assert f"compacted the history up to revision {last - 1}" in text
+
+
+def test_changes_before_the_recording_are_called_unchecked(cluster, gateway, tmp_path):
+    gateway.put(b"/net/pool", b"disabled")
+    gateway.compact(start := gateway.put(b"/other/key", b"2"))
+    with record(tmp_path / "repository", cluster.endpoints) as recorder:
+        recorder.wait_for(last := gateway.transact([delete_op(b"/net/pool")]))
+
+        plan = dcos_etcd.plan_revert(recorder.repository, revisions=(last, last), **cluster.access)
+
+    [cause] = plan.unchecked
+    assert f"after revision {start}" in cause
+    assert (plan.nearby, plan.warnings) == ((), ())

@@ -109,6 +109,7 @@ class RevertReport(ReportDisplay):
         ledger: Each key and object of the plan once, with its `state`.
         nearby: The changes next to the chosen ones that are not routine, and were not undone.
         wider: The shell commands that undo the closest of these together with the chosen ones.
+        unchecked: Why some changes next to the chosen ones could not be read, and so are missing from `nearby`.
     """
 
     complete: bool
@@ -119,6 +120,7 @@ class RevertReport(ReportDisplay):
     ledger: tuple[RevertStep, ...] = ()
     nearby: tuple[NearbyChanges, ...] = ()
     wider: tuple[str, ...] = ()
+    unchecked: tuple[str, ...] = ()
 
     def __bool__(self) -> bool:
         return self.complete
@@ -147,15 +149,16 @@ class RevertReport(ReportDisplay):
             *[("next", RESTART_CACHES)] * bool(self.done),
             ("result", verdict if self.complete else rest),
         ]
-        highlight: Highlight = "warning" if self.nearby else "good"
+        highlight: Highlight = "warning" if self.nearby or self.unchecked else "good"
         summary = FieldList(pairs, highlight=highlight if self.complete else "critical")
         left = [steps_table("Left", self.left)] * (not self.complete)
-        return PrintableReport(
-            "Revert result", (*left, summary, *nearby_blocks(self.nearby, self.wider)), self.warnings
-        )
+        edges = nearby_blocks(self.nearby, self.wider, self.unchecked)
+        return PrintableReport("Revert result", (*left, summary, *edges), self.warnings)
 
 
-def nearby_blocks(nearby: tuple[NearbyChanges, ...], wider: tuple[str, ...]) -> Iterator[ReportBlock]:
+def nearby_blocks(
+    nearby: tuple[NearbyChanges, ...], wider: tuple[str, ...], unchecked: tuple[str, ...]
+) -> Iterator[ReportBlock]:
     """Show the changes that are left next to the chosen ones, and the commands that undo more."""
     if nearby:
         rows = (
@@ -169,6 +172,9 @@ def nearby_blocks(nearby: tuple[NearbyChanges, ...], wider: tuple[str, ...]) -> 
     if wider:
         heading = "If the closest of these changes belong to the mistake, undo all of it:"
         yield FieldList([("run", ShellLine(command)) for command in wider], heading)
+    if unchecked:
+        heading = "Some nearby changes could not be checked, so a part of the mistake may be left:"
+        yield FieldList([("cause", Prose(cause)) for cause in unchecked], heading)
 
 
 def advise_repeating(first: int, last: int) -> str:

@@ -71,6 +71,7 @@ class RevertPlan(ReportDisplay):
         warnings: The warnings. Read them before you apply the plan.
         nearby: The changes next to the chosen ones that are not routine, and that this plan does not undo.
         wider: The shell commands that undo the closest of these together with the chosen ones.
+        unchecked: Why some changes next to the chosen ones could not be read, such as a compaction. `nearby` lacks them.
     """
 
     path: str
@@ -81,6 +82,7 @@ class RevertPlan(ReportDisplay):
     warnings: tuple[str, ...]
     nearby: tuple[NearbyChanges, ...] = ()
     wider: tuple[str, ...] = ()
+    unchecked: tuple[str, ...] = ()
     _work: Callable[[Caller], RevertReport] = field(repr=False, compare=False, metadata={"json": False})
 
     @property
@@ -123,7 +125,8 @@ class RevertPlan(ReportDisplay):
             )
         if any(one.resource and one.action in ("create", "wait") for one in self.steps):
             pairs.append(("new objects", "get new UIDs and a new status, and are linked to their owners again"))
-        blocks = (*[table] * bool(table.rows), FieldList(pairs), *nearby_blocks(self.nearby, self.wider))
+        edges = nearby_blocks(self.nearby, self.wider, self.unchecked)
+        blocks = (*[table] * bool(table.rows), FieldList(pairs), *edges)
         return PrintableReport("Revert plan", blocks, self.warnings)
 
 
@@ -285,9 +288,10 @@ def _plan(changes: Changes, request: Request, notes: tuple[str, ...], caller: Ca
         last_revision=found["last"],
         steps=tuple(sorted(map(edges.explain, work.steps), key=_urgency)),
         routine=work.routine,
-        warnings=tuple(dict.fromkeys((*notes, *work.warnings, *edges.warnings))),
+        warnings=tuple(dict.fromkeys((*notes, *work.warnings))),
         nearby=edges.nearby,
         wider=edges.wider,
+        unchecked=edges.unchecked,
         _work=with_flags(USER_FLAGS.get(), work.carry_out),
     )
 

@@ -50,7 +50,7 @@ class Edges(NamedTuple):
 
     nearby: tuple[NearbyChanges, ...] = ()
     wider: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()
+    unchecked: tuple[str, ...] = ()
     overwritten: frozenset[bytes] = frozenset()
     """The keys that the span has overwritten."""
 
@@ -67,17 +67,16 @@ def find_edges(
     found = span.properties()
     start, end = found["times"] or (None, None)
     bounds = _Bounds(Moment(found["first"], start), Moment(found["last"], end))
-    unchecked = "the changes next to the chosen ones were not all checked, so a part of the mistake may be left"
     try:
         log = changes.list_around(bounds.widen(), caller)
     except (EtcdError, OSError) as error:
-        return Edges(warnings=(f"{unchecked}: {error}",))
+        return Edges(unchecked=(getattr(error, "message", str(error)),))
     finder = _Finder(log, bounds, steps, changes, request)
     wider = (finder.visit_keys(), finder.visit_objects())
     return Edges(
         nearby=tuple(sorted(finder.nearby, key=lambda nearby: nearby.first_revision)),
         wider=tuple(filter(None, wider)),
-        warnings=tuple(f"{unchecked}: {message}" for message in log["damaged"]),
+        unchecked=(*log["gaps"], *log["damaged"]),
         overwritten=frozenset() if changes.only_deleted else finder.list_overwritten(),
     )
 

@@ -150,8 +150,8 @@ class Work:
             ledger.refuse(RevertStep(key=b"", action="blocked"), self.gap)
         ledger.warnings += self.login_warnings
         ledger.warnings += filter(None, [self._leave_note(ledger, caller, is_complete=ledger.report(span).complete)])
-        ledger.warnings += self.edges.warnings
-        return replace(ledger.report(span), nearby=self.edges.nearby, wider=self.edges.wider)
+        edges = self.edges
+        return replace(ledger.report(span), nearby=edges.nearby, wider=edges.wider, unchecked=edges.unchecked)
 
     def _leave_note(self, ledger: Ledger, caller: Caller, *, is_complete: bool) -> str | None:
         """Return a warning if that fails."""
