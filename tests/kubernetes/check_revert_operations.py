@@ -7,6 +7,8 @@ import re
 
 import pytest
 
+import dcos_etcd
+from dcos_etcd._commands.revert.scene import Scene
 from support.kubernetes.accidents import manifests as make
 from support.kubernetes.accidents.manifests import apply
 from support.kubernetes.accidents.scene import WRITES, list_names, open_scene
@@ -171,3 +173,19 @@ def test_a_pod_that_is_stuck_on_the_bad_revision_is_named(scene, plane):
     scene.run("sh", "-c", command)
     accident.wait_until_undone()
     assert accident.revert("--yes")["result"]["complete"]
+
+
+def test_an_open_span_warns_if_the_revision_of_the_cluster_is_unknown(scene, plane, monkeypatch):
+    apply(plane, make.namespace("blind"))
+    plane.kubectl("create", "configmap", "settings", "-n", "blind")
+    with scene.accident() as accident:
+        plane.kubectl("delete", "configmap", "settings", "-n", "blind")
+    monkeypatch.setenv("PATH", scene.environment["PATH"])
+    monkeypatch.setattr(Scene, "read_revision", lambda _: None)
+
+    plan = dcos_etcd.plan_revert(
+        scene.repository, revisions=f"{accident.first}-", namespace="blind", kubeconfig=plane.kubeconfig
+    )
+
+    assert [step.action for step in plan.steps] == ["create"]
+    assert any("unknown whether its newest changes are recorded" in warning for warning in plan.warnings)

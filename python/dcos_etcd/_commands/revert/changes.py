@@ -14,8 +14,6 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.moments import Window
     from dcos_etcd._core_types import Log
 
-_RECORDER_DELAY = 2
-"""The seconds within which a recorder saves a change."""
 _RECORDER_WAIT, _RECORDER_PAUSE = 6, 0.25
 
 
@@ -66,11 +64,8 @@ class Changes:
         is_open = last is None and (until is None or until >= int(time.time()))
         return is_open and self._is_recorded(0, caller) is not None
 
-    def wait_for(self, revision: int | None, caller: Caller) -> bool:
-        """Give the recorder time to save the cluster's revision. Return false if it is known to be behind."""
-        if revision is None:
-            time.sleep(_RECORDER_DELAY)
-            return True
+    def wait_for(self, revision: int, caller: Caller) -> bool:
+        """Give the recorder time to save the cluster's revision. Return false if it stays behind."""
         deadline = time.monotonic() + _RECORDER_WAIT
         while not self._is_recorded(revision, caller):
             if time.monotonic() > deadline:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -38,6 +39,12 @@ if TYPE_CHECKING:
 
 _EMPTY_SPAN = (FutureRevisionError, InvalidArgumentError, ObjectNotFoundError)
 """The errors for a span whose changes are not recorded yet."""
+_RECORDER_DELAY = 2
+"""The seconds within which a recorder saves a change."""
+_UNKNOWN_END = (
+    "the revision of the cluster can't be read, so it is unknown whether its newest changes are recorded. Check that "
+    "'dcos-etcdctl record' is running"
+)
 _RECORD_AGAIN = "Start 'dcos-etcdctl record' again, or pass a new backup"
 
 
@@ -197,6 +204,13 @@ def make_work(changes: Changes, request: Request, caller: Caller) -> Work:
 
 def _plan_again(plan: Callable[[], Work], changes: Changes, now: int | None, caller: Caller) -> Work:
     """Plan once the revision `now` is recorded, or say that it is not."""
+    if now is None:
+        # A plan with objects reads the revision from the API server.
+        time.sleep(_RECORDER_DELAY)
+        work = plan()
+        if (now := work.revision) is None:
+            work.warnings.append(_UNKNOWN_END)
+            return work
     if changes.wait_for(now, caller):
         return plan()
     try:
@@ -205,7 +219,7 @@ def _plan_again(plan: Callable[[], Work], changes: Changes, now: int | None, cal
         error.message += f"; the recording has not reached the cluster's revision {now}. {_RECORD_AGAIN}"
         raise
     last = work.span.properties()["last"]
-    if now and last < now:
+    if last < now:
         missing = f"the later changes up to {now} are missing"
         work.gap = f"the recording ends with revision {last}, so {missing}. {_RECORD_AGAIN}"
         work.warnings.append(work.gap)
