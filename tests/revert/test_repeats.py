@@ -117,6 +117,20 @@ def test_a_heartbeat_is_no_conflict(beats, action, gateway, plan):
     assert read(gateway) == {b"/service/config": b"good", b"/service/status": b"later"}
 
 
+def test_a_counter_that_is_chosen_by_name_is_not_skipped_as_a_heartbeat(gateway, plan):
+    for number in range(1000, 1012):
+        gateway.put(b"/orders/next", b"%d" % number)
+    reset = gateway.put(b"/orders/next", b"0")
+    gateway.put(b"/orders/next", b"1")
+
+    report = plan((reset, reset), exact_key="/orders/next").apply()
+
+    assert (report.complete, [step.action for step in report.left]) == (False, ["conflict"])
+    assert f"--revisions {reset}- --exact-key /orders/next" in report.left[0].detail
+    assert plan(f"{reset}-", exact_key="/orders/next").apply().complete
+    assert read(gateway) == {b"/orders/next": b"1011"}
+
+
 def test_a_span_that_ends_now_has_the_last_change(cluster, gateway, recorder):
     """On a slow machine, the recorder may not save it in time. That must not be called complete."""
     gateway.put(b"/a", b"1")

@@ -71,7 +71,7 @@ class RevertPlan(ReportDisplay):
         warnings: The warnings. Read them before you apply the plan.
         nearby: The changes next to the chosen ones that are not routine, and that this plan does not undo.
         wider: The shell commands that undo the closest of these together with the chosen ones.
-        unchecked: Why some changes next to the chosen ones could not be read, such as a compaction. `nearby` lacks them.
+        unchecked: Why some changes next to the chosen ones could not be read, and so are missing from `nearby`.
     """
 
     path: str
@@ -229,6 +229,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
     if name is not None and kind is None:
         raise InvalidArgumentError("name needs kind")
     window, notes = choose_window(since, until, revisions)
+    prefixes, exact_keys = encode_filter(prefix, exact_key)
     request = Request(
         source=format_source(source, identity),
         key_files=list_identities(identity),
@@ -242,6 +243,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         namespaces=to_names("namespace", namespace),
         kind=kind,
         names=to_names("name", name),
+        exact_keys=frozenset(exact_keys),
         objects=tuple(map(_split_object, to_names("object", objects))),
         delete_created=delete_created,
         force=force,
@@ -254,7 +256,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
     changes = Changes(
         path=core_path(source),
         window=window,
-        filter=encode_filter(prefix, exact_key),
+        filter=(prefixes, exact_keys),
         only_deleted=deleted,
         decoder=request.decoder,
         identities=read_identities(identity),

@@ -55,7 +55,8 @@ def plan_keys(span: _core.Span, request: Request, caller: Caller, rescued: list[
     refusal = "; ".join(f"put-back refuses {one.message}" for one in plan.refusals)
     steps = [RevertStep(key=one.key, action="blocked" if refusal else one.action, detail=refusal) for one in plan]
     exemptions = _describe_exemptions()
-    changed = [key for key, (why, _) in exempt if why == "changed"]
+    # A key that was chosen by name matters even if it changes all the time, as a counter does.
+    changed = [key for key, (why, _) in exempt if why == "changed" and key not in request.exact_keys]
     heartbeats = set(run_core(span.find_heartbeats(changed), caller)) if changed and rescued is None else ()
     first, created = span.properties()["first"], ["--delete-created"] * request.delete_created
     for key, (why, lease) in exempt:

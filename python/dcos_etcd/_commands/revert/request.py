@@ -31,6 +31,7 @@ class Request:
         source: The path and its keys, as words of a shell command.
         reading: The flags without which its objects can't be read.
         is_by_time: True if no revision fixes the start of the span.
+        exact_keys: The keys that were chosen by their whole names.
         objects: The kind, the namespace and the name of each chosen object.
         find_etcd: Returns the access to etcd. Most Kubernetes objects need none, so it is called late.
         timeout: The seconds for which to wait for Kubernetes.
@@ -45,6 +46,7 @@ class Request:
     namespaces: tuple[str, ...]
     kind: str | None
     names: tuple[str, ...]
+    exact_keys: frozenset[bytes]
     objects: tuple[tuple[str, str | None, str], ...]
     delete_created: bool
     force: bool
