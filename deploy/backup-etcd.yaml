@@ -40,7 +40,7 @@ spec:
             runAsGroup: 0
           containers:
             - name: backup
-              image: localhost/dcos-etcd:0.3.0
+              image: localhost/dcos-etcd:0.4.0
               # The image has no shell. As init containers, a failed step would keep `check` from running.
               command: [/usr/bin/python3, -I, -c]
               args:

@@ -8,7 +8,7 @@ networks:
     name: etcd_default  # EDIT: etcd's network, from `docker network ls`
 
 x-common: &common
-  image: ${DCOS_ETCD_IMAGE:-localhost/dcos-etcd:0.3.0}
+  image: ${DCOS_ETCD_IMAGE:-localhost/dcos-etcd:0.4.0}
   # The image has no shell.
   entrypoint: [/usr/bin/python3, -I, -c]
   volumes: ["/var/backups/etcd-compose:/backups"]

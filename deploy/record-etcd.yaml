@@ -29,7 +29,7 @@ spec:
         runAsGroup: 0
       containers:
         - name: record
-          image: localhost/dcos-etcd:0.3.0
+          image: localhost/dcos-etcd:0.4.0
           args: [record, /backups/, --max-rate, 50MiB]
           env:
             - {name: ETCDCTL_ENDPOINTS, value: "https://127.0.0.1:2379"}
