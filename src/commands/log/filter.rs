@@ -29,6 +29,7 @@ impl KeyFilter {
 
     /// Returns the prefix that chooses a key.
     pub(super) fn find_prefix(&self, key: &[u8]) -> Option<&[u8]> {
-        self.prefixes.iter().map(Vec::as_slice).find(|prefix| key.starts_with(prefix))
+        // An empty vector points to no memory, which makes glibc's `memcmp` very slow on processors with AVX-512.
+        self.prefixes.iter().map(Vec::as_slice).find(|prefix| prefix.is_empty() || key.starts_with(prefix))
     }
 }

@@ -5,14 +5,18 @@
 //! | module | job |
 //! |---|---|
 //! | `source` | reads the changes |
+//! | `entry`, `writes` | copy each change, with what is known about its key |
+//! | `grouping` | runs the next four rows on a second thread |
 //! | `routine`, `pulse` | learn the normal work of programs on plain keys |
 //! | `lookahead` | holds each change back until `routine` can judge it |
 //! | `runs`, `group` | collect the changes in the lines of the log, and sum these up if there are too many |
 //! | `operations`, `operation` | join the rare changes into what one `revert` undoes |
 //! | `span`, `versions` | find the same changes and their values for `revert` |
 
+mod entry;
 mod filter;
 mod group;
+mod grouping;
 mod logins;
 mod lookahead;
 mod notes;
@@ -32,16 +36,14 @@ mod writes;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use self::entry::{EntryMaker, Leases};
 pub use self::filter::KeyFilter;
 pub use self::group::{Group, Kind, Role};
-use self::lookahead::{Entry, Leases, Lookahead};
+use self::grouping::group_changes;
 use self::notes::Notes;
 pub use self::operation::{Member, Operation};
 pub use self::operations::Found;
-use self::operations::Operations;
 pub use self::pulse::Pulse;
-use self::routine::Routine;
-use self::runs::Runs;
 pub use self::runs::{DELETION_PAUSE, JOB_AGE, Pause, WRITE_PAUSE};
 use self::source::Source;
 pub use self::source::{Change, Stamp, is_recorded};
@@ -326,29 +328,26 @@ fn collect(
     on_change: &mut dyn FnMut(&Change<'_>) -> Result<()>,
     progress: &dyn Progress,
 ) -> Result<Log> {
-    let mut runs = Runs::new(&options.filter.prefixes, options.limit);
-    let mut operations = Operations::new(options, source.notes().map(Notes::list_undone).unwrap_or_default());
-    let (mut lookahead, mut activity, mut starts) = (Lookahead::new(leases), Activity::default(), Vec::<Stamp>::new());
-    let mut sink = |entries: &[Entry], routine: &Routine| {
-        entries.iter().filter(|entry| entry.is_deletion() || !options.only_deleted).for_each(|entry| runs.add(entry));
-        operations.add(entries, routine);
-    };
+    let undone = source.notes().map(Notes::list_undone).unwrap_or_default();
+    let (mut entries, mut activity, mut starts) = (EntryMaker::new(leases), Activity::default(), Vec::<Stamp>::new());
     namer.reset(lead);
-    source.scan(options.window, lead, progress, &mut |change| {
-        starts.extend(starts.last().is_none_or(|start| start.history != change.stamp.history).then_some(change.stamp));
-        let is_chosen = options.filter.contains(change.kv.key);
-        let label = namer.label(change, is_chosen && change.is_wanted);
-        if !is_chosen {
-            return Ok(());
-        }
-        lookahead.add(change, label, &mut sink);
-        let is_listed = change.is_wanted && (change.is_deletion || !options.only_deleted);
-        if is_listed && label.is_none_or(|label| label.kind != Kind::Routine) {
-            activity.add(change);
-        }
-        if is_listed { on_change(change) } else { Ok(()) }
+    let log = group_changes(options, undone, |add_entry| {
+        source.scan(options.window, lead, progress, &mut |change| {
+            if starts.last().is_none_or(|start| start.history != change.stamp.history) {
+                starts.push(change.stamp);
+            }
+            let is_chosen = options.filter.contains(change.kv.key);
+            let label = namer.label(change, is_chosen && change.is_wanted);
+            if !is_chosen {
+                return Ok(());
+            }
+            add_entry(entries.make(change, label));
+            let is_listed = change.is_wanted && (change.is_deletion || !options.only_deleted);
+            if is_listed && label.is_none_or(|label| label.kind != Kind::Routine) {
+                activity.add(change);
+            }
+            if is_listed { on_change(change) } else { Ok(()) }
+        })
     })?;
-    lookahead.finish(&mut sink);
-    let (groups, plain) = (runs.finish(), operations.finish());
-    Ok(Log { groups, plain, unknown: lookahead.unknown, activity, starts, ..Log::default() })
+    Ok(Log { activity, starts, ..log })
 }

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hashbrown::HashMap;
 
+use super::entry::Entry;
 use super::filter::KeyFilter;
 use super::group::shorten;
-use super::lookahead::Entry;
 use super::routine::parent;
 use super::source::Stamp;
 

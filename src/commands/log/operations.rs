@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use hashbrown::HashMap;
 
 use super::LogOptions;
+use super::entry::Entry;
 use super::group::shorten;
-use super::lookahead::Entry;
 use super::notes::Undone;
 use super::operation::{Member, Operation};
 use super::routine::{Routine, STEP_PAUSE, Verdict, parent};
@@ -222,7 +222,8 @@ impl<'a> Operations<'a> {
         let top = folder(&entry.key, 0, 1);
         // The prefix of an operation without a top folder can reach into all of them.
         for name in [top, b""].into_iter().take(if top.is_empty() { 1 } else { 2 }) {
-            for open in self.open.get_mut(name).into_iter().flatten() {
+            // The command of a burst has only its exact key.
+            for open in self.open.get_mut(name).into_iter().flatten().filter(|open| !open.operation.is_burst) {
                 open.operation.avoid(entry);
             }
         }

@@ -12,8 +12,9 @@ use std::mem;
 use hashbrown::HashMap;
 
 use super::Label;
+use super::entry::Entry;
+use super::filter::KeyFilter;
 use super::group::{Group, Kind, Role, fold};
-use super::lookahead::Entry;
 use super::routine::{Verdict, parent};
 use super::source::Stamp;
 use crate::snapshot::schema::folder;
@@ -72,8 +73,8 @@ struct Run {
 /// Turns changes into groups.
 #[derive(Default)]
 pub(super) struct Runs {
-    /// The slots of writes begin below these.
-    prefixes: Vec<Vec<u8>>,
+    /// The slots of writes begin below its prefixes.
+    filter: KeyFilter,
     /// 0 means that groups are never summed up.
     limit: usize,
     history: u32,
@@ -87,8 +88,8 @@ pub(super) struct Runs {
 }
 
 impl Runs {
-    pub(super) fn new(prefixes: &[Vec<u8>], limit: usize) -> Self {
-        Self { prefixes: prefixes.to_vec(), limit, ..Self::default() }
+    pub(super) fn new(filter: KeyFilter, limit: usize) -> Self {
+        Self { filter, limit, ..Self::default() }
     }
 
     /// Takes the next change.
@@ -126,7 +127,7 @@ impl Runs {
         let (change, label) = (&entry.to_change(), entry.label.as_deref());
         let (key, own_kind) = (change.kv.key, if change.is_deletion { Kind::Deletion } else { Kind::Write });
         let kind = label.map_or(own_kind, |label| label.kind);
-        let start = self.prefixes.iter().find(|prefix| key.starts_with(prefix)).map_or(0, Vec::len);
+        let start = self.filter.find_prefix(key).map_or(0, <[u8]>::len);
         let (role, slot, family) = match (label, entry.verdict) {
             (Some(label), _) => (label.role, &label.slot[..], label.family),
             (None, Some(Verdict::Routine(len))) => {

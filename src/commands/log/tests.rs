@@ -1,10 +1,12 @@
-use super::lookahead::{Entry, Lookahead};
+use super::entry::{Entry, EntryMaker};
+use super::lookahead::Lookahead;
 use super::runs::Runs;
-use super::{Change, Group, Kind, Stamp};
+use super::{Change, Group, KeyFilter, Kind, Stamp};
 use crate::snapshot::schema::KeyValue;
 
 /// Feeds revisions to [`Runs`], one every 10 ms.
 struct Story {
+    entries: EntryMaker,
     lookahead: Lookahead,
     runs: Runs,
     stamp: Stamp,
@@ -13,8 +15,9 @@ struct Story {
 impl Story {
     fn new(limit: usize) -> Self {
         Self {
+            entries: EntryMaker::default(),
             lookahead: Lookahead::default(),
-            runs: Runs::new(&[Vec::new()], limit),
+            runs: Runs::new(KeyFilter::default(), limit),
             stamp: Stamp { revision: 1, time: Some(0), ..Stamp::default() },
         }
     }
@@ -30,7 +33,7 @@ impl Story {
             let (version, create_revision) = if is_deletion { (0, 0) } else { (1, self.stamp.revision) };
             let kv = KeyValue { key: key.as_bytes(), version, create_revision, lease, ..KeyValue::default() };
             let change = Change { stamp: self.stamp, kv, is_deletion, is_wanted: true, is_own: false };
-            self.lookahead.add(&change, None, &mut |entries, _| add_all(&mut self.runs, entries));
+            self.lookahead.add(self.entries.make(&change, None), &mut |entries, _| add_all(&mut self.runs, entries));
         }
     }
 
