@@ -140,7 +140,7 @@ impl Layout {
             let mut is_known = roots.iter().any(|root| root == parts.root);
             if !is_known && count <= MAX_PROBES {
                 let entry = reader.get_key(&key, Some(revision), progress)?;
-                is_known = entry.is_some_and(|entry| is_object(&key, &entry.value, parts.kind, decoder));
+                is_known = entry.is_some_and(|entry| is_object(&key, &entry.value, &parts, decoder));
                 roots.extend(is_known.then(|| parts.root.to_owned()));
             }
             // Any other folder is only a guess, and can contain the root of a cluster.
@@ -170,12 +170,14 @@ impl Layout {
     }
 }
 
-/// Returns whether a value proves that an API server has written it. `kind` is the one that its key names.
-fn is_object(key: &[u8], value: &[u8], kind: Option<&str>, decoder: &Decoder) -> bool {
+/// Returns whether a value proves that an API server has written it.
+fn is_object(key: &[u8], value: &[u8], parts: &ObjectKey<'_>, decoder: &Decoder) -> bool {
     match Form::of(value) {
-        Some(Form::Json | Form::Cbor) => {
-            decoder.decode(key, value, 0).is_ok_and(|object| kind.is_none_or(|kind| kind == object.kind()))
-        }
+        Some(Form::Json | Form::Cbor) => decoder.decode(key, value, 0).is_ok_and(|object| {
+            // Another program can have a kind with the name of a built-in one, such as `NetworkPolicy`.
+            let group = object.api_version().rsplit_once('/').map_or("", |(group, _)| group);
+            parts.kind.is_none_or(|kind| (group, object.kind()) == (parts.group, kind))
+        }),
         form => form.is_some(),
     }
 }

@@ -1,6 +1,7 @@
 """Tests the warning about Calico's addresses, and the steps of the guide, with keys in the format of Calico 3.14."""
 
 import json
+import os
 import shlex
 import tempfile
 
@@ -138,6 +139,23 @@ def test_revert_warns_about_a_block_of_an_unknown_format_if_the_span_has_no_end(
     plans = [dcos_etcd.plan_revert(backup, revisions=span, **cluster.access) for span in (f"{change}-", str(change))]
 
     assert list(map(count_warnings, plans)) == [1, 0]
+
+
+def test_a_network_policy_is_a_plain_key_although_kubernetes_has_that_kind(cluster, tmp_path):
+    gateway, policies = connect(cluster), {}
+    for name in ("default.allow-db", "default.allow-web"):
+        metadata = {"name": name, "namespace": "default"}
+        value = json.dumps({"kind": "NetworkPolicy", "apiVersion": "projectcalico.org/v3", "metadata": metadata})
+        key = f"/calico/resources/v3/projectcalico.org/networkpolicies/default/{name}".encode()
+        policies[key] = value.encode()
+        gateway.put(key, policies[key])
+    gateway.transact([delete_op(key)])
+    [operation] = dcos_etcd.log(back_up(cluster, tmp_path / "after.tar.zst")).operations
+
+    report = dcos_etcd.revert(operation, kubeconfig=os.devnull, **cluster.access)
+
+    assert [(step.key, step.resource) for step in report.done] == [(key, None)]
+    assert {key: entry.value for key, entry in gateway.read_keys().items()} == policies
 
 
 def test_the_steps_of_the_guide_undo_a_deleted_pool(cluster, tmp_path):
