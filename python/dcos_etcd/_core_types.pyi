@@ -246,6 +246,7 @@ class Log(TypedDict):
     operations: list[FoundOperation]
     hidden_operations: list[int]
     strays: list[MemberFields]
+    created: list[tuple[ObjectName, int, int | None]]
     mistakes: list[FoundMistake]
     hidden: int
     subjects: list[Subject]

@@ -81,7 +81,7 @@ pub(super) fn list_changes(
         } else {
             Logins::in_window(&location, options.window, &options.identities, reporter)?
         };
-        Ok(NamedLog { log, namer, logins })
+        Ok(NamedLog { log, namer, logins, with_strays })
     })
 }
 
@@ -107,6 +107,7 @@ struct NamedLog {
     log: Log,
     namer: ObjectNamer,
     logins: Vec<Logins>,
+    with_strays: bool,
 }
 
 impl<'py> IntoPyObject<'py> for NamedLog {
@@ -115,14 +116,16 @@ impl<'py> IntoPyObject<'py> for NamedLog {
     type Error = PyErr;
 
     fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
-        let Self { log, namer, logins } = self;
+        let Self { log, namer, logins, with_strays } = self;
         let groups = log.groups.iter().map(|group| convert_group(py, group, &namer)).collect::<PyResult<Vec<_>>>()?;
         let (mistakes, hidden) = namer.mistakes();
         let mistakes = mistakes.iter().zip(&log.addresses).zip(&log.taken_back);
         let mistakes = mistakes.map(|((one, address), taken_back)| convert_mistake(py, one, address, *taken_back));
         let operations = log.plain.operations.iter().map(|operation| convert_operation(py, operation));
+        let created = if with_strays { namer.created() } else { &[] };
         Ok(dict!(
             py,
+            created: Vec::from_iter(created.iter().map(|(name, stamp)| (name.clone(), stamp.revision, stamp.time))),
             operations: operations.collect::<PyResult<Vec<_>>>()?,
             hidden_operations: log.plain.hidden,
             strays: convert_members(&log.plain.strays),

@@ -303,6 +303,46 @@ def test_an_upgrade_lasts_as_long_as_its_revision_is_pending(story):
     assert ("--delete-created" in choice, later) == (True, ("Service shop/web deleted", "--deleted -n shop"))
 
 
+@pytest.mark.parametrize("is_installed", [False, True])
+def test_two_releases_in_one_namespace_are_two_operations(story, is_installed):
+    for name in ("api", "cache")[: 1 + is_installed]:
+        story.put("Deployment", f"shop/{name}", "helm", in_release(name), spec={"image": "old"})
+    story.put("Service", "shop/api", "helm", in_release("api"), spec={"port": 1})
+    story.pause()
+    for name in ("api", "cache"):
+        story.put("Secret", f"shop/sh.helm.release.v1.{name}.v2", "helm", {"labels": {"status": "pending-upgrade"}})
+        story.put("Deployment", f"shop/{name}", "helm", in_release(name), spec={"image": "new"})
+    story.put("Service", "shop/api", "helm", in_release("api"), spec={"port": 2})
+    for name in ("api", "cache"):
+        story.put("Secret", f"shop/sh.helm.release.v1.{name}.v2", "helm", {"labels": {"status": "deployed"}})
+
+    found = dict(story.list_mistakes())
+
+    own = found.pop("Deployment shop/api, Service shop/api changed by helm")
+    assert ("--object deployments/shop/api" in own, "cache" in own) == (True, False)
+    assert list(found) == (["Deployment shop/cache changed by helm"] if is_installed else [])
+
+
+def test_a_replaced_hook_belongs_to_its_upgrade(story):
+    story.put("Deployment", "shop/db", "helm", in_release("db"), spec={"image": "old"})
+    story.put("Secret", "shop/password", "helm", data={"password": "b2xk"})
+    story.put("ConfigMap", "shop/theirs")
+    story.pause()
+    story.put("Secret", "shop/sh.helm.release.v1.db.v2", "helm", {"labels": {"status": "pending-upgrade"}})
+    story.delete("Secret", "shop/password")
+    story.put("Secret", "shop/password", "helm", data={"password": "bmV3"})
+    story.put("Deployment", "shop/db", "helm", in_release("db"), spec={"image": "new"})
+    story.delete("ConfigMap", "shop/theirs")
+
+    assert story.list_mistakes() == [
+        (
+            "Deployment shop/db changed by helm; Secret shop/password deleted and created again",
+            "--delete-created -n shop",
+        ),
+        ("ConfigMap shop/theirs deleted", "--deleted -n shop"),
+    ]
+
+
 def test_frequent_deployments_do_not_make_their_deletions_routine(story):
     story.put("ConfigMap", "shop/web-0", "flux", labeled("web"))
     story.put("Deployment", "shop/web", "flux", labeled("web"), spec={"settings": 0})

@@ -7,6 +7,8 @@
 //!    Deletions and creations are also joined across three namespaces. For a deletion, the last writer of its first
 //!    object counts.
 //! 4. Deletions go into the changes that they are linked to.
+//!
+//! The changes of two Helm releases are never joined: their author is the same program, but can be another person.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,9 +74,11 @@ fn list_chains(mut mistakes: Vec<Mistake>, identity: impl Fn(&Mistake) -> u64) -
     let (mut chains, mut open) = (Vec::<Vec<Mistake>>::new(), HashMap::<u64, usize>::new());
     for mistake in mistakes {
         let chain = open.entry(hash((&mistake.root, identity(&mistake)))).or_insert(usize::MAX);
-        let is_near =
-            |parts: &&mut Vec<Mistake>| parts.iter().rev().take(MAX_CAUSES).any(|part| part.is_near(&mistake));
-        if let Some(parts) = chains.get_mut(*chain).filter(is_near) {
+        let fits = |parts: &&mut Vec<Mistake>| {
+            let last = || parts.iter().rev().take(MAX_CAUSES);
+            last().any(|part| part.is_near(&mistake)) && !last().any(|part| part.ties.excludes(mistake.ties.release))
+        };
+        if let Some(parts) = chains.get_mut(*chain).filter(fits) {
             parts.push(mistake);
         } else {
             *chain = chains.len();

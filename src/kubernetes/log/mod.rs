@@ -25,8 +25,8 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use serde::Serialize;
 
-use self::mistakes::Act;
 pub use self::mistakes::Mistake;
+use self::mistakes::{Act, Name};
 use self::objects::{Meaning, Objects};
 use self::roots::Roots;
 use super::layout::cluster_root;
@@ -175,6 +175,11 @@ impl ObjectNamer {
         self.objects.mistakes.list()
     }
 
+    /// Returns the objects that were created, except for the routine work of programs.
+    pub fn created(&self) -> &[(Name, Stamp)] {
+        &self.objects.created
+    }
+
     /// Returns the subjects, by tag.
     pub fn subjects(&self) -> &[Subject] {
         &self.subjects
@@ -305,6 +310,7 @@ impl Namer for ObjectNamer {
             tag,
             is_wanted: change.is_wanted,
             is_listed: is_chosen,
+            release: None,
         };
         let metadata = (!is_routine).then(|| self.read_metadata(change, &key)).flatten();
         let owner = (self.terminating > 0).then(|| key.namespace_key()).flatten();

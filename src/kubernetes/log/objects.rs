@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hashbrown::HashMap;
 
 use super::MAX_ENTRIES;
-use super::mistakes::{Act, Mistakes, Origin};
+use super::mistakes::{Act, Mistakes, Name, Origin};
 use super::routine::Routine;
 use crate::commands::log::{Change, JOB_AGE, Stamp, WRITE_PAUSE};
 use crate::kubernetes::authors::{Manager, Trace};
@@ -87,6 +87,8 @@ pub(super) struct Objects {
     pub(super) routine: Routine,
     /// The keys whose value from before the changes that were read would have mattered, by history.
     pub(super) unknown: BTreeMap<u32, Vec<Vec<u8>>>,
+    /// The new objects that are not routine. Most of them belong to no mistake, but `revert` names them.
+    pub(super) created: Vec<(Name, Stamp)>,
     /// True if only the mistakes with a deletion are listed.
     pub(super) only_deleted: bool,
     /// By the hash of the key.
@@ -182,6 +184,9 @@ impl Objects {
         if !is_derived && !is_revision {
             self.mistakes.resume_upgrade(act, &state.origin());
         }
+        let release =
+            if is_revision { state.marks.first().copied() } else { self.mistakes.find_open_release(act, &state.marks) };
+        let act = &Act { release, ..*act };
         let mut is_beat = false;
         if change.is_own {
             // This has taken back a mistake.
@@ -263,6 +268,9 @@ impl Objects {
             self.mistakes.begin_release(act, writer, &state.marks);
         } else {
             self.mistakes.extend(act, author);
+            if act.is_wanted && self.created.len() < MAX_ENTRIES {
+                self.created.push((act.name(), act.stamp));
+            }
             if (state.spec.is_default_class || RESTRICTIONS.iter().any(|end| act.key.resource.ends_with(end)))
                 && !self.is_in_new_namespace(act)
                 && let Some(mistake) = self.mistakes.begin_creation(act, author)
@@ -288,7 +296,7 @@ impl Objects {
             // This begins no mistake.
         } else if is_release(&act.key) {
             // Helm finishes the Secret of a revision long after its last change.
-            self.mistakes.follow(act, |mistake| mistake.is_release);
+            self.mistakes.follow(act, |mistake| mistake.is_release && !mistake.ties.excludes(act.release));
         } else {
             let cause = if is_pruned {
                 self.schemas.get(&act.key.full_resource()).copied()

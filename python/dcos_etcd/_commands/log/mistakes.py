@@ -178,6 +178,8 @@ def _summarize(
     if mistake["sort"] == "deleted":
         yield from _list_objects(mistake["counts"], names, deleted, mistake, subjects)
     else:
+        if mistake["is_replacement"] and len(mistake["dropped"]) > 1:
+            deleted = "deleted or replaced"
         verb = deleted if mistake["counts"] else f"{deleted}{by_author}"
         yield from _list_objects(mistake["dropped_counts"], mistake["dropped"], verb, mistake, subjects)
     if pending := sorted(objects.name_object(one, subjects) for one in mistake["pending"]):

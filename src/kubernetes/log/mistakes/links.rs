@@ -74,6 +74,16 @@ impl Mistakes {
         }
     }
 
+    /// Links a replaced object to the open upgrade of its author. Helm replaces hooks, which have no mark of their release.
+    pub(super) fn link_hook(&mut self, deletion: usize, act: &Act<'_>, author: &Author) {
+        let is_alone = self.all.get(deletion).is_some_and(|deletion| deletion.names.len() == 1);
+        let is_upgrade = |changes: &usize| self.all.get(*changes).is_some_and(|changes| changes.is_release);
+        if is_alone && let Some(upgrade) = self.find_open(act, Sort::Changed, Some(author)).filter(is_upgrade) {
+            self.link(deletion, upgrade);
+            self.last.remove(&act.place(Sort::Deleted, None));
+        }
+    }
+
     pub(super) fn link(&mut self, deletion: usize, changes: usize) {
         let Some(deletion) = self.all.get_mut(deletion) else { return };
         let changes = *deletion.ties.operation.get_or_insert(changes);
@@ -119,6 +129,15 @@ impl Mistakes {
         {
             open.retain(|other| *other != position);
         }
+    }
+
+    /// Returns the one of an object's marks that names a Helm release which is being deployed.
+    pub(in crate::kubernetes::log) fn find_open_release(&self, act: &Act<'_>, marks: &[u64]) -> Option<u64> {
+        let find_deployment = |mark: &u64| self.all.get(*self.releases.get(mark)?);
+        marks
+            .iter()
+            .copied()
+            .find(|mark| find_deployment(mark).is_some_and(|last| last.is_open(act.stamp, act.is_wanted)))
     }
 
     /// Keeps the running upgrade of an object open. Its hooks can take minutes.

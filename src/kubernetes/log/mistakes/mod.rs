@@ -31,7 +31,7 @@ const MAX_WRITES: usize = 1_000_000;
 pub(super) const MAX_CAUSES: usize = 100;
 
 /// An object: the tag of its resource, its namespace, and its name.
-type Name = (usize, Option<String>, String);
+pub(super) type Name = (usize, Option<String>, String);
 
 /// What a mistake has done.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize)]
@@ -128,12 +128,21 @@ pub(super) struct Ties {
     pub(super) pruners: Vec<u64>,
     /// The marks that all its objects have.
     pub(super) marks: Vec<u64>,
+    /// The mark of the Helm release that its changes deploy.
+    pub(super) release: Option<u64>,
     /// For a deletion, the position of the changes that it belongs to.
     pub(super) operation: Option<usize>,
     /// True if it has only what that operation has pruned.
     pub(super) is_pruning: bool,
     /// True if a deletion belongs to it.
     pub(super) has_deletion: bool,
+}
+
+impl Ties {
+    /// Returns whether both are changes of Helm releases, but not of the same one.
+    pub(super) fn excludes(&self, release: Option<u64>) -> bool {
+        self.release.zip(release).is_some_and(|(own, other)| own != other)
+    }
 }
 
 impl Mistake {
@@ -182,6 +191,7 @@ impl Mistake {
         }
         self.ties.parts.extend(other.ties.parts);
         self.ties.operation = self.ties.operation.or(other.ties.operation);
+        self.ties.release = self.ties.release.or(other.ties.release);
         self.ties.has_deletion |= other.ties.has_deletion;
         for (tag, count) in other.counts {
             *self.counts.entry(tag).or_default() += count;
@@ -214,10 +224,12 @@ pub(super) struct Act<'a> {
     pub(super) tag: usize,
     pub(super) is_wanted: bool,
     pub(super) is_listed: bool,
+    /// The mark of the object's Helm release, if that is being deployed.
+    pub(super) release: Option<u64>,
 }
 
 impl Act<'_> {
-    fn name(&self) -> Name {
+    pub(super) fn name(&self) -> Name {
         (self.tag, self.key.namespace.map(str::to_owned), self.key.name.to_owned())
     }
 
@@ -246,12 +258,14 @@ struct Write {
 #[derive(Debug, Default)]
 pub(super) struct Mistakes {
     all: Vec<Mistake>,
-    /// The position of the last mistake, by [`Act::place`].
+    /// The position of the last mistake, by [`Act::place`]. For a Helm release, also by that place and its mark.
     last: HashMap<u64, usize>,
     /// The positions of the open changes of each manager that can prune, by its id.
     deployments: HashMap<u64, Vec<usize>>,
     /// The positions of the upgrades that Helm has not finished, by the hash of their namespace and their marks.
     upgrades: HashMap<u64, usize>,
+    /// The position of the last deployment of each Helm release, by its mark.
+    releases: HashMap<u64, usize>,
     writes: Vec<Write>,
     /// Number of mistakes that are not in `all`.
     hidden: u64,
@@ -259,8 +273,10 @@ pub(super) struct Mistakes {
 
 impl Mistakes {
     fn find_open(&self, act: &Act<'_>, sort: Sort, author: Option<&Author>) -> Option<usize> {
-        let position = *self.last.get(&act.place(sort, author))?;
-        self.all.get(position)?.is_open(act.stamp, act.is_wanted).then_some(position)
+        let place = act.place(sort, author);
+        let places = act.release.map(|release| hash((place, release))).into_iter().chain([place]);
+        let fits = |mistake: &Mistake| mistake.is_open(act.stamp, act.is_wanted) && !mistake.ties.excludes(act.release);
+        places.filter_map(|place| self.last.get(&place).copied()).find(|last| self.all.get(*last).is_some_and(fits))
     }
 
     /// Notes a write that `revert` would take back, whoever has made it. Without `act`, it is that of a plain key.
@@ -329,8 +345,12 @@ impl Mistakes {
                 position
             }
         };
+        if let Some(release) = act.release {
+            self.last.insert(hash((act.place(sort, Some(author)), release)), position);
+        }
         let mistake = self.advance(position, act)?;
         mistake.active = act.stamp;
+        mistake.ties.release = mistake.ties.release.or(act.release);
         mistake.ties.marks.retain(|mark| marks.contains(mark));
         Some(position)
     }
@@ -365,6 +385,7 @@ impl Mistakes {
             mistake.is_release = true;
             mistake.list(act, |one| &mut one.extras);
         }
+        self.releases.extend(act.release.map(|release| (release, position)));
         self.link_pruned(position, act);
     }
 
@@ -383,10 +404,11 @@ impl Mistakes {
             self.all.get(*open).is_some_and(|open| open.teardowns.is_empty() && open.keys.contains(&act.id))
         };
         let mut open = [None, Some(author)].into_iter().filter_map(|author| self.find_open(act, Sort::Deleted, author));
-        let Some(mistake) = open.find(has_object).and_then(|position| self.all.get_mut(position)) else {
-            return false;
-        };
-        (mistake.last, mistake.begun, mistake.is_replacement) = (act.stamp, act.stamp, true);
+        let Some(position) = open.find(has_object) else { return false };
+        if let Some(mistake) = self.all.get_mut(position) {
+            (mistake.last, mistake.begun, mistake.is_replacement) = (act.stamp, act.stamp, true);
+        }
+        self.link_hook(position, act, author);
         true
     }
 
