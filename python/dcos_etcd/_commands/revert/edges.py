@@ -135,15 +135,15 @@ class _Finder:
                 joined.append(operation)
         strays = read_members(self._log["strays"])
         self._name_keys([member for member in strays if member.action != "created"], is_doubtful=True)
-        # In a backup, every key was created shortly before a change on a quiet cluster.
         created = [member for member in strays if member.action == "created" and member.key not in self._chosen]
-        self._name_keys([member for member in created if self._is_part(member)])
+        self._name_keys([member for member in created if self._is_part(member.first)])
         return self._widen_keys(joined) if joined else None
 
-    def _is_part(self, created: Member) -> bool:
-        if created.first.time is None:
-            return created.first.revision >= self._bounds.first.revision - 1
-        return self._is_joined(created.first, created.first)
+    def _is_part(self, creation: Moment) -> bool:
+        """In a backup, every key of a quiet cluster was created shortly before a change."""
+        if creation.time is None:
+            return creation.revision >= self._bounds.first.revision - 1
+        return self._is_joined(creation, creation)
 
     def _is_joined(self, first: Moment, last: Moment) -> bool:
         distance = self._bounds.measure(first, last)
@@ -202,7 +202,8 @@ class _Finder:
         chosen: set[Name] = {((step.resource or "").partition(".")[0], step.namespace, step.name) for step in steps}
         homes = {name if resource == "namespaces" else namespace for resource, namespace, name in chosen}
         words = {_format_step(step) for step in steps if step.action in WRITES}
-        joined = []
+        self._name_created(chosen, homes)
+        joined, last_birth = [], self._find_last_birth()
         for mistake in self._log["mistakes"]:
             first, last = (
                 Moment(mistake["first_revision"], mistake["started_at"]),
@@ -212,10 +213,12 @@ class _Finder:
                 continue
             if not self._name_objects(mistake, chosen, homes) or not self._is_joined(first, last):
                 continue
+            if first.revision <= last_birth:
+                continue
             joined.append(mistake)
             names = (*_list_objects(mistake), *mistake["objects"]["extras"])
             words |= {objects.format_found(name, self._log["subjects"]) for name in names}
-        if not joined:
+        if not joined or self._is_repetition(joined, words):
             return None
         if len(words) <= _MAX_CHOICES:
             choice = [word for name in sorted(words) for word in flag("--object", name)]
@@ -225,6 +228,41 @@ class _Finder:
         if any(mistake["objects"]["is_release"] or mistake["objects"]["sort"] == "created" for mistake in joined):
             choice.append("--delete-created")
         return self._command(joined, *choice)
+
+    def _find_last_birth(self) -> int:
+        """Return the last revision before the span that has created an object which is deleted from the span on.
+
+        A wider command must begin later. Otherwise the object has no value from before, and would stay deleted.
+        """
+        first = self._bounds.first.revision
+        deleted: set[ObjectName] = set()
+        for mistake in self._log["mistakes"]:
+            found = mistake["objects"]
+            if mistake["last_revision"] >= first:
+                deleted.update(_list_objects(mistake) if found["sort"] == "deleted" else found["dropped"])
+        births = (revision for name, revision, _ in self._log["created"] if name in deleted and revision < first)
+        return max(births, default=0)
+
+    def _is_repetition(self, joined: list[FoundMistake], words: set[str]) -> bool:
+        """Return whether the wider command would choose nothing that this one has not chosen."""
+        given = {"/".join(filter(None, parts)) for parts in self._request.objects}
+        first, last = self._bounds
+        return words <= given and self._join_revisions(joined) == (first.revision, last.revision)
+
+    def _name_created(self, chosen: set[Name], homes: set[str | None]) -> None:
+        """Name the new objects that the plan lacks. A wrong manifest often creates some before it changes one."""
+        subjects = self._log["subjects"]
+        left = {
+            objects.name_object((tag, namespace, name), subjects): revision
+            for (tag, namespace, name), revision, time in self._log["created"]
+            if namespace in homes
+            and (subjects[tag]["resource"], namespace, name) not in chosen
+            and self._is_part(Moment(revision, time))
+        }
+        if left:
+            summary = escape_line(f"{list_some(sorted(left), _MAX_LISTED)} created")
+            first, last = min(left.values()), max(left.values())
+            self.nearby.append(NearbyChanges(first_revision=first, last_revision=last, summary=summary))
 
     def _name_objects(self, mistake: FoundMistake, chosen: set[Name], homes: set[str | None]) -> bool:
         """Name the objects of a mistake that are left, and return whether there are any."""
@@ -238,6 +276,7 @@ class _Finder:
         left = sorted(objects.name_object(name, subjects) for name in _list_objects(mistake) if is_left(*name))
         if left:
             verb = "changed or deleted" if mistake["objects"]["dropped"] else sort
+            verb += " or replaced" if mistake["objects"]["is_replacement"] else ""
             summary = escape_line(f"{list_some(left, _MAX_LISTED)} {verb}")
             first, last = mistake["first_revision"], mistake["last_revision"]
             self.nearby.append(NearbyChanges(first_revision=first, last_revision=last, summary=summary))
