@@ -189,3 +189,44 @@ def test_an_open_span_warns_if_the_revision_of_the_cluster_is_unknown(scene, pla
 
     assert [step.action for step in plan.steps] == ["create"]
     assert any("unknown whether its newest changes are recorded" in warning for warning in plan.warnings)
+
+
+def test_the_backends_of_a_removed_selector_are_named(scene, plane):
+    def list_backends():
+        slices = plane.api.get("/apis/discovery.k8s.io/v1/namespaces/outside/endpointslices")["items"]
+        return [endpoint for found in slices for endpoint in found["endpoints"] or ()]
+
+    apply(plane, make.namespace("outside"), make.service("outside/db"), make.workload("Deployment", "outside/web"))
+    plane.wait_for_rollout("outside", "deployment/web")
+    with scene.accident() as accident:
+        plane.kubectl("set", "selector", "service/db", "app=web", "--namespace=outside")
+        wait_until(list_backends)
+
+    [left] = accident.revert("--yes", status=1)["result"]["left"]
+
+    scene.run("sh", "-c", re.search(r"kubectl delete endpointslice .*", left["detail"])[0])
+    assert (accident.revert("--yes")["result"]["complete"], list_backends()) == (True, [])
+
+
+def test_objects_that_were_created_before_the_first_change_are_named(scene, plane):
+    apply(plane, make.namespace("overlay"), make.workload("Deployment", "overlay/web"))
+    plane.wait_for_rollout("overlay", "deployment/web")
+    with scene.accident() as accident:
+        apply(plane, make.config_map("overlay/debug"), make.workload("Deployment", "overlay/web", tag="dev"))
+
+    plan = json.loads(scene.run_advice(accident.find_command(), "--dry-run", "-w", "json").stdout)["plan"]
+
+    assert any(re.fullmatch("ConfigMap overlay/debug.* created", nearby["summary"]) for nearby in plan["nearby"])
+
+
+def test_the_wider_command_does_not_reach_back_to_the_creation_of_a_deleted_object(scene, plane):
+    apply(plane, make.namespace("young"), make.config_map("young/edited"))
+    plane.kubectl("label", "configmap/edited", "team=a", "--namespace=young")
+    plane.kubectl("create", "configmap", "new", "--namespace=young")
+    with scene.accident() as accident:
+        plane.kubectl("delete", "configmap/new", "--namespace=young")
+
+    plan = accident.revert("--dry-run", "--namespace=young")["plan"]
+
+    assert any("young/edited changed" in nearby["summary"] for nearby in plan["nearby"])
+    assert plan["wider"] == []

@@ -1,7 +1,7 @@
 """Observes whether controllers have recreated the deleted objects that `revert` has left to them.
 
 New pods have other names, and a StatefulSet makes one after the other. So one new object of an owner stands for all.
-A StatefulSet that is rolled back can also keep a pod of the bad revision.
+Kubernetes can also keep what the mistake has caused: a StatefulSet's bad pod, or the backends of a wrong selector.
 """
 
 from __future__ import annotations
@@ -74,8 +74,7 @@ def observe(api: Api, kubectl: Kubectl, cases: Iterable[Case]) -> Iterator[tuple
     @cache
     def list_owners(folder: Ref) -> set[tuple[str, str]]:
         items = (_unless_dying(Field(one)) for one in api.list(folder))
-        owners = (one for item in items for one in item["metadata.ownerReferences"])
-        return {name_workload(one["kind"].text, one["name"].text) for one in owners}
+        return {name_workload(*owner) for item in items for owner in _list_owners(item)}
 
     def look(case: Case) -> Sight:
         namespace, is_named = case.ref.namespace, case.resource.name in _NAMED
@@ -104,13 +103,44 @@ def observe(api: Api, kubectl: Kubectl, cases: Iterable[Case]) -> Iterator[tuple
             )
 
 
-def find_stuck_pods(api: Api, kubectl: Kubectl, case: Case) -> Sight:
+def find_leftovers(api: Api, kubectl: Kubectl, case: Case) -> Sight:
+    """Look for what the bad version of an object has caused, and Kubernetes does not remove."""
+    find = {"statefulsets.apps": _find_stuck_pods, "services": _find_stale_slices}.get(case.resource.name)
+    return find(api, kubectl, case) if find and case.old is not None else Sight("renewed")
+
+
+def _find_stale_slices(api: Api, kubectl: Kubectl, case: Case) -> Sight:
+    """Look for the backends that a selector has added to a Service that has none again."""
+    if Field(case.read(case.old))["spec.selector"] or not Field(case.read(case.new))["spec.selector"]:
+        return Sight("renewed")
+    try:
+        slices = list(map(Field, api.list(Ref("discovery.k8s.io/v1", "endpointslices", case.ref.namespace, None))))
+    except RefusedError as error:
+        return Sight("not-back", f"its old backends can't be seen: {error}. Use a login that may list EndpointSlices")
+    names = sorted(
+        found["metadata.name"].text
+        for found in slices
+        if found["endpoints"] and ("Service", case.ref.name) in _list_owners(found)
+    )
+    if not names:
+        return Sight("renewed")
+    delete = Command("kubectl", "delete", "endpointslice", *names, f"--namespace={case.ref.namespace}", *kubectl.flags)
+    detail = (
+        "its spec is restored, but Kubernetes still sends its traffic to the pods of the removed selector. "
+        f"To end that, run: {delete}"
+    )
+    return Sight("not-back", detail)
+
+
+def _list_owners(found: Field) -> list[tuple[str, str]]:
+    return [(owner["kind"].text, owner["name"].text) for owner in found["metadata.ownerReferences"]]
+
+
+def _find_stuck_pods(api: Api, kubectl: Kubectl, case: Case) -> Sight:
     """Look for the pods of a StatefulSet that have a revision from after its old version, and are not ready.
 
     Its controller waits until they are ready before it replaces them, which a bad revision never allows.
     """
-    if case.resource.name != "statefulsets.apps" or case.old is None:
-        return Sight("renewed")
     try:
         live, pods = Field(api.get(case.ref)), list(map(Field, api.list(Ref("v1", "pods", case.ref.namespace, None))))
     except RefusedError:

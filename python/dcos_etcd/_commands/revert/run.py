@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd._base.output.formats import format_large_count
 from dcos_etcd._commands.revert import links, volumes, ways
 from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
-from dcos_etcd._commands.revert.dependents import expect_pods, find_stuck_pods, is_expected, observe
+from dcos_etcd._commands.revert.dependents import expect_pods, find_leftovers, is_expected, observe
 from dcos_etcd._commands.revert.fields import uid
 from dcos_etcd._commands.revert.judge import HEARTBEAT, lacks_finalizers, needs_volume
 from dcos_etcd._commands.revert.kubectl import RefusedError
@@ -54,7 +54,7 @@ class Run:
         self._cases = [case for case, step in planned.items() if step.action not in (*FAULTS, "keep", "skip")]
         self._can_rescue = any(step.action == "rescue" for step in planned.values())
         self._failures: dict[Case, str] = {}
-        self._idle: dict[Case, str] = {}  # why a workload has no pods, or the wrong ones
+        self._idle: dict[Case, str] = {}  # why a workload or a Service has no pods, or the wrong ones
         self._patience = scene.request.timeout
         self._rules_changed_at = -math.inf
 
@@ -86,7 +86,7 @@ class Run:
             self._write_in_order([case for case in cases if case.home in slow])
             self._link(cases)
             self._wait_for_dependents()
-            self._wait_for_stuck_pods()
+            self._wait_for_leftovers()
             if not (cases := self._read_back()):
                 break
 
@@ -267,11 +267,11 @@ class Run:
                 cases += [case] * (may_come and not self._failures and time.monotonic() < deadline)
             self._sleep(_PAUSE * bool(cases))
 
-    def _wait_for_stuck_pods(self) -> None:
+    def _wait_for_leftovers(self) -> None:
         cases = [case for case in self._cases if case not in self._failures and not self._idle.get(case)]
         deadline = time.monotonic() + self._scene.request.timeout
         while cases:
-            sights = {case: find_stuck_pods(self._api, self._scene.request.kubectl, case) for case in cases}
+            sights = {case: find_leftovers(self._api, self._scene.request.kubectl, case) for case in cases}
             self._idle.update((case, sight.detail) for case, sight in sights.items())
             cases = [case for case, sight in sights.items() if sight.may_come and time.monotonic() < deadline]
             if cases:
