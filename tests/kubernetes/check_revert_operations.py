@@ -204,8 +204,9 @@ def test_the_backends_of_a_removed_selector_are_named(scene, plane):
 
     [left] = accident.revert("--yes", status=1)["result"]["left"]
 
-    scene.run("sh", "-c", re.search(r"kubectl delete endpointslice .*", left["detail"])[0])
-    assert (accident.revert("--yes")["result"]["complete"], list_backends()) == (True, [])
+    scene.run("sh", "-c", re.search(r"kubectl delete .*", left["detail"])[0])
+    wait_until(lambda: not list_backends())
+    assert accident.revert("--yes")["result"]["complete"]
 
 
 def test_objects_that_were_created_before_the_first_change_are_named(scene, plane):

@@ -34,6 +34,7 @@ _OWNERS = {
 }
 _NAMED = ("serviceaccounts", "configmaps", "endpoints")
 """These come back under their old names."""
+_CONTROLLERS = "kube-controller-manager"
 _STARTING = ("", "ContainerCreating", "PodInitializing")
 """A container that waits for any other reason has failed."""
 
@@ -105,26 +106,31 @@ def observe(api: Api, kubectl: Kubectl, cases: Iterable[Case]) -> Iterator[tuple
 
 def find_leftovers(api: Api, kubectl: Kubectl, case: Case) -> Sight:
     """Look for what the bad version of an object has caused, and Kubernetes does not remove."""
-    find = {"statefulsets.apps": _find_stuck_pods, "services": _find_stale_slices}.get(case.resource.name)
+    find = {"statefulsets.apps": _find_stuck_pods, "services": _find_stale_backends}.get(case.resource.name)
     return find(api, kubectl, case) if find and case.old is not None else Sight("renewed")
 
 
-def _find_stale_slices(api: Api, kubectl: Kubectl, case: Case) -> Sight:
+def _find_stale_backends(api: Api, kubectl: Kubectl, case: Case) -> Sight:
     """Look for the backends that a selector has added to a Service that has none again."""
     if Field(case.read(case.old))["spec.selector"] or not Field(case.read(case.new))["spec.selector"]:
         return Sight("renewed")
+    _, _, namespace, name = case.ref
     try:
-        slices = list(map(Field, api.list(Ref("discovery.k8s.io/v1", "endpointslices", case.ref.namespace, None))))
+        slices = list(map(Field, api.list(Ref("discovery.k8s.io/v1", "endpointslices", namespace, None))))
+        endpoints = Field(api.get(Ref("v1", "endpoints", namespace, name)))
     except RefusedError as error:
-        return Sight("not-back", f"its old backends can't be seen: {error}. Use a login that may list EndpointSlices")
-    names = sorted(
-        found["metadata.name"].text
+        return Sight("not-back", f"its backends can't be seen: {error}. Use a login that may read them")
+    stale = [
+        f"endpointslice/{found['metadata.name'].text}"
         for found in slices
-        if found["endpoints"] and ("Service", case.ref.name) in _list_owners(found)
-    )
-    if not names:
+        if found["endpoints"] and ("Service", name) in _list_owners(found)
+    ]
+    # Kubernetes would copy these addresses into a new EndpointSlice.
+    if endpoints["subsets"] and set(endpoints["metadata.managedFields"].texts("manager")) == {_CONTROLLERS}:
+        stale.append(f"endpoints/{name}")
+    if not stale:
         return Sight("renewed")
-    delete = Command("kubectl", "delete", "endpointslice", *names, f"--namespace={case.ref.namespace}", *kubectl.flags)
+    delete = Command("kubectl", "delete", *stale, f"--namespace={namespace}", *kubectl.flags)
     detail = (
         "its spec is restored, but Kubernetes still sends its traffic to the pods of the removed selector. "
         f"To end that, run: {delete}"
