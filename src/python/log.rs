@@ -122,10 +122,10 @@ impl<'py> IntoPyObject<'py> for NamedLog {
         let mistakes = mistakes.iter().zip(&log.addresses).zip(&log.taken_back);
         let mistakes = mistakes.map(|((one, address), taken_back)| convert_mistake(py, one, address, *taken_back));
         let operations = log.plain.operations.iter().map(|operation| convert_operation(py, operation));
-        let created = if with_strays { namer.created() } else { &[] };
+        let created = namer.created().iter().filter(|_| with_strays);
         Ok(dict!(
             py,
-            created: Vec::from_iter(created.iter().map(|(name, stamp)| (name.clone(), stamp.revision, stamp.time))),
+            created: created.map(|(name, stamp)| (name.clone(), stamp.revision, stamp.time)).collect::<Vec<_>>(),
             operations: operations.collect::<PyResult<Vec<_>>>()?,
             hidden_operations: log.plain.hidden,
             strays: convert_members(&log.plain.strays),

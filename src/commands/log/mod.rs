@@ -349,5 +349,5 @@ fn collect(
             if is_listed { on_change(change) } else { Ok(()) }
         })
     })?;
-    Ok(Log { activity, starts, ..log })
+    Ok(Log { starts, activity, ..log })
 }
