@@ -275,7 +275,7 @@ class _Finder:
 
         left = sorted(objects.name_object(name, subjects) for name in _list_objects(mistake) if is_left(*name))
         if left:
-            verb = "changed or deleted" if mistake["objects"]["dropped"] else sort
+            verb: str = "changed or deleted" if mistake["objects"]["dropped"] else sort
             verb += " or replaced" if mistake["objects"]["is_replacement"] else ""
             summary = escape_line(f"{list_some(left, _MAX_LISTED)} {verb}")
             first, last = mistake["first_revision"], mistake["last_revision"]
