@@ -77,7 +77,7 @@ def write_aged_database(path: Path, keys: int) -> None:
                 batch = numbers[first : first + PUTS_PER_TRANSACTION]
                 gateway.transact([put_op(key_name(number).encode(), next(values)) for number in batch])
             gateway.compact(gateway.read_revision())
-        cluster.etcdctl("snapshot", "save", str(path))
+        cluster.etcdctl("snapshot", "save", "--command-timeout=1h", str(path))
 
 
 @contextmanager
