@@ -93,7 +93,7 @@ impl<'a> Operations<'a> {
         for entry in entries.iter().filter(|entry| !is_rare(entry) && !entry.is_own) {
             match entry.verdict {
                 Some(Verdict::Burst) => self.add_rare(&[entry], Some(Lane::Burst(entry.key.clone())), routine),
-                // `revert` keeps a new key, and asks the cluster whether a lease has ended. So a command can choose these.
+                // `revert` keeps a new key, and asks the cluster whether a lease has ended. So a command may have these.
                 Some(Verdict::Rare) => self.add_passive(entry),
                 verdict => {
                     self.avoid(entry);

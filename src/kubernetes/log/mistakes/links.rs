@@ -74,7 +74,7 @@ impl Mistakes {
         }
     }
 
-    /// Links a replaced object to the open upgrade of its author. Helm replaces hooks, which have no mark of their release.
+    /// Links a replaced object to the open upgrade of its author. Helm replaces hooks, which have no release mark.
     pub(super) fn link_hook(&mut self, deletion: usize, act: &Act<'_>, author: &Author) {
         let is_alone = self.all.get(deletion).is_some_and(|deletion| deletion.names.len() == 1);
         let is_upgrade = |changes: &usize| self.all.get(*changes).is_some_and(|changes| changes.is_release);
