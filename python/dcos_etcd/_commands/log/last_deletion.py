@@ -31,8 +31,9 @@ def undo_last_deletion(log: Log, groups: tuple[ChangeGroup, ...], request: Reque
 def _undo_keys(deletion: FoundGroup, log: Log, request: Request) -> str | None:
     for operation in log["operations"]:
         is_same_folder = keys.top_folder(operation["prefix"]) == keys.top_folder(deletion["prefix"])
-        has_steps = any(key.is_changed and key.is_deleted for key in keys.read_members(operation["members"]))
-        if is_same_folder and has_steps and _can_undo(operation, deletion):
+        if not (is_same_folder and _can_undo(operation, deletion)):
+            continue
+        if any(key.is_changed and key.is_deleted for key in keys.read_members(operation["members"])):
             return request.revert(choose_keys(operation, request), operation)
     return None
 
@@ -40,9 +41,11 @@ def _undo_keys(deletion: FoundGroup, log: Log, request: Request) -> str | None:
 def _undo_objects(deletion: FoundGroup, log: Log, request: Request) -> str | None:
     """A group has only one kind of objects, so the command is that of all deletions of the operation."""
     for mistake in reversed(log["mistakes"]):
+        if not _can_undo(mistake, deletion):
+            continue
         objects = mistake["objects"]
         arguments = choose_objects(mistake, log["subjects"], request)
-        if not (arguments["deleted"] or objects["dropped"]) or not _can_undo(mistake, deletion):
+        if not (arguments["deleted"] or objects["dropped"]):
             continue
         if set(objects["changed"]).isdisjoint(objects["dropped"]):
             arguments.update(deleted=True, delete_created=False)
