@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::resources::resources;
+use super::resources::{resources, split_version};
 use super::{Decoder, Form};
 use crate::base::error::Result;
 use crate::base::progress::Progress;
@@ -175,7 +175,7 @@ fn is_object(key: &[u8], value: &[u8], parts: &ObjectKey<'_>, decoder: &Decoder)
     match Form::of(value) {
         Some(Form::Json | Form::Cbor) => decoder.decode(key, value, 0).is_ok_and(|object| {
             // Another program can have a kind with the name of a built-in one, such as `NetworkPolicy`.
-            let group = object.api_version().rsplit_once('/').map_or("", |(group, _)| group);
+            let (group, _) = split_version(object.api_version());
             parts.kind.is_none_or(|kind| (group, object.kind()) == (parts.group, kind))
         }),
         form => form.is_some(),

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::authors::CONTROLLERS;
+use super::resources::split_version;
 use super::{Decoder, ObjectKey};
 use crate::base::error::Result;
 use crate::base::progress::Progress;
@@ -68,7 +69,7 @@ impl Owner<'_> {
     ///
     /// An owner alone is not enough: a StatefulSet can own its claims, and would create empty ones.
     pub(super) fn recreates(self, resource: &str, name: &str, is_custom: bool) -> bool {
-        let owner = (self.api_version.rsplit_once('/').map_or("", |(group, _)| group), self.kind);
+        let owner = (split_version(self.api_version).0, self.kind);
         let is_listed =
             || DEPENDENTS.iter().any(|(group, kind, all)| (*group, *kind) == owner && all.contains(&resource));
         // An ephemeral claim is named after its pod. A StatefulSet that shrinks also gives its claims to their pods.

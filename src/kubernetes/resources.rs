@@ -32,10 +32,15 @@ pub fn resources() -> &'static [Resource] {
     &ALL
 }
 
+/// Splits an `apiVersion` into its group and its version. The core group is empty.
+pub(super) fn split_version(api_version: &str) -> (&str, &str) {
+    api_version.split_once('/').unwrap_or(("", api_version))
+}
+
 fn parse(line: &'static str) -> Option<Resource> {
     let mut words = line.split_whitespace();
     let (api_version, kind, plural, scope) = (words.next()?, words.next()?, words.next()?, words.next()?);
-    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
+    let (group, version) = split_version(api_version);
     let short_names = words.next().filter(|names| *names != "-").map_or(Vec::new(), |names| names.split(',').collect());
     let folder = words.next().unwrap_or(plural);
     Some(Resource { group, version, kind, plural, short_names, namespaced: scope == "namespace", folder })

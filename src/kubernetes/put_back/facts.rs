@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::CheckOptions;
 use super::encryption::Seal;
 use super::findings::escape;
+use crate::kubernetes::resources::split_version;
 use crate::kubernetes::{Failure, Form, KmsFailure, Object};
 use crate::snapshot::schema::KeyVersion;
 
@@ -168,10 +169,6 @@ impl Definition {
             stored_versions: items(value, "/status/storedVersions").map(|version| text(version, "")).collect(),
         }
     }
-}
-
-fn split_version(api_version: &str) -> (&str, &str) {
-    api_version.split_once('/').unwrap_or(("", api_version))
 }
 
 fn text(value: &Value, pointer: &str) -> String {
