@@ -247,6 +247,7 @@ class Log(TypedDict):
     hidden_operations: list[int]
     strays: list[MemberFields]
     created: list[tuple[ObjectName, int, int | None]]
+    is_created_cut: bool
     mistakes: list[FoundMistake]
     hidden: int
     subjects: list[Subject]

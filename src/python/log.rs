@@ -126,6 +126,7 @@ impl<'py> IntoPyObject<'py> for NamedLog {
         Ok(dict!(
             py,
             created: created.map(|(name, stamp)| (name.clone(), stamp.revision, stamp.time)).collect::<Vec<_>>(),
+            is_created_cut: namer.is_created_cut(),
             operations: operations.collect::<PyResult<Vec<_>>>()?,
             hidden_operations: log.plain.hidden,
             strays: convert_members(&log.plain.strays),

@@ -231,3 +231,17 @@ def test_the_wider_command_does_not_reach_back_to_the_creation_of_a_deleted_obje
 
     assert any("young/edited changed" in nearby["summary"] for nearby in plan["nearby"])
     assert plan["wider"] == []
+
+
+def test_an_operation_with_too_many_objects_to_compare_is_called_unchecked(scene, plane):
+    apply(plane, make.namespace("large"))
+    for number in range(1001):
+        plane.api.send("POST", "/api/v1/namespaces/large/configmaps", make.config_map(f"large/map-{number}"))
+    plane.kubectl("create", "secret", "generic", "last", "--namespace=large")
+    with scene.accident() as accident:
+        plane.kubectl("delete", "--raw=/api/v1/namespaces/large/configmaps")
+        plane.kubectl("delete", "secret/last", "--namespace=large")
+
+    plan = accident.revert("configmaps", "--dry-run", "--namespace=large")["plan"]
+
+    assert any("has too many objects" in cause for cause in plan["unchecked"])

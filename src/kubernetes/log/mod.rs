@@ -180,6 +180,11 @@ impl ObjectNamer {
         &self.objects.created
     }
 
+    /// Returns whether [`Self::created`] has reached its limit, and so can lack objects.
+    pub fn is_created_cut(&self) -> bool {
+        self.objects.created.len() >= MAX_ENTRIES
+    }
+
     /// Returns the subjects, by tag.
     pub fn subjects(&self) -> &[Subject] {
         &self.subjects

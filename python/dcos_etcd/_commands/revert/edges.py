@@ -76,7 +76,7 @@ def find_edges(
     return Edges(
         nearby=tuple(sorted(finder.nearby, key=lambda nearby: nearby.first_revision)),
         wider=tuple(filter(None, wider)),
-        unchecked=(*log["gaps"], *log["damaged"]),
+        unchecked=(*log["gaps"], *log["damaged"], *finder.unchecked),
         overwritten=frozenset() if changes.only_deleted else finder.list_overwritten(),
     )
 
@@ -114,6 +114,7 @@ class _Finder:
         self._chosen = {step.key for step in steps}
         self._folders = {top_folder(step.key) for step in steps if step.resource is None}
         self.nearby: list[NearbyChanges] = []
+        self.unchecked: list[str] = []
 
     def list_overwritten(self) -> frozenset[bytes]:
         members = (member for operation in self._log["operations"] for member in read_members(operation["members"]))
@@ -203,6 +204,8 @@ class _Finder:
         homes = {name if resource == "namespaces" else namespace for resource, namespace, name in chosen}
         words = {_format_step(step) for step in steps if step.action in WRITES}
         self._name_created(chosen, homes)
+        if steps and (self._log["is_created_cut"] or self._log["hidden"]):
+            self._note_excess("too many objects were created or changed next to the chosen revisions")
         joined, last_birth = [], self._find_last_birth()
         for mistake in self._log["mistakes"]:
             first, last = (
@@ -211,6 +214,9 @@ class _Finder:
             )
             if mistake["taken_back"] or self._bounds.measure(first, last) is None:
                 continue
+            if not mistake["objects"]["is_named"] and not homes.isdisjoint(mistake["objects"]["namespaces"]):
+                revisions = format_span(first.revision, last.revision)
+                self._note_excess(f"the operation in the revisions {revisions} has too many objects")
             if not self._name_objects(mistake, chosen, homes) or not self._is_joined(first, last):
                 continue
             if first.revision <= last_birth:
@@ -228,6 +234,9 @@ class _Finder:
         if any(mistake["objects"]["is_release"] or mistake["objects"]["sort"] == "created" for mistake in joined):
             choice.append("--delete-created")
         return self._command(joined, *choice)
+
+    def _note_excess(self, cause: str) -> None:
+        self.unchecked.append(f"{cause}, so only the first ones were compared with the plan; 'log' shows their number")
 
     def _find_last_birth(self) -> int:
         """Return the last revision before the span that has created an object which is deleted from the span on.
