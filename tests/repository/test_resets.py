@@ -110,6 +110,38 @@ def test_a_small_fall_needs_no_clock(cluster, repository):
     assert name_of(before) in alarms(repository)["cluster-reset"]
 
 
+@pytest.mark.parametrize("new_keys", [30, 45])
+def test_a_loss_shows_although_the_cluster_has_reached_its_old_revision(cluster, repository, new_keys):
+    before, after = lose_data(cluster, repository, new_keys)
+    newest = back_up(cluster, repository)
+
+    assert any(LOST in warning for warning in after.warnings)
+    assert [*kept(repository)] == [name_of(before), name_of(after), name_of(newest)]
+    assert "had reached revision 31, and has started a new timeline" in alarms(repository)["cluster-reset"]
+    assert advised_words(alarms(repository)["cluster-reset"]) == [str(before.path)]
+
+    restore(cluster, before.path)
+    back_up(cluster, repository)
+    assert alarms(repository) == {}
+    repository.check(accept_reset=name_of(after))
+    assert name_of(before) not in kept(repository)
+
+
+@pytest.mark.parametrize("old_keys", [2, 30])
+def test_a_restore_of_the_last_backup_with_the_old_token_is_no_loss(cluster, repository, old_keys):
+    write(cluster, "/old/", old_keys)
+    before = back_up(cluster, repository)
+    cluster.remove_data()
+    assert call_main("restore", before.path, *cluster.members[0].restore_flags).returncode == 0
+    cluster.start()
+    write(cluster, "/new/", 5)
+
+    after = back_up(cluster, repository)
+
+    assert after.manifest.cluster_id == before.manifest.cluster_id
+    assert alarms(repository) == {}
+
+
 def test_prune_keeps_the_old_data_until_the_reset_is_accepted(cluster, repository):
     write(cluster, "/first/", 1)
     back_up(cluster, repository)

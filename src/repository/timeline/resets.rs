@@ -5,6 +5,8 @@
 //!
 //! The backups of several machines can be out of order. So a fall by less than half within ten minutes counts only if
 //! `backup`, a recorder or the raft index has confirmed it. `verify` reads no recorded changes for this.
+//!
+//! A cluster with few writes can pass its old revision before the next backup. Then only its new history shows the reset.
 
 use super::bases::Fit;
 use super::histories::Same;
@@ -104,8 +106,11 @@ impl Timeline {
 
     fn reset_between(&self, before: usize, after: usize) -> Option<Reset> {
         let reset = Reset { before, after, revision: self.stored(before).revision };
-        if self.stored(after).revision >= reset.revision || self.has_mark(MarkKind::Accepted, reset) {
+        if self.has_mark(MarkKind::Accepted, reset) {
             return None;
+        }
+        if self.stored(after).revision >= reset.revision {
+            return self.has_diverged(before, after).then_some(reset);
         }
         // Both are wanted at once.
         self.manifest(before).zip(self.manifest(after))?;
@@ -123,6 +128,23 @@ impl Timeline {
                 || (self.is_restored(after) && self.raft_index(after) < self.raft_index(before).map(|index| index / 2))
         };
         is_reset.then_some(reset)
+    }
+
+    /// Returns whether the cluster has begun a history that lacks the last changes of `before`, without a restore.
+    fn has_diverged(&self, before: usize, after: usize) -> bool {
+        // Only a backup from the start of a history counts. Later, the raft index of a restored cluster can have caught
+        // up with its revision. This also saves reading the other manifests.
+        let start = self.time(before).max(self.time(after).saturating_sub(MAX_CLOCK_DIFFERENCE))..=self.time(after);
+        if !self.history_files.iter().any(|file| file.number > 1 && start.contains(&file.place.0)) {
+            return false;
+        }
+        let Some((old, new)) = self.entry(before).zip(self.entry(after)) else { return false };
+        // Each history begins with the empty revision 1.
+        let last_shared = new.history.parent.map_or(1, |parent| parent.revision);
+        last_shared < old.revision
+            && old.history.cluster_id == new.history.cluster_id
+            && self.is_newer(after, before) == Some(true)
+            && !self.is_restored_since(before, after)
     }
 
     /// Finds a reset that only recorded changes show, because the last backup before it has a low revision.
@@ -277,11 +299,17 @@ impl Timeline {
             format!("run: dcos-etcdctl check {repository} --accept-reset {}", after.name)
         };
         let more = if count > 1 { format!(" This has happened {count} times.") } else { String::new() };
+        let sign = if after.revision < reset.revision {
+            format!("it has gone back from revision {} to {}", reset.revision, after.revision)
+        } else {
+            format!(
+                "it had reached revision {}, and has started a new timeline with no sign of a restore",
+                reset.revision
+            )
+        };
         format!(
-            "the cluster may have lost its data: it has gone back from revision {} to {} before the backup of {}.{more} \
-             {way_back}. If the reset was intended, {end}",
-            reset.revision,
-            after.revision,
+            "the cluster may have lost its data: {sign} before the backup of {}.{more} {way_back}. If the reset was \
+             intended, {end}",
             format_rfc3339(after.created_at)
         )
     }
