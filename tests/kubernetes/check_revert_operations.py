@@ -233,6 +233,20 @@ def test_the_wider_command_does_not_reach_back_to_the_creation_of_a_deleted_obje
     assert plan["wider"] == []
 
 
+def test_a_deleted_object_comes_back_after_its_replacement_is_undone(scene, plane):
+    apply(plane, make.namespace("twice"), make.config_map("twice/settings"))
+    with scene.accident() as deletion:
+        plane.kubectl("delete", "configmap/settings", "--namespace=twice")
+    with scene.accident() as creation:
+        plane.kubectl("create", "configmap", "settings", "--namespace=twice")
+    with scene.accident():
+        result = creation.revert("--delete-created", "--namespace=twice", "--yes")["result"]
+
+    assert any("twice/settings deleted" in nearby["summary"] for nearby in result["nearby"])
+    assert deletion.revert("--namespace=twice", "--yes")["result"]["complete"]
+    deletion.wait_until_undone()
+
+
 def test_an_operation_with_too_many_objects_to_compare_is_called_unchecked(scene, plane):
     apply(plane, make.namespace("large"))
     for number in range(1001):

@@ -63,6 +63,28 @@ def test_a_revert_can_be_taken_back_on_purpose(gateway, plan):
     assert (again.apply().complete, read(gateway)) == (True, {b"/a": b"new"})
 
 
+@pytest.mark.parametrize("deleted", [False, True])
+@pytest.mark.parametrize("end", ["", "-"], ids=["closed", "open"])
+def test_a_deleted_key_comes_back_after_its_replacement_is_undone(gateway, plan, end, deleted):
+    gateway.put(b"/a", b"good")
+    deletion = gateway.transact([delete_op(b"/a")])
+    plan(gateway.put(b"/a", b"bad"), delete_created=True).apply()
+
+    report = plan(f"{deletion}{end}", deleted=deleted).apply()
+
+    assert (report.complete, read(gateway)) == (True, {b"/a": b"good"})
+
+
+def test_a_second_deletion_stays_a_conflict_after_a_later_creation_is_undone(gateway, plan):
+    gateway.put(b"/a", b"first")
+    deletion = gateway.transact([delete_op(b"/a")])
+    gateway.put(b"/a", b"second")
+    gateway.transact([delete_op(b"/a")])
+    plan(gateway.put(b"/a", b"third"), delete_created=True).apply()
+
+    assert [step.action for step in plan(deletion).steps] == ["conflict"]
+
+
 def test_without_its_note_the_plan_warns(gateway, recorder, plan):
     gateway.put(b"/a", b"good")
     mistake = gateway.put(b"/a", b"bad")

@@ -2,7 +2,7 @@
 //!
 //! The writes of an earlier `revert` are left out, unless the window begins with one and has a last revision.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ pub struct Touch {
     pub is_new: bool,
     /// True if the last deletion's revision has deleted other keys too.
     pub is_bulk: bool,
-    /// True if the key was created again after the span.
+    /// True if the key was created again after the span, and no `revert` has undone that.
     pub is_recreated: bool,
     /// The last write of a `revert` after the span.
     pub rewritten: Option<i64>,
@@ -128,10 +128,7 @@ impl Collector {
             return;
         }
         if is_left_out && (change.is_deletion || !self.keys.contains_key(key)) {
-            self.keys.remove(key);
-            self.restored.insert(key.to_vec(), stamp.revision);
-            self.reverted += 1;
-            return;
+            return self.leave_out(key, stamp.revision);
         }
         let touch = if let Some(touch) = self.keys.get_mut(key) {
             touch
@@ -145,6 +142,18 @@ impl Collector {
         touch.last = stamp.revision;
         if change.is_deletion {
             (touch.deletion, touch.is_bulk) = (Some(stamp.revision), is_bulk);
+        }
+    }
+
+    /// Takes a write of an earlier `revert` that is a deletion, or the first change of its key.
+    fn leave_out(&mut self, key: &[u8], revision: i64) {
+        self.reverted += 1;
+        if let Some(Touch { deletion: Some(deletion), last, .. }) = self.keys.get_mut(key) {
+            // Only the replacement of a deleted key is undone. The deletion itself is still open.
+            *last = *deletion;
+        } else {
+            self.keys.remove(key);
+            self.restored.insert(key.to_vec(), revision);
         }
     }
 
@@ -302,12 +311,18 @@ fn follow_keys(
     progress: &dyn Progress,
 ) -> Result<()> {
     let rest = Window { since: last.time.unwrap_or_default() / 1000, first: last.revision, ..Window::ALL };
-    let mut history = None;
+    let (mut history, mut deleted_again) = (None, BTreeSet::new());
     source.scan(rest, rest, progress, &mut |change| {
         let is_later = *history.get_or_insert(change.stamp.history) == change.stamp.history
             && change.stamp.revision > last.revision;
         if let Some(touch) = keys.get_mut(change.kv.key).filter(|_| is_later) {
-            touch.is_recreated |= !change.is_deletion && change.kv.version == 1;
+            if !change.is_deletion {
+                touch.is_recreated |= change.kv.version == 1;
+            } else if change.is_own {
+                touch.is_recreated &= deleted_again.contains(change.kv.key);
+            } else {
+                deleted_again.insert(change.kv.key.to_vec());
+            }
             touch.rewritten = (change.is_own && !change.is_deletion).then_some(change.stamp.revision);
         }
         Ok(())

@@ -113,6 +113,7 @@ class _Finder:
         self._steps = steps
         self._chosen = {step.key for step in steps}
         self._folders = {top_folder(step.key) for step in steps if step.resource is None}
+        self._new_objects = {_to_name(step) for step in steps if step.resource and step.action in ("keep", "delete")}
         self.nearby: list[NearbyChanges] = []
         self.unchecked: list[str] = []
 
@@ -200,7 +201,7 @@ class _Finder:
     def visit_objects(self) -> str | None:
         """Name the Kubernetes objects that are left, and return the wider command for them."""
         steps = [step for step in self._steps if step.resource]
-        chosen: set[Name] = {((step.resource or "").partition(".")[0], step.namespace, step.name) for step in steps}
+        chosen = set(map(_to_name, steps))
         homes = {name if resource == "namespaces" else namespace for resource, namespace, name in chosen}
         words = {_format_step(step) for step in steps if step.action in WRITES}
         self._name_created(chosen, homes)
@@ -276,11 +277,14 @@ class _Finder:
     def _name_objects(self, mistake: FoundMistake, chosen: set[Name], homes: set[str | None]) -> bool:
         """Name the objects of a mistake that are left, and return whether there are any."""
         subjects, sort = self._log["subjects"], mistake["objects"]["sort"]
-        # `revert` follows a deletion back to its start by itself.
-        is_earlier = sort == "changed" and mistake["first_revision"] < self._bounds.first.revision
+        is_earlier = mistake["first_revision"] < self._bounds.first.revision
 
         def is_left(tag: int, namespace: str | None, name: str) -> bool:
-            return is_earlier if (subjects[tag]["resource"], namespace, name) in chosen else namespace in homes
+            full_name = (subjects[tag]["resource"], namespace, name)
+            if full_name not in chosen:
+                return namespace in homes
+            # `revert` follows a deletion back to its start by itself, but not from the object that has replaced it.
+            return is_earlier and (sort == "changed" or full_name in self._new_objects)
 
         left = sorted(objects.name_object(name, subjects) for name in _list_objects(mistake) if is_left(*name))
         if left:
@@ -309,6 +313,10 @@ class _Finder:
 def _list_objects(mistake: FoundMistake) -> set[ObjectName]:
     found = mistake["objects"]
     return {*found["names"], *found["pending"]}
+
+
+def _to_name(step: RevertStep) -> Name:
+    return (step.resource or "").partition(".")[0], step.namespace, step.name
 
 
 def _format_step(step: RevertStep) -> str:
