@@ -247,6 +247,19 @@ def test_a_deleted_object_comes_back_after_its_replacement_is_undone(scene, plan
     deletion.wait_until_undone()
 
 
+def test_the_wider_command_does_not_delete_the_new_object_of_another_operation(scene, plane):
+    apply(plane, make.namespace("shared"), make.config_map("shared/notes"))
+    with scene.accident() as accident:
+        plane.kubectl("create", "quota", "none", "--hard=pods=0", "--namespace=shared", "--field-manager=pipeline")
+        plane.kubectl("label", "configmap/notes", "team=a", "--namespace=shared")
+        plane.kubectl("create", "configmap", "fresh", "--namespace=shared")
+
+    [wider] = accident.revert("resourcequotas", "--delete-created", "--dry-run")["plan"]["wider"]
+
+    steps = json.loads(scene.run_advice(wider, "--dry-run", "-w", "json").stdout)["plan"]["steps"]
+    assert list_names(steps, *WRITES) == {"resourcequotas/none", "configmaps/notes"}
+
+
 def test_an_operation_with_too_many_objects_to_compare_is_called_unchecked(scene, plane):
     apply(plane, make.namespace("large"))
     for number in range(1001):

@@ -86,10 +86,15 @@ def choose_objects(found: FoundMistake, subjects: list[Subject], request: Reques
         found["first_revision"],
         found,
         deleted=sort == "deleted" and not mistake["is_replacement"],
-        delete_created=sort == "created" or mistake["is_release"],
+        delete_created=deletes_created(mistake),
         **(_narrow(mistake, subjects) or {}),
         **objects.choose(namespaces[0] if len(namespaces) == 1 else None, mistake["root"], request),
     )
+
+
+def deletes_created(mistake: MistakeObjects) -> bool:
+    """Return whether the command for an operation deletes the objects that the operation has created."""
+    return mistake["sort"] == "created" or mistake["is_release"]
 
 
 def _of_keys(found: FoundOperation, request: Request) -> Mistake:

@@ -14,6 +14,7 @@ from dcos_etcd._base.output.commands import flag
 from dcos_etcd._base.output.formats import escape_line, format_span, format_time
 from dcos_etcd._commands.log import objects
 from dcos_etcd._commands.log.keys import Member, Moment, common_prefix, read_members, summarize, top_folder
+from dcos_etcd._commands.log.mistakes import deletes_created
 from dcos_etcd._commands.log.request import key_flags, prefix_flags, to_time
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.kubernetes._errors import list_some
@@ -208,6 +209,7 @@ class _Finder:
         if steps and (self._log["is_created_cut"] or self._log["hidden"]):
             self._note_excess("too many objects were created or changed next to the chosen revisions")
         joined, last_birth = [], self._find_last_birth()
+        created = {name for name, _, _ in self._log["created"]}
         for mistake in self._log["mistakes"]:
             first, last = (
                 Moment(mistake["first_revision"], mistake["started_at"]),
@@ -223,7 +225,9 @@ class _Finder:
             if first.revision <= last_birth:
                 continue
             joined.append(mistake)
-            names = (*_list_objects(mistake), *mistake["objects"]["extras"])
+            extras = set(mistake["objects"]["extras"])
+            # The --delete-created of another operation must not delete what this one has created.
+            names = _list_objects(mistake) | (extras if deletes_created(mistake["objects"]) else extras - created)
             words |= {objects.format_found(name, self._log["subjects"]) for name in names}
         if not joined or self._is_repetition(joined, words):
             return None
@@ -232,7 +236,7 @@ class _Finder:
         else:
             homes.update(*(mistake["objects"]["namespaces"] for mistake in joined))
             choice = [] if None in homes else [word for home in sorted(map(str, homes)) for word in flag("-n", home)]
-        if any(mistake["objects"]["is_release"] or mistake["objects"]["sort"] == "created" for mistake in joined):
+        if any(deletes_created(mistake["objects"]) for mistake in joined):
             choice.append("--delete-created")
         return self._command(joined, *choice)
 
