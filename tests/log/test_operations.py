@@ -26,8 +26,8 @@ def list_commands(path, **options):
     return [(entry.summary, " ".join(shlex.split(entry.revert)[5:])) for entry in found.operations]
 
 
-def list_nearby(arguments, keys):
-    """Returns the keys that `revert` names as left, if its plan has a step for each of `keys`."""
+def find_nearby(arguments, keys):
+    """Returns the changes that `revert` names as left, if its plan has a step for each of `keys`."""
     changes = Changes(
         path=arguments["path"],
         window=(None, None, *arguments["revisions"]),
@@ -40,7 +40,11 @@ def list_nearby(arguments, keys):
     steps = [RevertStep(key=key.encode(), action="update") for key in keys]
     edges = find_edges(changes.find_span(caller), steps, changes, request, caller)
     assert not any("corrupt" in cause for cause in edges.unchecked)
-    return {key.decode() for nearby in edges.nearby for key in nearby.keys}
+    return edges.nearby
+
+
+def list_nearby(arguments, keys):
+    return {key.decode() for nearby in find_nearby(arguments, keys) for key in nearby.keys}
 
 
 def test_each_key_of_a_random_operation_is_restored_or_named(tmp_path):
@@ -163,6 +167,21 @@ def test_a_busy_key_among_the_overwritten_ones_is_named(tmp_path):
 
     assert list(timeline.list_writes(operation._choose())) == [blocks[0], blocks[2]]
     assert list_nearby(operation._choose(), [blocks[0], blocks[2]]) == {blocks[1]}
+
+
+def test_doubtful_deletions_do_not_hide_an_overwrite(tmp_path):
+    timeline = Timeline(["/app/limits", *(f"/app/hosts/ci-{number}" for number in range(8))])
+    timeline.put(0, "/app/hosts/www")
+    for number in range(20):
+        timeline.put(1 + number, f"/app/hosts/ci-{number + 8}")
+        timeline.delete(1.5 + number, f"/app/hosts/ci-{number}")
+    timeline.put(30, "/app/hosts/www")
+    timeline.delete(31, "/app/limits")
+
+    [operation] = dcos_etcd.log(timeline.store(tmp_path / "store")).operations
+
+    summaries = [nearby.summary for nearby in find_nearby(operation._choose(), ["/app/limits"])]
+    assert "/app/hosts/www changed" in summaries
 
 
 def test_slow_overwrites_of_many_keys_are_routine(tmp_path):

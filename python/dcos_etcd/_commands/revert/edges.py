@@ -137,7 +137,9 @@ class _Finder:
             if is_close and not is_burst:
                 joined.append(operation)
         strays = read_members(self._log["strays"])
-        self._name_keys([member for member in strays if member.action != "created"], is_doubtful=True)
+        # A line names only a few keys, so the deletions of a queue would hide the overwrites next to them.
+        self._name_keys([member for member in strays if member.is_deleted], is_doubtful=True)
+        self._name_keys([member for member in strays if member.action == "changed"], is_doubtful=True)
         created = [member for member in strays if member.action == "created" and member.key not in self._chosen]
         self._name_keys([member for member in created if self._is_part(member.first)])
         return self._widen_keys(joined) if joined else None
