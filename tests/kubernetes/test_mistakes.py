@@ -343,6 +343,25 @@ def test_a_replaced_hook_belongs_to_its_upgrade(story):
     ]
 
 
+def test_a_reinstallation_lasts_until_its_revision_is_deployed(story):
+    revision = "shop/sh.helm.release.v1.db.v1"
+
+    def install():
+        story.put("Secret", revision, "helm", {"labels": {"status": "pending-install"}})
+        story.put("Secret", "shop/password", "helm", in_release("db"))
+        story.put("Secret", revision, "helm", {"labels": {"status": "deployed"}})
+
+    install()
+    story.pause()
+    story.delete("Secret", "shop/password")
+    story.delete("Secret", revision)
+    install()
+    deployed = len(story.changes) + 1
+    story.put("Secret", revision, "helm", {"labels": {"status": "superseded"}})
+
+    assert [mistake.last_revision for mistake in story.log().mistakes] == [deployed]
+
+
 def test_frequent_deployments_do_not_make_their_deletions_routine(story):
     story.put("ConfigMap", "shop/web-0", "flux", labeled("web"))
     story.put("Deployment", "shop/web", "flux", labeled("web"), spec={"settings": 0})

@@ -52,6 +52,8 @@ struct State {
     mistake: Option<usize>,
     /// The last mistake that has changed it.
     counted: Option<usize>,
+    /// The mistake that has deleted its predecessor and created it.
+    replacement: Option<usize>,
 }
 
 impl State {
@@ -198,7 +200,7 @@ impl Objects {
         } else if is_derived || teardown.is_some() {
             // This is the work of a controller.
         } else if is_new {
-            self.create(act, &state);
+            self.create(act, &mut state);
         } else if let Some(known) = known.filter(|known| known.began.is_none() && metadata.is_some()) {
             let is_pruned = known.spec.is_pruned_in(&state.spec);
             is_beat = !known.spec.differs(&state.spec) || self.change(act, &mut state, writer, is_pruned);
@@ -256,14 +258,15 @@ impl Objects {
         }
     }
 
-    fn create(&mut self, act: &Act<'_>, state: &State) {
+    fn create(&mut self, act: &Act<'_>, state: &mut State) {
         let writer = &state.trace.writer;
         let author = &writer.author;
-        if self.routine.create(act, author)
-            || !author.can_err()
-            || (!self.only_deleted && self.mistakes.replace(act, author))
-        {
+        if self.routine.create(act, author) || !author.can_err() {
             // This begins no mistake.
+        } else if !self.only_deleted
+            && let Some(mistake) = self.mistakes.replace(act, author)
+        {
+            state.replacement = Some(mistake);
         } else if is_release(&act.key) {
             self.mistakes.begin_release(act, writer, &state.marks);
         } else {
@@ -296,7 +299,11 @@ impl Objects {
             // This begins no mistake.
         } else if is_release(&act.key) {
             // Helm finishes the Secret of a revision long after its last change.
-            self.mistakes.follow(act, |mistake| mistake.is_release && !mistake.ties.excludes(act.release));
+            if let Some(reinstallation) = state.replacement.filter(|_| state.is_pending) {
+                self.mistakes.prolong(reinstallation, act);
+            } else {
+                self.mistakes.follow(act, |mistake| mistake.is_release && !mistake.ties.excludes(act.release));
+            }
         } else {
             let cause = if is_pruned {
                 self.schemas.get(&act.key.full_resource()).copied()

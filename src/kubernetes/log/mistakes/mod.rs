@@ -398,18 +398,18 @@ impl Mistakes {
         }
     }
 
-    /// Lets an open deletion include the creation of an object that it has deleted. Returns whether there is one.
-    pub(super) fn replace(&mut self, act: &Act<'_>, author: &Author) -> bool {
+    /// Lets an open deletion include the creation of an object that it has deleted. Returns its position.
+    pub(super) fn replace(&mut self, act: &Act<'_>, author: &Author) -> Option<usize> {
         let has_object = |open: &usize| {
             self.all.get(*open).is_some_and(|open| open.teardowns.is_empty() && open.keys.contains(&act.id))
         };
         let mut open = [None, Some(author)].into_iter().filter_map(|author| self.find_open(act, Sort::Deleted, author));
-        let Some(position) = open.find(has_object) else { return false };
+        let position = open.find(has_object)?;
         if let Some(mistake) = self.all.get_mut(position) {
             (mistake.last, mistake.begun, mistake.is_replacement) = (act.stamp, act.stamp, true);
         }
         self.link_hook(position, act, author);
-        true
+        Some(position)
     }
 
     pub(super) fn is_by(&self, position: usize, author: &Author) -> bool {
