@@ -47,7 +47,7 @@ def test_the_wider_command_finishes_a_revert_of_only_the_deletion(cluster, gatew
             assert "/net/pool changed earlier, and that is not undone" in text
             assert "/net/block changed" in text
             assert "/other/key" not in text
-        assert "1 of 1 restored and read back from the cluster; the changes below were not undone" in result
+        assert "1 of 1 restored and read back from the cluster; this run did not undo the changes below" in result
         assert (done.returncode, read(gateway)[b"/net/pool"]) == (0, b"disabled")
         recorder.wait_for(gateway.read_revision())
         wider = shlex.split(result.splitlines()[-1].partition("dcos-etcdctl ")[2])

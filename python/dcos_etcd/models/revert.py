@@ -141,7 +141,7 @@ class RevertReport(ReportDisplay):
             f"INCOMPLETE: {len(self.left):,} could not be restored. Apply the fixes in the table above; "
             f"{advise_repeating(*self.revisions)}"
         )
-        scope = "the changes below were not undone" if self.nearby else "only the chosen changes were checked"
+        scope = "this run did not undo the changes below" if self.nearby else "only the chosen changes were checked"
         verdict = f"{states['back']:,} of {len(self.ledger):,} restored and read back from the cluster; {scope}"
         pairs = [
             ("done", count_actions(self.done) or "nothing"),
