@@ -88,7 +88,7 @@ py-test: $(TOOLS) $(MODULE) any-etcd target/old-pytest ## Run the Python tests t
 rust-test: any-etcd ## Run all Rust tests, or those whose names contain ARGS
 	cargo test --workspace -- --include-ignored --test-threads=$(WORKERS) $(ARGS)
 
-# All workspaces use one profile and one directory, so that they share the dependencies that they have in common.
+# Both workspaces use one profile and one directory, so that they share the dependencies that they have in common.
 # `fuzz` builds the crate without features.
 CLIPPY := cargo clippy --locked --all-targets --target-dir target
 
@@ -100,10 +100,8 @@ check-rust: $(MODULE) ## Check the formatting, lints, dead code and doc links of
 	cargo fmt --all --check
 	$(CLIPPY) --workspace --features python -- -D warnings
 	cargo fmt --check --manifest-path fuzz/Cargo.toml
-	cargo fmt --check --manifest-path benches/libraries/Cargo.toml
 	cargo clippy --locked --lib --features python -- --cfg private_modules -D warnings
 	$(CLIPPY) --manifest-path fuzz/Cargo.toml -- -D warnings
-	$(CLIPPY) --manifest-path benches/libraries/Cargo.toml -- -D warnings
 	RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --document-private-items --features python
 
 check-python: $(TOOLS) $(MODULE) ## Check the formatting, lints and types of Python, and the stub of the Rust module
@@ -170,22 +168,17 @@ test-releases: $(TOOLS) $(MODULE) etcd-binaries machines target/old-pytest targe
 	$(BIN)/python tools/release_tests.py $(RELEASE_TESTS) $(STRICT) --numprocesses=$(WORKERS) $(ARGS)
 	$(PYTEST) tests/recover/check_older_agents.py tests/repository/check_older_programs.py
 
-test-client: $(TOOLS) $(MODULE) etcd-binaries machines $(CPYTHON) target/python36 ## Test the module for Python 3.6
-	$(BIN)/python tools/portable.py trial $(CPYTHON)
+test-client: $(TOOLS) $(MODULE) etcd-binaries machines trial-bundle target/python36 ## Test the module for Python 3.6
 	$(PYTEST) $(ARGS) tests/client/check_*.py
 
 test-patroni: $(TOOLS) $(MODULE) etcd-binaries machines target/patroni ## Run Patroni and PostgreSQL through revert, recover and replace-member
 	$(PYTEST) $(ARGS) tests/recover/check_patroni.py
 
-test-kubeadm: $(TOOLS) $(MODULE) etcd-binaries machines target/kubernetes $(CPYTHON) ## Test on real clusters of kubeadm
-	tools/machine_images.sh node
-	$(BIN)/python tools/portable.py trial $(CPYTHON)
+test-kubeadm: $(TOOLS) $(MODULE) etcd-binaries nodes target/kubernetes trial-bundle ## Test on real clusters of kubeadm
 	$(PYTEST) --timeout=1800 $(ARGS) tests/kubeadm/check_*.py
 
 # One process, because the tests share one machine with Docker, and then one cluster.
-test-containers: $(TOOLS) $(MODULE) etcd-binaries machines target/docker target/kubernetes $(CPYTHON) ## Test etcd under Docker Compose and in StatefulSets
-	tools/machine_images.sh node
-	$(BIN)/python tools/portable.py trial $(CPYTHON)
+test-containers: $(TOOLS) $(MODULE) etcd-binaries nodes target/docker target/kubernetes trial-bundle ## Test etcd under Docker Compose and in StatefulSets
 	$(PYTEST) --timeout=1800 $(ARGS) tests/containers/check_*.py
 
 campaign: $(TOOLS) $(MODULE) etcd-binaries machines ## Run ROUNDS recoveries and ROUNDS repairs, with random faults
@@ -270,59 +263,29 @@ stored-cluster: $(TOOLS) $(MODULE) etcd-binaries target/kubernetes ## Write the 
 
 ##@ Benchmarks
 
-BENCH := PYTHONPATH=tests $(BIN)/python
+# Each benchmark is a program in benches/, and some need more than etcd.
+NAME := bench
+BENCHMARKS := bench change_log compose control_plane event_loop find_change kubernetes_objects memory object_store \
+	old_python reading recovery revert salvage upkeep
+NEEDS_change_log := target/stores
+NEEDS_compose := nodes target/docker trial-bundle
+NEEDS_control_plane := nodes target/kubernetes
+NEEDS_kubernetes_objects := target/kubernetes
+NEEDS_memory := large-database
+NEEDS_object_store := target/stores
+NEEDS_old_python := trial-bundle target/python36
+NEEDS_recovery := machines
+NEEDS_revert := target/kubernetes
 
-bench: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Compare backups and restores with those of etcdctl, etcdutl and cp. Needs zstd
-	$(BENCH) benches/bench.py $(ARGS)
+ifeq ($(filter $(NAME),$(BENCHMARKS)),)
+$(error there is no benchmark '$(NAME)'; set NAME to one of: $(BENCHMARKS))
+endif
 
-bench-small: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Do the same with a tenth of the data
-	$(BENCH) benches/bench.py --keys 50000 --rounds 2 $(ARGS)
+bench: $(TOOLS) $(RELEASE_MODULE) etcd-binaries $(NEEDS_$(NAME)) ## Compare with etcd's tools, or run the benchmark NAME
+	PYTHONPATH=tests $(BIN)/python benches/$(NAME).py $(ARGS)
 
-bench-large: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Measure memory and time with 8 GiB
+large-database:
 	cargo build --release --quiet --no-default-features --example large_database
-	$(BENCH) benches/memory.py $(ARGS)
-
-bench-reading: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Measure how fast Python reads the keys of a backup
-	$(BENCH) benches/reading.py $(ARGS)
-
-bench-client: $(TOOLS) $(RELEASE_MODULE) etcd-binaries $(CPYTHON) target/python36 ## Compare the module for Python 3.6 with the package
-	$(BIN)/python tools/portable.py trial $(CPYTHON)
-	$(BENCH) benches/old_python.py $(ARGS)
-
-bench-kubernetes: $(TOOLS) $(RELEASE_MODULE) etcd-binaries target/kubernetes ## Measure `objects` and `revert` with many Kubernetes objects
-	$(BENCH) benches/kubernetes_objects.py $(filter-out --repositories=%,$(ARGS))
-	$(BENCH) benches/revert.py $(ARGS)
-
-bench-loop: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Measure delays of the event loop during each coroutine
-	$(BENCH) benches/event_loop.py $(ARGS)
-
-bench-stores: $(TOOLS) $(RELEASE_MODULE) etcd-binaries target/stores ## Compare S3 with the local disk, and measure encryption
-	$(BENCH) benches/object_store.py $(ARGS)
-
-bench-changes: $(TOOLS) $(RELEASE_MODULE) etcd-binaries target/stores ## Measure `record`, `prune`, and restores of recorded changes
-	$(BENCH) benches/change_log.py $(ARGS)
-
-bench-log: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Measure `log` with a million recorded revisions
-	$(BENCH) benches/find_change.py $(ARGS)
-
-bench-salvage: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Compare `--salvage` by a scan with a normal restore
-	$(BENCH) benches/salvage.py $(ARGS)
-
-bench-upkeep: $(TOOLS) $(RELEASE_MODULE) etcd-binaries ## Compare `export` with a restore, and `defrag` with that of etcdctl
-	$(BENCH) benches/upkeep.py $(ARGS)
-
-bench-recovery: $(TOOLS) $(RELEASE_MODULE) etcd-binaries machines target/kubernetes ## Measure the downtime during `recover`. Needs root
-	$(BENCH) benches/recovery.py $(ARGS)
-	tools/machine_images.sh node
-	$(BENCH) benches/control_plane.py $(ARGS)
-
-bench-containers: $(TOOLS) $(RELEASE_MODULE) etcd-binaries machines target/docker $(CPYTHON) ## Measure the same under Docker Compose. Needs root
-	tools/machine_images.sh node
-	$(BIN)/python tools/portable.py trial $(CPYTHON)
-	$(BENCH) benches/compose.py $(ARGS)
-
-bench-libraries: $(TOOLS) ## Compare codecs and checksums on the database in FILE
-	cargo run --release --quiet --target-dir target --manifest-path benches/libraries/Cargo.toml -- $(FILE)
 
 ##@ Set-up, which the other goals do by themselves
 
@@ -373,6 +336,13 @@ etcd-binaries: $(BUILDER) ## Download the etcd releases for the tests to ~/.cach
 
 machines: ## Build the Debian systems of the test machines in ~/.cache/dcos-etcd. Needs root
 	tools/machine_images.sh
+
+nodes: machines
+	tools/machine_images.sh node
+
+# A bundle in target/bundle, with the module that is installed in .venv.
+trial-bundle: $(BUILDER) $(CPYTHON)
+	$(BIN)/python tools/portable.py trial $(CPYTHON)
 
 older-release: $(OLDER_AGENT)
 

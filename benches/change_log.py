@@ -1,6 +1,6 @@
 """Measures how much `dcos-etcdctl record` costs, and how fast recorded changes are restored.
 
-Run by `make bench-changes`; prints a Markdown table. The changes are those of a real etcd server.
+Run by `make bench NAME=change_log`; prints a Markdown table. The changes are those of a real etcd server.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Measures the downtime of three members under Docker Compose: `make bench-containers`.
+"""Measures the downtime of three members under Docker Compose: `make bench NAME=compose`.
 
 Each round recovers the containers, and restarts them in two ways. The downtime is the longest pause between two
 successful writes of a client that tries all members.

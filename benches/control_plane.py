@@ -1,4 +1,4 @@
-"""Measures how long `recover` leaves a cluster of kubeadm without an API server: `make bench-recovery`.
+"""Measures how long `recover` leaves a cluster of kubeadm without an API server: `make bench NAME=control_plane`.
 
 Three real control-plane nodes are recovered, and restarted by hand, first with a new cluster and then with more data.
 In between, they are recovered once after etcd has crashed again and again.

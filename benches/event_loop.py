@@ -1,4 +1,4 @@
-"""Measures how much the coroutines of `dcos_etcd.aio` delay other tasks on the event loop: `make bench-loop`.
+"""Measures how much the coroutines of `dcos_etcd.aio` delay other tasks: `make bench NAME=event_loop`.
 
 A periodic timer (heartbeat) runs on the same event loop as each coroutine. For comparison, another heartbeat runs in an
 idle process at the same time. Prints a Markdown table.

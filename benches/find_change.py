@@ -1,4 +1,4 @@
-"""Measures `dcos-etcdctl log` on a million recorded revisions of a real etcd: `make bench-log`."""
+"""Measures `dcos-etcdctl log` on a million recorded revisions of a real etcd: `make bench NAME=find_change`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Measures `dcos-etcdctl objects` on backups of two sizes: `make bench-kubernetes`.
+"""Measures `dcos-etcdctl objects` on backups of two sizes: `make bench NAME=kubernetes_objects`.
 
 The objects are copies of those in the stored test cluster, with other names. Seven of ten are pods. They are written in
 a random order, so the objects of a namespace are spread over the whole file, as in an old cluster.

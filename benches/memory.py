@@ -1,4 +1,4 @@
-"""Measures how the memory of backups and restores grows with the database: `make bench-large`.
+"""Measures how the memory of backups and restores grows with the database: `make bench NAME=memory`.
 
 The program `large_database` writes the large database, because a server would need an hour. So this database is not
 aged.

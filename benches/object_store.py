@@ -1,6 +1,6 @@
 """Compares backups in an object store with backups on the local disk, and measures encryption and large repositories.
 
-Run by `make bench-stores`; prints Markdown tables. The object store is MinIO on the same machine.
+Run by `make bench NAME=object_store`; prints Markdown tables. The object store is MinIO on the same machine.
 """
 
 from __future__ import annotations

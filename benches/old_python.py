@@ -1,4 +1,4 @@
-"""Compares the module for Python 3.6 with the package, in the same bundle: `make bench-client`."""
+"""Compares the module for Python 3.6 with the package, in the same bundle: `make bench NAME=old_python`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Measures how fast Python reads the keys of a database file and of a backup: `make bench-reading`."""
+"""Measures how fast Python reads the keys of a database file and of a backup: `make bench NAME=reading`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Measures how long `recover` leaves clients without service: `make bench-recovery`.
+"""Measures how long `recover` leaves clients without service: `make bench NAME=recovery`.
 
 Three simulated DC/OS masters run real etcd, and a client writes to all of them. Each round restarts the members,
 recovers them, and restores them with the steps of DC/OS. Progress goes to stderr, and Markdown tables go to stdout.

@@ -1,4 +1,4 @@
-"""Measures the plan of `revert` for 10,000 deleted objects among a million revisions: `make bench-kubernetes`.
+"""Measures the plan of `revert` for 10,000 deleted objects among a million revisions: `make bench NAME=revert`.
 
 The objects are copies of those in the stored test cluster. They are deleted in the middle of the recording, and their
 namespaces stay. Of the other revisions, half renew the leases of nodes, a tenth write Events, and the rest create,

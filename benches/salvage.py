@@ -1,4 +1,4 @@
-"""Compares a salvage by a scan of all pages with a normal restore: `make bench-salvage`."""
+"""Compares a salvage by a scan of all pages with a normal restore: `make bench NAME=salvage`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Counts the bytes that `record` writes and the requests that `prune` sends, for `make bench-changes`."""
+"""Counts the bytes that `record` writes and the requests that `prune` sends, for `make bench NAME=change_log`."""
 
 from __future__ import annotations
 

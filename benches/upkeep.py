@@ -1,4 +1,4 @@
-"""Compares `export` with a restore, and `defrag` with that of etcdctl: `make bench-upkeep`."""
+"""Compares `export` with a restore, and `defrag` with that of etcdctl: `make bench NAME=upkeep`."""
 
 from __future__ import annotations
 

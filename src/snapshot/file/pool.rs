@@ -18,7 +18,7 @@ use crate::base::threads::spawn_named;
 
 /// Compression level of miniz_oxide for gzip.
 ///
-/// Level 1 is more than twice as fast as level 3, and the archives are only 3 % larger (`make bench-libraries`).
+/// Level 1 is more than twice as fast as level 3, and the archives are only 3 % larger.
 const GZIP_LEVEL: i32 = 1;
 
 /// Window bits parameter of miniz_oxide. The negative number selects raw deflate data, without a zlib header.
