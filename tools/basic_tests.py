@@ -25,6 +25,9 @@ These goals test more, and `make help` lists all:
 TOTALS = re.compile(r"^(?:test result: |=* ?(?=\d+ \w+.* in \d+\.\d+s)).*", re.MULTILINE)
 """The last line of a test binary of Cargo, or of pytest."""
 
+RUST_SKIP = re.compile(r"^skipped (\S+): ", re.MULTILINE)
+"""A line of `src/base/skip.rs`. Cargo counts such a test as passed."""
+
 
 class Result(NamedTuple):
     """The exit status of a test runner, and the numbers that it has printed."""
@@ -46,8 +49,10 @@ def run(*command: str) -> Result:
             output += chunk
             sys.stdout.buffer.write(chunk)
             sys.stdout.flush()
-    counts: Counter[str] = Counter()
-    for line in TOTALS.findall(output.decode(errors="replace")):
+    text = output.decode(errors="replace")
+    skipped = len(set(RUST_SKIP.findall(text)))
+    counts = Counter(passed=-skipped, skipped=skipped)
+    for line in TOTALS.findall(text):
         for number, outcome in re.findall(r"(\d+) (passed|failed|skipped|error)", line):
             counts["failed" if outcome == "error" else outcome] += int(number)
     return Result(process.returncode, counts)

@@ -11,6 +11,8 @@ pub mod option;
 pub mod pem;
 pub mod progress;
 pub(crate) mod size;
+#[cfg(test)]
+pub(crate) mod skip;
 pub mod text;
 pub(crate) mod threads;
 pub(crate) mod timing;

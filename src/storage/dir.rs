@@ -306,7 +306,7 @@ mod tests {
     #[test]
     fn root_follows_no_link_of_another_user() {
         if !rustix::process::geteuid().is_root() {
-            return;
+            return crate::base::skip::skip("this needs root");
         }
         let parent = tempfile::tempdir().unwrap();
         let [target, link] = ["target", "link"].map(|name| parent.path().join(name));

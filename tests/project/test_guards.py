@@ -40,6 +40,14 @@ def test_each_kind_of_skip_fails(run_pytest, tmp_path):
     assert "1 failed, 1 passed, 1 deselected, 2 errors" in done.stdout
 
 
+def test_a_skipped_rust_test_does_not_count_as_passed():
+    output = "skipped a::b: no gzip\nskipped a::b: no zstd\ntest result: ok. 3 passed; 0 failed"
+
+    result = runpy.run_path(ROOT / "tools/basic_tests.py")["run"]("echo", output)
+
+    assert str(result) == "2 passed, 0 failed, 1 skipped"
+
+
 MINIMUM = "minimum-passed 1\n"
 EXCUSE = "wording test_a.py::test_fails\n    assert False\n"
 

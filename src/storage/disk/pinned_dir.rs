@@ -368,7 +368,7 @@ mod tests {
     #[test]
     fn root_follows_only_links_of_root() {
         if !geteuid().is_root() {
-            return;
+            return crate::base::skip::skip("this needs root");
         }
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("file"), b"").unwrap();

@@ -112,7 +112,6 @@ pub(crate) mod tests {
     /// The script runs in this directory, in a new mount namespace. The test program is started again there, and runs
     /// only the test `test_name`. The test calls this function again, which then calls `check_directory`. The test is
     /// skipped if the user has no permission to mount file systems.
-    #[expect(clippy::print_stderr, reason = "a skipped test says so")]
     pub(crate) fn rerun_test_with_mounted_dir(test_name: &str, mount_script: &str, check_directory: fn(&Path)) {
         if let Some(mount_point) = std::env::var_os(MOUNT_POINT_VARIABLE) {
             return check_directory(Path::new(&mount_point));
@@ -133,7 +132,7 @@ pub(crate) mod tests {
             Ok(output) if output.status.code() == Some(101) => {
                 panic!("{}", String::from_utf8_lossy(&output.stdout));
             }
-            _ => eprintln!("{test_name} is skipped: no permission to mount a file system in a user namespace"),
+            _ => crate::base::skip::skip("no permission to mount a file system in a user namespace"),
         }
     }
 

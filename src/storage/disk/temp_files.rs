@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn root_creates_no_unnamed_file_through_a_link_of_another_user() {
         if !rustix::process::geteuid().is_root() {
-            return;
+            return crate::base::skip::skip("this needs root");
         }
         let dir = tempfile::tempdir().unwrap();
         let link = dir.path().join("link");

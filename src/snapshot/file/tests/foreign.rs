@@ -8,26 +8,26 @@ use std::process::{Command, Stdio};
 use super::super::SnapshotFileFormat;
 use super::super::layout::BLOCK_LEN;
 use super::*;
+use crate::base::skip::skip;
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
 /// Runs a tool. Returns false if it is not installed.
-#[expect(clippy::print_stderr, reason = "a skipped test says so")]
 fn run_tool<S: AsRef<OsStr>>(directory: &Path, program: &str, arguments: &[S]) -> bool {
-    let output = Command::new(program).args(arguments).current_dir(directory).stdin(Stdio::null()).output();
-    let Ok(output) = output else {
-        eprintln!("skipped: no {program}");
+    if !is_installed(program) {
         return false;
-    };
+    }
+    let output = Command::new(program).args(arguments).current_dir(directory).stdin(Stdio::null()).output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{program}: {errors}");
     assert_eq!("", errors, "{program} has complaints");
     true
 }
 
-/// Returns whether a tool is installed that another tool needs.
+/// Returns whether a tool is installed. If it is not, the test counts as skipped.
 fn is_installed(program: &str) -> bool {
-    Command::new(program).arg("--version").output().is_ok()
+    let output = Command::new(program).arg("--version").output();
+    output.inspect_err(|_| skip(&format!("the program {program} is not installed"))).is_ok()
 }
 
 struct ToolFixture {

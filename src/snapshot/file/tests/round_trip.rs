@@ -144,7 +144,7 @@ fn dropping_an_unfinished_writer_does_not_block() {
 #[test]
 fn root_follows_no_link_of_another_user_to_a_snapshot() {
     if !rustix::process::geteuid().is_root() {
-        return;
+        return crate::base::skip::skip("this needs root");
     }
     let dir = tempfile::tempdir().unwrap();
     let [file, link] = ["file", "link"].map(|name| dir.path().join(name));

@@ -458,7 +458,7 @@ proptest! {
 #[test]
 fn root_lists_no_directory_through_a_link_of_another_user() {
     if !rustix::process::geteuid().is_root() {
-        return;
+        return crate::base::skip::skip("this needs root");
     }
     let dir = tempfile::tempdir().unwrap();
     let link = dir.path().join("wal");
