@@ -124,7 +124,9 @@ build-release: $(RELEASE_MODULE) ## Install an optimized build in .venv, as each
 
 SUITE = $(PYTEST) --numprocesses=$(WORKERS) --suite=$(@:test-%=%) $(ARGS)
 
-test-versions: $(TOOLS) $(MODULE) etcd-binaries ## Test with etcd 3.4 to 3.7. Needs Debian's apt and Go
+test-versions: $(TOOLS) $(MODULE) etcd-binaries ## Test with etcd 3.4 to 3.7
+	@$(BIN)/python tools/etcd_binaries.py --list --require-all > /dev/null || \
+		{ echo "these tests need each release of etcd: install those that are MISSING above" >&2; exit 1; }
 	cargo test --test=client -- --quiet --test-threads=$(WORKERS) live::
 	$(SUITE)
 

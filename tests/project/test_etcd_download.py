@@ -2,8 +2,8 @@
 
 import hashlib
 import platform
-import runpy
 import shutil
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -13,30 +13,49 @@ from support.paths import ROOT
 
 pytestmark = pytest.mark.skipif(not shutil.which("curl"), reason="the program curl is not installed")
 
-TOOL = runpy.run_path(str(ROOT / "tools/etcd_binaries.py"))
+
+@pytest.fixture
+def tool(tmp_path, monkeypatch):
+    """The installer on a machine without Debian's archive and without Go, such as a plain Ubuntu."""
+    monkeypatch.syspath_prepend(ROOT / "tools")
+    module = import_module("etcd_binaries")
+
+    def lack(_directory):
+        raise module.UnavailableError
+
+    for fetcher in ("debian_fetcher", "go_fetcher"):
+        monkeypatch.setattr(module, fetcher, lambda _: lack)
+    monkeypatch.setattr(module, "OFFICIAL_DOWNLOADS", tmp_path.as_uri())
+    monkeypatch.setenv("DCOS_ETCD_BINARIES", str(tmp_path / "cache"))
+    monkeypatch.setattr("sys.argv", ["etcd_binaries.py", "--require-all"])
+    return module
 
 
 @pytest.fixture
-def published(tmp_path):
-    tag = f"v{TOOL['read_pinned_version']('3.6')}"
-    name = f"etcd-{tag}-linux-{'arm64' if platform.machine() == 'aarch64' else 'amd64'}"
-    archive = Path(shutil.make_archive(tmp_path / tag / name, "gztar", create_fake_releases(tmp_path / "files", name)))
-    digest = hashlib.sha256(archive.read_bytes()).hexdigest()
-    archive.with_name("SHA256SUMS").write_text(f"{'0' * 64}  etcd-{tag}-darwin-arm64.zip\n{digest}  {archive.name}\n")
-    return archive
+def published(tool, tmp_path):
+    """The archives by their versions."""
+    archives = {}
+    for version in ("3.4.23", "3.5.30", *map(tool.read_pinned_version, ("3.6", "3.7"))):
+        name = f"etcd-v{version}-linux-{'arm64' if platform.machine() == 'aarch64' else 'amd64'}"
+        files = create_fake_releases(tmp_path / version, name)
+        (files / name / "etcd").write_text(f"#!/bin/sh\necho etcd Version: {version}\n")
+        archives[version] = archive = Path(shutil.make_archive(tmp_path / f"v{version}" / name, "gztar", files))
+        digest = hashlib.sha256(archive.read_bytes()).hexdigest()
+        archive.with_name("SHA256SUMS").write_text(f"{'0' * 64}  etcd-darwin-arm64.zip\n{digest}  {archive.name}\n")
+    return archives
 
 
-@pytest.mark.usefixtures("published")
-def test_unpacks_the_binaries(tmp_path):
-    TOOL["fetch_official"](tmp_path, tmp_path.as_uri())
+def test_unpacks_the_binaries(tool, published, tmp_path):
+    assert tool.main() == 0
 
-    assert sorted(path.name for path in tmp_path.glob("etcd*")) == ["etcd", "etcdctl"]
+    installed = sorted(path.parts[-2:] for path in tmp_path.glob("cache/*/*"))
+    assert installed == [(version, name) for version in published for name in ("etcd", "etcdctl")]
 
 
-def test_refuses_an_archive_with_another_hash(published, tmp_path):
-    published.write_bytes(published.read_bytes() + bytes(512))
+def test_refuses_an_archive_with_another_hash(tool, published, tmp_path, capsys):
+    published["3.4.23"].write_bytes(published["3.4.23"].read_bytes() + bytes(512))
 
-    with pytest.raises(TOOL["UnavailableError"], match="sha256sum exited with 1"):
-        TOOL["fetch_official"](tmp_path, tmp_path.as_uri())
+    assert tool.main() == 1
 
-    assert not (tmp_path / "etcd").exists()
+    assert "sha256sum exited with 1" in capsys.readouterr().out
+    assert not (tmp_path / "cache/3.4.23").exists()
