@@ -17,6 +17,8 @@ MASKS = {
     r"\b\d+(\.\d+)? ?([kKMG]i?B|B|bytes?)\b": "SIZE",
     r"\b[0-9a-f]{5,}\b": "ID",
     r"\b\d+(\.\d+)? ?(ms|s|(second|minute|hour|day|week|month|year)s?)\b|\b(\d+[smhdy])+\b": "DURATION",
+    # The age in a table, in the first second.
+    r"(?<=  )now(?=  )": "DURATION",
     r"\b3\.[4-7]\.\d+\b": "VERSION",
     r"\d+(\.\d+)? ?%": "SHARE",
     r"\b(leader|follower)\b": "ROLE",
