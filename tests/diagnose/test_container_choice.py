@@ -1,9 +1,6 @@
 """What the commands conclude from the containers that are listed. A stand-in for `docker` runs the agents here."""
 
-import json
-import os
 import shutil
-import sys
 
 import pytest
 
@@ -11,51 +8,13 @@ import dcos_etcd
 from dcos_etcd.exceptions import RecoveryError
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
-
-DOCKER = """\
-#!/bin/sh
-status=0
-case "$1" in
-run) exec {python} -m dcos_etcd agent ;;
-inspect)
-    while [ "$1" != -- ]; do shift; done
-    shift
-    for name; do
-        cat "{directory}/$name.json" 2>/dev/null || {{ echo "Error: No such container: $name" >&2; status=1; }}
-    done ;;
-esac
-exit $status
-"""
+from support.local_docker import local_docker
 
 
 @pytest.fixture
-def register(tmp_path, monkeypatch):
-    """A function that presents the members of a cluster as containers on the host's network."""
-    program = tmp_path / "docker"
-    program.write_text(DOCKER.format(python=sys.executable, directory=tmp_path))
-    program.chmod(0o755)
-    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-
-    def register(cluster, *names):
-        initial = ",".join(f"{member.name}={member.peer_url}" for member in cluster.members)
-        for name, member in zip(names, cluster.members, strict=False):
-            flags = {"name": member.name, "data-dir": member.data_dir, "initial-cluster": initial}
-            flags |= dict.fromkeys(("listen-client-urls", "advertise-client-urls"), member.client_url)
-            flags |= dict.fromkeys(("listen-peer-urls", "initial-advertise-peer-urls"), member.peer_url)
-            container = {
-                "Id": name,
-                "Path": "etcd",
-                "Args": [f"--{flag}={value}" for flag, value in flags.items()],
-                "Config": {"Image": "etcd", "Hostname": name},
-                "HostConfig": {"NetworkMode": "host"},
-                "NetworkSettings": {},
-                "Mounts": [{"Source": "/volume", "Destination": str(member.data_dir), "Type": "bind"}],
-                "State": {"Running": member.running, "Status": "running", "ExitCode": 0, "StartedAt": ""},
-                "RestartCount": 0,
-            }
-            (tmp_path / f"{name}.json").write_text(json.dumps([container]))
-
-    return register
+def register(tmp_path):
+    with local_docker(tmp_path) as docker:
+        yield docker.register
 
 
 def put(cluster, key, value=b""):
