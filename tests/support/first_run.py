@@ -1,0 +1,80 @@
+"""Each command as it is first typed, and what it prints beside a plain etcd."""
+
+import dcos_etcd
+from dcos_etcd.cli._parsing.parser import build_command_parser
+from dcos_etcd.testing import Cluster
+from support.etcd.flags import QUICK_START
+from support.kubernetes.values import config_map
+
+VALUES = {
+    "PATH": "etcd.tar.zst",
+    "A": "etcd.tar.zst",
+    "B": "etcd.tar.zst",
+    "REPO": "backups",
+    "NEW_FILE": "new.db",
+    "FILE": "new",
+    "NAME": "default",
+    "KEY": "/app/name",
+    "P": "/app/",
+    "TEXT": "upgrade",
+    "SHELL": "bash",
+}
+"""The value of each required argument, by its name in the help."""
+
+WRITERS = ("backup", "record")
+"""These commands start in an empty directory. The others find their backups there."""
+
+SERVICES = ("record", "serve")
+"""These commands run until they get a signal."""
+
+OUTCOMES = {
+    "backup": (0, "endpoint:      http://127.0.0.1:2379"),
+    "record": (0, "backup: backups/snapshots/"),
+    "list": (0, "-r3-"),
+    "prune": (2, "pass at least one of --keep-last"),
+    "pin": (2, "for the names, run: dcos-etcdctl list backups/"),
+    "unpin": (2, "for the names, run: dcos-etcdctl list backups/"),
+    "diagnostic": (0, "| default  | leader |"),
+    "check": (0, "healthy, but the age of the backups was not checked"),
+    "status": (0, "|        3 |          2 |"),
+    "verify": (0, "verdict:       valid"),
+    "drill": (0, "verdict:  can be restored"),
+    "recover": (2, "give one of PATH"),
+    "replace-member": (2, "name them with --hosts"),
+    "restore": (0, "restored default to default.etcd"),
+    "export": (0, "new.db (db)"),
+    "defrag": (0, "to carry out this plan, add --yes"),
+    "log": (0, "/app/name created"),
+    "revert": (2, "choose the changes with --revisions or --since"),
+    "diff": (0, "verdict:     equal"),
+    "put-back": (2, "use --yes to write"),
+    "keys": (0, "/app/name"),
+    "get": (0, "shop"),
+    "stats": (0, "/registry/"),
+    "objects": (0, "ConfigMap"),
+    "serve": (0, "Ctrl-C stops the server"),
+    "completion": (0, "complete "),
+    "agent": (0, ""),
+    # The second attempts, with the argument that the first one has asked for.
+    "prune --keep-last=1": (0, "kept:      1"),
+    "recover etcd.tar.zst": (1, "no etcd was found on this machine"),
+    "defrag --yes": (0, "defragmented"),
+    "revert --revisions=2": (2, "http://127.0.0.1:2379 is not the cluster that the backup was taken from"),
+    "put-back --yes": (0, "created:         1"),
+}
+"""The exit status, and a part of the output."""
+
+
+def write_backups(directory):
+    with Cluster.restored({"/app/name": "shop", **config_map("settings")}, extra_args=QUICK_START) as cluster:
+        for path in ("etcd.tar.zst", "backups/"):
+            dcos_etcd.backup(f"{directory}/{path}", **cluster.access)
+    return directory
+
+
+def list_required(command):
+    words = []
+    for action in build_command_parser(command)._actions:
+        if action.required and action.nargs != "*":
+            words += [*action.option_strings[:1], VALUES[action.metavar]]
+    return words
