@@ -89,7 +89,12 @@ def test_a_damaged_snap_file_is_no_defect_if_etcd_starts_without_it(etcd_cluster
     cluster = etcd_cluster(1, extra_args=[*QUICK_START, "--snapshot-count=5"])
     cluster.start()
     [member] = cluster.members
-    revision = [connect(cluster).put(b"key", b"%d" % number) for number in range(20)][-1]
+    for number in range(20):
+        connect(cluster).put(b"key", b"%d" % number)
+    # etcd ignores a snapshot of the last entry until the WAL marks that entry as committed.
+    cluster.extra_args.append("--snapshot-count=1000")
+    cluster.restart()
+    revision = connect(cluster).put(b"key", b"last")
     cluster.stop()
     max(member.data_dir.glob("member/snap/*.snap")).write_bytes(b"")
 
