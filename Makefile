@@ -294,6 +294,7 @@ large-database:
 setup: $(TOOLS) ## Install the development tools in .venv
 
 $(BUILDER): pyproject.toml $(CONSTRAINTS)
+	@$(PYTHON) tools/build_backend.py
 	@$(PYTHON) -c 'import sys; sys.version_info >= (3, 10) or sys.exit("$(PYTHON) is older than 3.10: choose another one with make PYTHON=...")'
 	@command -v cargo > /dev/null || { echo "Rust is missing: install it from https://rustup.rs" >&2; exit 1; }
 	@command -v $(CC) > /dev/null || { echo "a C compiler is missing: install gcc or clang" >&2; exit 1; }

@@ -3,6 +3,8 @@
 pip uses this module as the build backend. For other builds, it wraps a command:
 
     python tools/build_backend.py maturin build --release
+
+Without a command, it only checks the operating system.
 """
 
 from __future__ import annotations
@@ -21,6 +23,13 @@ if TYPE_CHECKING:
 
 ROOT = Path(__file__).resolve().parent.parent
 PACKAGE = ROOT / "python" / "dcos_etcd"
+
+# The compiler would fail only after minutes, at a system call that this system lacks.
+if sys.platform != "linux":
+    sys.exit(
+        "dcos-etcd builds and runs only on Linux. On macOS or Windows, use its container image: run "
+        "'docker build .' in this directory, as described under 'Container image' in docs/install.md"
+    )
 
 # maturin warns if pyproject.toml names another backend.
 os.environ["MATURIN_NO_MISSING_BUILD_BACKEND_WARNING"] = "1"
@@ -49,6 +58,6 @@ def __getattr__(name: str) -> object:
     return stamped()(hook) if name in ("build_wheel", "build_sdist") else hook
 
 
-if __name__ == "__main__":
+if __name__ == "__main__" and sys.argv[1:]:
     with stamped():
         sys.exit(subprocess.run(sys.argv[1:], check=False).returncode)
