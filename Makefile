@@ -75,14 +75,21 @@ clean: ## Delete all build files, but not the downloaded etcd
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 	find python -name '*.so' -delete
 
+# The goals of `make help`, which must fit one screen.
+MAIN_GOALS := demo|test|check|build|clean|py-test|rust-test|dist|bundle|image|bench
+LIST_GOALS = awk -F ':.*\#\# ' '/^\#\#@ / { title = gap substr($$0, 5) "\n" } \
+	/^($(1)):.*\#\# / { printf "%s  make %-$(2)s %s\n", title, $$1, $$2; title = ""; gap = "\n" }' $(MAKEFILE_LIST)
+
 help:
-	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
-		/^[a-z-]+:.*## / { printf "  make %-21s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
-	@printf '\nCONTRIBUTING.md says what each goal needs, such as micromamba.\n'
+	@$(call LIST_GOALS,$(MAIN_GOALS),10)
+	@printf '\nmake help-all lists all goals. CONTRIBUTING.md says which tests a change needs.\n'
+
+help-all:
+	@$(call LIST_GOALS,[a-z-]+,21)
 
 ##@ While you work
 
-py-test: $(TOOLS) $(MODULE) any-etcd target/old-pytest ## Run the Python tests that ARGS chooses, such as ARGS='tests/log -x'
+py-test: $(TOOLS) $(MODULE) any-etcd target/old-pytest ## Run some Python tests, as with ARGS='tests/log -x'
 	$(PYTEST) --numprocesses=$(WORKERS) $(ARGS)
 
 rust-test: any-etcd ## Run all Rust tests, or those whose names contain ARGS

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from dcos_etcd.testing import EtcdBinaries
 
 FURTHER_GOALS = """\
-These goals test more, and `make help` lists all:
+These goals test more, and `make help-all` lists all:
   make check              formatting, lints, types and the documentation
   make test-versions      etcd 3.4 to 3.7
   make test-long          long sweeps of corrupt files and faults
