@@ -164,6 +164,9 @@ fuzz: $(TOOLS) $(MODULE) ## Run each fuzz target for SECONDS. ARGS are names of 
 
 ##@ Tests that need root
 
+test-ci: $(TOOLS) $(MODULE) etcd-binaries machines ## Run the part of the further tests that CI runs
+	$(SUITE) --not-suite=basic
+
 test-root: $(TOOLS) $(MODULE) etcd-binaries ## Test full disks, file owners, and restores on DC/OS
 	$(SUITE)
 
@@ -194,8 +197,9 @@ campaign: $(TOOLS) $(MODULE) etcd-binaries machines ## Run ROUNDS recoveries and
 	DCOS_ETCD_TEST_ROUNDS=$(ROUNDS) $(PYTEST) --numprocesses=$(WORKERS) -rP $(ARGS) tests/recover/test_campaign.py
 
 test-all: ## Run .ci/run, which installs Debian packages, and all other tests. Takes hours
-	RELEASE_TESTS=all .ci/run
-	@NO_SKIPS=1 tools/timed_make.sh test-machines test-patroni test-kubeadm test-containers campaign test-wheels test-portable
+	RELEASE_TESTS=all .ci/run check-supply test-versions test-long test-integrations test-stores test-kubernetes \
+		test-root test-machines test-client test-releases test-patroni test-image test-kubeadm test-containers \
+		campaign test-wheels test-bundle
 
 ##@ Packages
 

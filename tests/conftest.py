@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--suite", choices=suites.SUITES, help="run only the tests of this suite; see tests/suites")
+    parser.addoption("--suite", choices=[*suites.SUITES, "ci"], help="run only this suite; see tests/suites")
     parser.addoption("--not-suite", choices=suites.SUITES, help="leave out the tests that this suite has too")
 
 

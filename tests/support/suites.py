@@ -24,17 +24,25 @@ SUITES = {
 VERSION = re.compile(r"3\.[4-7](\.\d+)?")
 
 
+def read_list(name: str) -> list[str]:
+    lines = (TESTS / "suites" / f"{name}.txt").read_text().splitlines()
+    return [line for line in lines if line and not line.startswith("#")]
+
+
 def read_entries() -> dict[str, str]:
     """Returns the suite of each entry of the lists."""
     entries = {}
     for suite in SUITES:
-        for line in (TESTS / "suites" / f"{suite}.txt").read_text().splitlines():
-            if line and not line.startswith("#") and entries.setdefault(line, suite) != suite:
+        for line in read_list(suite):
+            if entries.setdefault(line, suite) != suite:
                 raise pytest.UsageError(f"{line} is in the suites {entries[line]} and {suite}")
     return entries
 
 
 ENTRIES = read_entries()
+
+CI_ENTRIES = set(read_list("ci"))
+"""The suite `ci` chooses among the tests of all other suites."""
 
 
 def list_scopes(node: str) -> list[str]:
@@ -58,6 +66,8 @@ def list_releases(item: pytest.Item) -> list[str]:
 
 
 def has_test(suite: str, item: pytest.Item) -> bool:
+    if suite == "ci":
+        return not CI_ENTRIES.isdisjoint(list_scopes(item.nodeid))
     listed = find_list(item.nodeid)
     if listed == "basic" and suite == "versions":
         return bool(list_releases(item))
@@ -69,6 +79,8 @@ def has_test(suite: str, item: pytest.Item) -> bool:
 
 def needs_file(suite: str, path: str) -> bool:
     """Returns whether a file can have tests of a suite. The others may import packages that are missing."""
+    if suite == "ci":
+        return any(entry.partition("::")[0] in list_scopes(path) for entry in CI_ENTRIES)
     lists = {name for entry, name in ENTRIES.items() if entry.startswith(f"{path}::")}
     return not SUITES[suite].isdisjoint({find_list(path), *lists})
 
@@ -76,7 +88,7 @@ def needs_file(suite: str, path: str) -> bool:
 def check_entries(items: list[pytest.Item]) -> None:
     """Refuses an entry that names nothing, because a renamed test would silently move to the basic suite."""
     known = {scope for item in items for scope in list_scopes(item.nodeid)}
-    for entry, suite in ENTRIES.items():
+    for entry, suite in [*ENTRIES.items(), *((entry, "ci") for entry in CI_ENTRIES)]:
         path = entry.partition("::")[0]
         if not (TESTS / path).exists() or (path in known and entry not in known):
             raise pytest.UsageError(f"tests/suites/{suite}.txt names {entry}, which does not exist")
