@@ -34,6 +34,9 @@ LAUNCHER = ROOT / "tools" / "launcher.sh"
 CLIENT = ROOT / "client" / "dcos_etcd.py"
 """The module for older versions of Python."""
 
+DOCUMENTS = ("LICENSE", "*.md", "deploy/[!.]*.*", "docs/**/*.md", "docs/*.svg", "docs/notebooks/*.ipynb")
+"""The files that have the same path in the bundle. A hidden `.env` in `deploy/` would have a password."""
+
 LICENSES = "share/licenses"
 """The directory below the CPython that has the licenses of all libraries."""
 
@@ -85,14 +88,11 @@ def make_trial(cpython: Path) -> None:
 
 
 def fill_bundle(cpython: Path, bundle: Path, add_package: Callable[[Path], None]) -> None:
-    """Writes a CPython with the package, a launcher, and the client module."""
+    """Writes a CPython with the package, a launcher, the client module, the templates and the manual."""
     install_package(cpython, bundle / "python", add_package)
-    for source, path in (
-        (LAUNCHER, "bin/dcos-etcdctl"),
-        (CLIENT, "client/dcos_etcd.py"),
-        (ROOT / "LICENSE", "LICENSE"),
-    ):
-        (bundle / path).parent.mkdir(exist_ok=True)
+    documents = [(path, path.relative_to(ROOT)) for pattern in DOCUMENTS for path in ROOT.glob(pattern)]
+    for source, path in [(LAUNCHER, Path("bin/dcos-etcdctl")), (CLIENT, Path("client/dcos_etcd.py")), *documents]:
+        (bundle / path).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(source, bundle / path)
 
 

@@ -39,7 +39,7 @@ def test_the_job_backs_up_and_the_recorder_records(cluster, tmp_path):
     for node in cluster.planes:
         shutil.copy(tmp_path / "image.tar", node.host_path(f"/dcos-etcd-{version}-image-{platform.machine()}.tar"))
         paste(node, load)
-    shutil.copytree(ROOT / "deploy", first.host_path("/deploy"))
+    shutil.copytree(ROOT / "deploy", first.host_path("/opt/dcos-etcd/deploy"))
 
     paste(first, create)
     paste(first, record)
@@ -48,7 +48,7 @@ def test_the_job_backs_up_and_the_recorder_records(cluster, tmp_path):
     wait_until(lambda: list(home.host_path("/var/backups/etcd/changes").rglob("*.*")))
     first.run("kubectl create configmap recorded")
     wait_until(lambda: "default/recorded created" in call(home, "log", "/var/backups/etcd/").stdout)
-    first.run("kubectl delete --filename deploy/backup-etcd.yaml --filename deploy/record-etcd.yaml")
+    first.run("kubectl delete --filename backup-etcd.yaml --filename record-etcd.yaml")
 
 
 def is_recording(node):
