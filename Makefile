@@ -19,9 +19,19 @@ PACKAGE := pyproject.toml $(shell find python -name '*.py')
 SCRIPTS = $(shell grep -rlIE '^.!/.*[/ ](ba)?sh$$' --exclude='*.py' --exclude='*.rs' .ci deploy tests tools 2>/dev/null)
 OTHER_TARGETS := $(filter-out $(shell uname -m)-unknown-linux-gnu, \
 	x86_64-unknown-linux-gnu x86_64-unknown-linux-musl aarch64-unknown-linux-gnu aarch64-unknown-linux-musl)
-# Directory of the CPython in the bundle and in the image. It must work at any path, as those of python-build-standalone
-# and of conda-forge do.
+# Directory of the CPython in the bundle. It must work at any path, as those of python-build-standalone and of
+# conda-forge do.
 CPYTHON ?= target/cpython
+DOCKER ?= docker
+VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
+COMMIT = $(shell git describe --always --dirty --abbrev=10 --exclude='*' 2>/dev/null)
+IMAGE_NAME = localhost/dcos-etcd:$(VERSION)
+# The architecture of the image. macOS has another name for aarch64.
+IMAGE_ARCH = $(subst arm64,aarch64,$(shell uname -m))
+IMAGE_FILE = dist/dcos-etcd-$(VERSION)-image-$(IMAGE_ARCH).tar
+WHEEL_PROFILE := release
+# The tests build an image, unless they are given the archive of one.
+TEST_IMAGE := $(if $(DCOS_ETCD_TEST_IMAGE),,trial-image)
 # Adds the commit to the packages, for `--version`.
 MATURIN_BUILD := $(BIN)/python tools/build_backend.py $(BIN)/maturin build
 MICROMAMBA := micromamba create --yes --quiet --channel conda-forge
@@ -186,11 +196,11 @@ test-client: $(TOOLS) $(MODULE) etcd-binaries machines trial-bundle target/pytho
 test-patroni: $(TOOLS) $(MODULE) etcd-binaries machines target/patroni ## Run Patroni and PostgreSQL through revert, recover and replace-member
 	$(PYTEST) $(ARGS) tests/recover/check_patroni.py
 
-test-kubeadm: $(TOOLS) $(MODULE) etcd-binaries nodes target/kubernetes trial-bundle ## Test on real clusters of kubeadm
+test-kubeadm: $(TOOLS) $(MODULE) etcd-binaries nodes target/kubernetes $(TEST_IMAGE) ## Test on real clusters of kubeadm
 	$(PYTEST) --timeout=1800 $(ARGS) tests/kubeadm/check_*.py
 
 # One process, because the tests share one machine with Docker, and then one cluster.
-test-containers: $(TOOLS) $(MODULE) etcd-binaries nodes target/docker target/kubernetes trial-bundle ## Test etcd under Docker Compose and in StatefulSets
+test-containers: $(TOOLS) $(MODULE) etcd-binaries nodes target/docker target/kubernetes $(TEST_IMAGE) ## Test etcd under Docker Compose and in StatefulSets
 	$(PYTEST) --timeout=1800 $(ARGS) tests/containers/check_*.py
 
 campaign: $(TOOLS) $(MODULE) etcd-binaries machines ## Run ROUNDS recoveries and ROUNDS repairs, with random faults
@@ -206,7 +216,7 @@ test-all: ## Run .ci/run, which installs Debian packages, and all other tests. T
 # zig links against glibc 2.17, so that the wheel works on every distribution since CentOS 7.
 dist: $(BUILDER) LICENSE-crates.txt ## Build the wheel and the sdist in dist/, and check their files
 	$(PIP_INSTALL) --group dist
-	rm -rf dist
+	rm -f $(DIST) dist/dcos_etcd-* dist/dcos-etcd-*-linux-*
 	@# The files in the source package have an old time, so Cargo would reuse the project's code from the last build.
 	cargo clean --quiet --release --target host-tuple --package dcos-etcd --package bbolt
 	$(MATURIN_BUILD) --release --locked --zig --sdist --out dist
@@ -227,22 +237,32 @@ dist-all: dist ## Build the wheels for glibc and musl on x86_64 and arm64. Takes
 		$(MATURIN_BUILD) --release --locked --zig --out dist --target $$target || exit 1; done
 	$(BIN)/python tools/distributions.py check
 
-bundle: $(DIST) $(CPYTHON) ## Build an archive with its own Python in dist/, for machines without Python
+bundle: $(DIST) $(CPYTHON) ## Build an archive with its own Python in dist/, for servers
 	$(BIN)/python tools/portable.py bundle $(CPYTHON)
 
-image: $(DIST) $(CPYTHON) ## Build a container image in dist/. Needs buildah, and Debian or Ubuntu
-	$(BIN)/python tools/portable.py image $(CPYTHON)
+# This goal also runs on macOS, so it uses neither Python nor Rust.
+image: ## Build the container image in dist/. Needs only Docker
+	$(DOCKER) build --platform linux/$(IMAGE_ARCH) --tag $(IMAGE_NAME) --build-arg COMMIT=$(COMMIT) $(ARGS) .
+	mkdir -p $(dir $(IMAGE_FILE))
+	$(DOCKER) save $(IMAGE_NAME) > $(IMAGE_FILE).new
+	mv $(IMAGE_FILE).new $(IMAGE_FILE)
+
+# What the Dockerfile installs.
+image-wheels: $(BUILDER) LICENSE-crates.txt
+	rm -rf target/$@
+	$(MATURIN_BUILD) --locked --profile $(WHEEL_PROFILE) --compatibility linux --out target/$@
+	$(BIN)/python -m pip download --quiet --constraint $(CONSTRAINTS) --dest target/$@ "$$(ls target/$@/*.whl)[completion]"
 
 test-wheels: $(TOOLS) dist etcd-binaries ## Install the wheels and the sdist in clean environments, and test them
 	$(BIN)/python tools/distributions.py test
 
 test-bundle: $(TOOLS) $(MODULE) bundle etcd-binaries machines target/centos7 target/python36 ## Build the bundle, and run it as on CentOS 7 and on DC/OS
-	$(PYTEST) $(ARGS) tests/project/check_portable.py -k 'not image'
+	$(PYTEST) $(ARGS) tests/project/check_bundle.py
 	rm -rf target/bundle && mkdir target/bundle && tar -xf dist/*-linux-*.tar.xz -C target/bundle --strip-components=1
 	$(PYTEST) $(ARGS) tests/client/check_*.py
 
-test-portable: test-bundle image ## Also build the container image, and run it as in a cluster
-	$(PYTEST) $(ARGS) tests/project/check_portable.py -k image
+test-image: $(TOOLS) $(MODULE) etcd-binaries nodes target/docker $(TEST_IMAGE) ## Load the image into Docker and containerd, and run each command in it
+	$(PYTEST) $(ARGS) tests/project/check_image.py
 
 ##@ Dependencies and generated files
 
@@ -281,7 +301,7 @@ NAME := bench
 BENCHMARKS := bench change_log compose control_plane event_loop find_change kubernetes_objects memory object_store \
 	old_python reading recovery revert salvage upkeep
 NEEDS_change_log := target/stores
-NEEDS_compose := nodes target/docker trial-bundle
+NEEDS_compose := nodes target/docker $(TEST_IMAGE)
 NEEDS_control_plane := nodes target/kubernetes
 NEEDS_kubernetes_objects := target/kubernetes
 NEEDS_memory := large-database
@@ -358,6 +378,12 @@ nodes: machines
 trial-bundle: $(BUILDER) $(CPYTHON)
 	$(BIN)/python tools/portable.py trial $(CPYTHON)
 
+# The image in target/image.tar. Only a benchmark waits for an optimized build.
+trial-image: WHEEL_PROFILE := $(if $(filter bench,$(MAKECMDGOALS)),release,dev)
+trial-image: $(TOOLS) image-wheels nodes target/docker $(CPYTHON)
+	tools/machine_images.sh slim
+	PYTHONPATH=tests $(BIN)/python -m support.machines.containers.trial_image $(CPYTHON)
+
 older-release: $(OLDER_AGENT)
 
 $(OLDER_AGENT): | $(MODULE)
@@ -385,11 +411,13 @@ target/centos7:
 	$(MICROMAMBA) --prefix $(CURDIR)/$@.new sysroot_linux-64=2.17 bash coreutils bubblewrap
 	mv $@.new $@
 
+target/docker: tools/docker_programs.sh
+	rm -rf $@
+	tools/docker_programs.sh $@
+	@touch $@
+
 # A directory without rclone is installed again.
 .PHONY: $(if $(wildcard target/stores/bin/rclone),,target/stores)
-target/docker:
-	tools/docker_programs.sh $@
-
 target/stores:
 	rm -rf $@ $@.new
 	$(MICROMAMBA) --prefix $(CURDIR)/$@.new libfaketime minio-server nodejs rclone

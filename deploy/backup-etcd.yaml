@@ -41,7 +41,7 @@ spec:
           containers:
             - name: backup
               image: localhost/dcos-etcd:0.4.0
-              # The image has no shell. As init containers, a failed step would keep `check` from running.
+              # As init containers, a failed step would keep `check` from running.
               command: [/usr/bin/python3, -I, -c]
               args:
                 - |

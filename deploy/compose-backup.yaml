@@ -9,7 +9,6 @@ networks:
 
 x-common: &common
   image: ${DCOS_ETCD_IMAGE:-localhost/dcos-etcd:0.4.0}
-  # The image has no shell.
   entrypoint: [/usr/bin/python3, -I, -c]
   volumes: ["/var/backups/etcd-compose:/backups"]
   working_dir: /

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Unpacks Debian 13's Docker and Compose into the directory $1, from the mirror in apt's settings.
+# Unpacks Debian 13's Docker, Buildx and Compose into the directory $1, from the mirror in apt's settings.
 # Only a test machine runs them, on the system of a kubeadm node. Nothing is installed on this computer.
 set -eu
 
@@ -20,6 +20,6 @@ apt_get() (
 )
 
 apt_get update
-apt_get download docker.io docker-cli docker-compose
+apt_get download docker.io docker-buildx docker-cli docker-compose
 for package in "$work"/*.deb; do dpkg-deb --extract "$package" "$work/files"; done
 mv -T "$work/files" "$1"

@@ -1,4 +1,4 @@
-"""Collects the license texts of the libraries in the wheel, the bundle and the image.
+"""Collects the license texts of the libraries in the wheel and the bundle.
 
     python tools/licenses.py CARGO_ABOUT   # writes the files LICENSE-*, which maturin puts into a wheel
 
@@ -90,14 +90,6 @@ def copy_cpython_licenses(cpython: Path, copy: Path, target: Path) -> None:
         (target / package["name"]).mkdir(parents=True)
         for text in texts:
             shutil.copy(text, target / package["name"])
-
-
-def copy_debian_licenses(packages: tuple[str, ...], target: Path) -> None:
-    """Copies the copyright files of this machine's Debian packages, and the full licenses to which they refer."""
-    shutil.copytree("/usr/share/common-licenses", target / "common-licenses", symlinks=True)
-    for package in packages:
-        (target / package).mkdir()
-        shutil.copy(f"/usr/share/doc/{package}/copyright", target / package)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Builds the Debian systems of the test machines in ~/.cache/dcos-etcd/machines, from the mirror in apt's settings.
-# They have systemd, sshd and sudo. With the argument "node", it builds the one with a container runtime instead.
+# They have systemd, sshd and sudo. An argument chooses another: "node" also has a container runtime, and "slim" has
+# only the packages of the official Python image.
 # Nothing is installed on this computer. Needs root, like the tests that use them.
 set -eu
 
@@ -30,13 +31,8 @@ prepare() {
     (cd "$work" && apt-get -qq -o APT::Sandbox::User=root download debootstrap && dpkg-deb -x debootstrap_*.deb tool)
 }
 
-# build NAME SUITE PACKAGES
-build() {
-    root=$work/$1
-    # Its mounts end with the namespace, also after a failure.
-    DEBOOTSTRAP_DIR=$work/tool/usr/share/debootstrap unshare --mount "$work/tool/usr/sbin/debootstrap" \
-        --variant=minbase --include="$3" "$2" "$root" "$mirror" > "$work/$1.log" 2>&1 ||
-        fail "debootstrap has failed: $(tail -n 3 "$work/$1.log")"
+# Prepares the system in $root for a boot in namespaces.
+trim_machine() {
     # Each machine gets a copy of /etc and /var.
     rm -rf "$root"/var/cache/* "$root"/var/lib/apt "$root"/var/lib/dpkg "$root"/var/log/* "$root"/var/lib/dbus/* \
         "$root"/etc/ssh/ssh_host_* "$root"/etc/ssh/moduli "$root"/etc/ssl/certs/*.pem "$root"/etc/ssl/certs/*.0
@@ -50,6 +46,16 @@ build() {
         ln -s /dev/null "$root/etc/systemd/system/$unit"
     done
     printf '[Journal]\nStorage=volatile\nReadKMsg=no\nAudit=\nRateLimitBurst=0\n' > "$root/etc/systemd/journald.conf"
+}
+
+# build NAME SUITE PACKAGES
+build() {
+    root=$work/$1
+    # Its mounts end with the namespace, also after a failure.
+    DEBOOTSTRAP_DIR=$work/tool/usr/share/debootstrap unshare --mount "$work/tool/usr/sbin/debootstrap" \
+        --variant=minbase --include="$3" "$2" "$root" "$mirror" > "$work/$1.log" 2>&1 ||
+        fail "debootstrap has failed: $(tail -n 3 "$work/$1.log")"
+    test "$1" = slim || trim_machine
     echo "$version" > "$root/version"
     rm -rf --one-file-system "${cache:?}/$1"
     mv -T "$root" "$cache/$1"
@@ -62,6 +68,7 @@ for name in ${1:-bookworm trixie}; do
     echo "Building the test machine $name. This takes a few minutes, once."
     case $name in
         node) build node trixie "$packages,$runtime" & ;;
+        slim) build slim trixie ca-certificates,netbase,tzdata & ;;
         *) build "$name" "$name" "$packages" & ;;
     esac
     builds="$builds $!"

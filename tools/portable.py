@@ -1,7 +1,6 @@
 """Combines the wheel in `dist/` with a CPython, for machines without Python.
 
     python tools/portable.py bundle CPYTHON   # writes dist/dcos-etcd-VERSION-linux-ARCH.tar.xz
-    python tools/portable.py image CPYTHON    # writes dist/dcos-etcd-VERSION-image-ARCH.tar
     python tools/portable.py trial CPYTHON    # writes target/bundle, with the package of the checkout
 
 CPYTHON is the directory of a CPython that works at any path. `make` creates it with micromamba.
@@ -21,12 +20,10 @@ from pathlib import Path
 
 from packaging.utils import parse_wheel_filename
 
-from licenses import copy_cpython_licenses, copy_debian_licenses
+from licenses import copy_cpython_licenses
 
 ROOT = Path(__file__).resolve().parent.parent
 DIST = ROOT / "dist"
-IMAGE = ROOT / "target" / "image"
-STORAGE = ROOT / "target" / "buildah"
 
 LAUNCHER = ROOT / "tools" / "launcher.sh"
 """The program `dcos-etcdctl` in the bundle."""
@@ -61,12 +58,6 @@ UNUSED_MODULES = (
 )
 """Files below `lib/python3.X` for development, user interfaces and databases."""
 
-OPENSSL_MODULES = ("lib-dynload/_hashlib*", "lib-dynload/_ssl*")
-"""Modules that need OpenSSL. dcos-etcd uses it only on DC/OS."""
-
-DEBIAN_PACKAGES = ("libc6", "libgcc-s1", "ca-certificates")
-"""The system libraries and certificates of the image."""
-
 
 def make_bundle(cpython: Path) -> None:
     """Writes the bundle as an archive."""
@@ -96,55 +87,12 @@ def fill_bundle(cpython: Path, bundle: Path, add_package: Callable[[Path], None]
         shutil.copy(source, bundle / path)
 
 
-def make_image(cpython: Path) -> None:
-    """Writes a container image with a CPython, the package, and the files that both need from a Linux distribution."""
-    shutil.rmtree(IMAGE, ignore_errors=True)
-    python = install_package(cpython, IMAGE / "usr", install_wheel, OPENSSL_MODULES)
-    copy_debian_files(python)
-    copy_debian_licenses(DEBIAN_PACKAGES, IMAGE / "usr" / LICENSES)
-    run("chmod", "--recursive", "u=rwX,go=rX", IMAGE)
-    # A backup from a bucket is extracted there.
-    (IMAGE / "tmp").mkdir()
-    (IMAGE / "tmp").chmod(0o1777)
-
-    version = read_version()
-    archive = DIST / f"dcos-etcd-{version}-image-{platform.machine()}.tar"
-    archive.unlink(missing_ok=True)
-    storage = [f"--root={STORAGE}", f"--runroot={STORAGE}/run", "--storage-driver=vfs"]
-    options = [f"--file={ROOT}/deploy/Containerfile", f"--tag=oci-archive:{archive}:localhost/dcos-etcd:{version}"]
-    run("buildah", *storage, "build", "--quiet", "--isolation=chroot", "--layers=false", *options, IMAGE)
-    print(f"{archive.name}: {archive.stat().st_size / 1e6:.1f} MB")
-
-
-def copy_debian_files(python: Path) -> None:
-    """Copies glibc and the CA certificates to the files of the image."""
-    with tempfile.TemporaryDirectory(prefix="dcos-etcd-image-") as name:
-        debian = Path(name)
-        run("apt-get", "-qq", "--option=APT::Sandbox::User=root", "download", *DEBIAN_PACKAGES, cwd=debian)
-        for package in debian.glob("*.deb"):
-            run("dpkg-deb", "--extract", package, debian)
-        copy_needed_libraries(next(debian.rglob("libc.so.6")).parent, IMAGE / "usr")
-        # No file names this library, but glibc loads it when a thread ends.
-        shutil.copy(next(debian.rglob("libgcc_s.so.1")), IMAGE / "usr" / "lib")
-        certificates = [path.read_text() for path in sorted(debian.glob("usr/share/ca-certificates/mozilla/*.crt"))]
-    (IMAGE / "etc" / "ssl" / "certs").mkdir(parents=True)
-    (IMAGE / "etc" / "ssl" / "certs" / "ca-certificates.crt").write_text("".join(certificates))
-    # Without this file, glibc reads /etc/hosts only if DNS does not answer.
-    (IMAGE / "etc" / "nsswitch.conf").write_text("hosts: files dns\n")
-    # The kernel starts the dynamic linker at the path that the program contains.
-    [linker] = re.findall(r"program interpreter: /(.+)\]", read_elf("--program-headers", python))
-    (IMAGE / linker).parent.mkdir()
-    (IMAGE / linker).symlink_to(Path("/usr/lib", Path(linker).name))
-
-
-def install_package(
-    cpython: Path, directory: Path, add_package: Callable[[Path], None], excluded: tuple[str, ...] = ()
-) -> Path:
-    """Copies the parts of a CPython that dcos-etcd needs, and adds the package. Returns the interpreter."""
+def install_package(cpython: Path, directory: Path, add_package: Callable[[Path], None]) -> None:
+    """Copies the parts of a CPython that dcos-etcd needs, and adds the package."""
     program = (cpython / "bin" / "python3").resolve()
     library = directory / "lib" / program.name
     shutil.copytree(cpython / "lib" / program.name, library, ignore=shutil.ignore_patterns("__pycache__"))
-    for path in [path for pattern in (*UNUSED_MODULES, *excluded) for path in library.glob(pattern)]:
+    for path in [path for pattern in UNUSED_MODULES for path in library.glob(pattern)]:
         if path.is_dir():
             shutil.rmtree(path)
         else:
@@ -164,7 +112,6 @@ def install_package(
     run(python, "-I", "-B", "-m", "compileall", "-q", "-b", "-s", directory, library)
     for source in library.rglob("*.py"):
         source.unlink()
-    return python
 
 
 def install_wheel(target: Path) -> None:
@@ -214,10 +161,10 @@ def read_elf(option: str, *files: Path) -> str:
     return subprocess.check_output(["readelf", "--wide", option, *map(str, files)], text=True, env=environment)
 
 
-def run(*command: str | Path, cwd: Path | None = None) -> None:
+def run(*command: str | Path) -> None:
     """Runs a command. Raises CalledProcessError if it fails."""
-    subprocess.run(command, cwd=cwd, check=True)
+    subprocess.run(command, check=True)
 
 
 if __name__ == "__main__":
-    {"bundle": make_bundle, "image": make_image, "trial": make_trial}[sys.argv[1]](Path(sys.argv[2]))
+    {"bundle": make_bundle, "trial": make_trial}[sys.argv[1]](Path(sys.argv[2]))

@@ -4,7 +4,6 @@ import json
 import re
 import shlex
 import sys
-from functools import partial
 
 import pytest
 
@@ -13,8 +12,7 @@ from recover.coordinators import Point
 from support.machines.containers.compose import Project, start_docker
 from support.machines.containers.images import PRODUCT
 from support.machines.containers.set_up import PASSWORD
-from support.paths import ROOT
-from support.waiting import repeat_until, wait_until
+from support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -94,6 +92,8 @@ def test_diagnostic_waits_for_the_start_script(host):
 def test_the_start_script_deletes_neither_the_old_data_nor_the_journal(host):
     with Project(host, "bitnami") as project:
         [member] = project.members
+        # Only with this right is there a place outside of the data directory.
+        host.machine.run_checked("chmod", "g+w", member.volume)
         steps.recover(project, steps.back_up(project))
 
         note = steps.write_removal_note(member)
@@ -139,17 +139,8 @@ def test_refuses_disaster_recovery(host):
 def test_the_shipped_schedule_backs_up_after_one_edit(host):
     with Project(host, "milvus") as project:
         project.put(steps.SAVED)
-        shipped = (ROOT / "deploy/compose-backup.yaml").read_text()
-        host.write("/srv/schedule.yaml", shipped.replace("etcd_default", "milvus_default"))
-        compose = partial(host.docker, "compose", "--file=/srv/schedule.yaml")
-        try:
-            compose("up", "--detach")
-            log = repeat_until(lambda: compose("logs"), lambda text: "next backup" in text)
+        with steps.schedule(project) as compose:
             compose("exec", "-T", "backup", "/usr/bin/python3", "-m", "dcos_etcd", "check", "--max-age=2h")
-        finally:
-            compose("down", "--timeout=0")
-
-        assert "next backup in 60 minutes" in log
 
 
 def test_python_takes_containers_too(host):

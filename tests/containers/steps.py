@@ -2,13 +2,19 @@
 
 import re
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 from recover.coordinators import Coordinator, Point
 from support.machines.containers.set_up import COMMAND_TIMEOUT
 from support.machines.hosts import PATH
+from support.paths import ROOT
+from support.waiting import repeat_until
 
 SAVED, LATER = "value-in-the-backup", "value-after-the-backup"
+
+REPOSITORY = "/var/backups/etcd-compose/"
+"""Where the shipped Compose service writes."""
 
 PHASES = [
     (Point("stage", 1), "--undo"),
@@ -59,6 +65,21 @@ def back_up_with_etcdctl(set_up):
     set_up.etcdctl(member, "snapshot", "save", "--command-timeout=1m", path)
     member.host.host_path(path).rename(set_up.workstation.host_path(path))
     return path
+
+
+@contextmanager
+def schedule(project):
+    """Run the shipped Compose service until it has taken a backup. Yield `docker compose` for it."""
+    shipped = (ROOT / "deploy/compose-backup.yaml").read_text()
+    project.host.write("/srv/schedule.yaml", shipped.replace("etcd_default", f"{project.name}_default"))
+    compose = partial(project.host.docker, "compose", "--file=/srv/schedule.yaml")
+    try:
+        compose("up", "--detach")
+        assert "next backup in 60 minutes" in repeat_until(lambda: compose("logs"), lambda text: "next backup" in text)
+        yield compose
+    finally:
+        compose("down", "--timeout=0")
+        project.host.machine.run_checked("rm", "-rf", REPOSITORY)
 
 
 @contextmanager

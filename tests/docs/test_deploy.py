@@ -194,7 +194,7 @@ def read_compose_services():
 
 def to_local(command, variables, volume):
     """Returns the arguments for `subprocess` that run a container's command here, with `volume` as /backups."""
-    assert f'ENTRYPOINT ["{command[0]}"' in (DEPLOY / "Containerfile").read_text()
+    assert f'ENTRYPOINT ["{command[0]}"' in (ROOT / "Dockerfile").read_text()
     local = {name: value.replace("/backups", str(volume)) for name, value in variables.items() if value}
     return {
         "args": [sys.executable, *command[1:]],
@@ -235,8 +235,12 @@ def test_the_stateful_set_job_is_restricted_and_gets_nothing_of_the_node():
     assert (context["capabilities"], context["seccompProfile"]) == ({"drop": ["ALL"]}, {"type": "RuntimeDefault"})
 
 
+def test_the_released_path_has_the_same_recipe():
+    assert (DEPLOY / "Containerfile").read_text() == (ROOT / "Dockerfile").read_text(), "copy Dockerfile there"
+
+
 def test_the_user_of_the_image_gets_a_new_volume():
-    [(user, group)] = re.findall(r"USER (\d+):(\d+)", (DEPLOY / "Containerfile").read_text())
+    [(user, group)] = re.findall(r"USER (\d+):(\d+)", (ROOT / "Dockerfile").read_text())
 
     assert read_stateful_set_job()["securityContext"]["fsGroup"] == int(group)
     assert f"chown('/backups', {user}, {group})" in read_compose_services()["prepare"]["command"][0]

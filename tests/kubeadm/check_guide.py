@@ -18,9 +18,9 @@ from kubeadm.steps import (
     read_marks,
     wait_for_health,
 )
-from support.machines.kubeadm.images import BUSYBOX, write_product
+from support.machines.kubeadm.images import BUSYBOX
 from support.machines.kubeadm.node import ETCDCTL, wait_until
-from support.paths import ROOT
+from support.paths import IMAGE, ROOT
 
 
 def test_a_backup_has_the_objects(cluster):
@@ -32,12 +32,11 @@ def test_a_backup_has_the_objects(cluster):
     assert f"image: {BUSYBOX}" in paste(first, *KUBERNETES["Find an object in a backup"])
 
 
-def test_the_job_backs_up_and_the_recorder_records(cluster, tmp_path):
+def test_the_job_backs_up_and_the_recorder_records(cluster):
     (load, create), [record] = KUBERNETES["Back up every hour with a CronJob"], KUBERNETES["Record all changes"]
     first, version = cluster.planes[0], dcos_etcd.__version__
-    write_product(tmp_path / "image.tar", f"localhost/dcos-etcd:{version}")
     for node in cluster.planes:
-        shutil.copy(tmp_path / "image.tar", node.host_path(f"/dcos-etcd-{version}-image-{platform.machine()}.tar"))
+        shutil.copy(IMAGE, node.host_path(f"/dcos-etcd-{version}-image-{platform.machine()}.tar"))
         paste(node, load)
     shutil.copytree(ROOT / "deploy", first.host_path("/opt/dcos-etcd/deploy"))
 

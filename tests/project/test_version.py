@@ -14,7 +14,7 @@ from support.paths import ROOT
 
 PLACES = {
     "Cargo.toml pyproject.toml Cargo.lock fuzz/Cargo.lock": r'name = "dcos-etcd"\nversion = "(.+)"',
-    "deploy/*.yaml docs/install.md docs/guide/*.md": r"dcos-etcd[-:](\d+\.\d+\.\d+)",
+    "Dockerfile README.md deploy/*.yaml docs/install.md docs/guide/*.md": r"dcos-etcd[-:](\d+\.\d+\.\d+)",
     "CHANGELOG.md": r"(?s)\A.*?\n## (\d\S+)",
 }
 

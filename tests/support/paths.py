@@ -1,5 +1,6 @@
 """Directories of the checkout."""
 
+import os
 from pathlib import Path
 
 TESTS = Path(__file__).parent.parent
@@ -7,3 +8,9 @@ ROOT = TESTS.parent
 
 OLDER_PYTHON = ROOT / "target/releases/6e4d08471a/venv/bin/python"
 """The Python of the release that `make test-releases` builds."""
+
+TRIAL_IMAGE = ROOT / "target/image.tar"
+"""What `make image` writes with a development build."""
+
+IMAGE = ROOT / (os.environ.get("DCOS_ETCD_TEST_IMAGE") or TRIAL_IMAGE)
+"""The archive of the dcos-etcd image that the tests load."""

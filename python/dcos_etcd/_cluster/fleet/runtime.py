@@ -18,7 +18,7 @@ from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Tls
 
 ENTRYPOINT = ("/usr/bin/python3", "-I", "-m", "dcos_etcd")
-"""As in `deploy/Containerfile`."""
+"""As in the `Dockerfile`."""
 
 LOG_LINES = 300
 _MAX_LINE_LENGTH = 2000

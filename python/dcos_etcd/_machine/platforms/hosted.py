@@ -127,7 +127,7 @@ def _is_taken(setup: MemberSetup) -> bool:
 @cache
 def _to_file(content: str) -> str:
     """Return the path of a file in memory that has no name, and ends with this process."""
-    # The Python of the image has no `memfd_create`.
+    # Some builds of Python have no `memfd_create`.
     with tempfile.TemporaryFile(dir="/dev/shm") as file:
         file.write(content.encode())
         return f"/proc/self/fd/{os.dup(file.fileno())}"

@@ -22,6 +22,7 @@ PROGRAMS = (
     "/usr/bin/docker",
     "/usr/sbin/dockerd",
     "/usr/sbin/docker-proxy",
+    "/usr/libexec/docker/cli-plugins/docker-buildx",
     "/usr/libexec/docker/cli-plugins/docker-compose",
 )
 
@@ -37,6 +38,7 @@ UNIT = f"""\
 {CONTAINERD_UNIT}
 Type=notify
 Environment=DOCKER_ALLOW_IPV6_ON_IPV4_INTERFACE=1
+Environment=DOCKER_BUILDKIT_RUNC_COMMAND=/usr/local/bin/runc-without-limits
 ExecStart=/usr/sbin/dockerd --containerd=/run/containerd/containerd.sock
 Delegate=yes
 """
@@ -76,9 +78,16 @@ class _Network(MachineGroup[DockerHost]):
 
 
 @contextmanager
-def start_docker(directory: Path) -> Iterator[DockerHost]:
+def boot_docker(directory: Path) -> Iterator[DockerHost]:
+    """A machine without images."""
     with _Network(directory) as network:
-        [host] = network.machines
+        yield network.machines[0]
+
+
+@contextmanager
+def start_docker(directory: Path) -> Iterator[DockerHost]:
+    """A machine with the images of the set-ups and of dcos-etcd."""
+    with boot_docker(directory) as host:
         for image in write_images(host.host_path("/opt/images")):
             host.docker("load", f"--input=/opt/images/{image.name}")
         yield host

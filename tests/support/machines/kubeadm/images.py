@@ -6,10 +6,8 @@ import hashlib
 import io
 import json
 import re
-import shutil
 import subprocess
 import tarfile
-import tempfile
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
@@ -38,29 +36,15 @@ def write_images(directory: Path, etcd: EtcdBinaries) -> Path:
     return directory
 
 
-def write_product(path: Path, name: str) -> None:
-    """Write what `deploy/Containerfile` describes, with the files of `target/bundle`."""
-    python = ROOT / "target/bundle/python"
-    libraries = list_libraries([python / "bin/python3", *python.rglob("*.so")], below=python)
-    settings = {"Entrypoint": ["/usr/bin/python3", "-I", "-m", "dcos_etcd"], "User": "65532:65532"}
-    with tempfile.TemporaryDirectory() as scratch:
-        files = {part: Path(scratch, part) for part in ("usr", "tmp")}
-        # Unlike the bundle, the image has no OpenSSL.
-        shutil.copytree(python, files["usr"], ignore=shutil.ignore_patterns("_ssl.*", "_hashlib.*"))
-        files["tmp"].mkdir()
-        files["tmp"].chmod(0o1777)
-        pack(path, name, files | libraries, settings | {"WorkingDir": "/data", "Env": ["PATH=/usr/bin:/bin"]})
-
-
 def with_libraries(*programs: Path) -> dict[str, Path]:
     return {f"bin/{one.name}": one for one in programs} | list_libraries(programs)
 
 
-def list_libraries(programs: Iterable[Path], below: Path | None = None) -> dict[str, Path]:
+def list_libraries(programs: Iterable[Path]) -> dict[str, Path]:
     # The shell names the loader, which ldd does not show for a program without libraries.
     listed = subprocess.run(["ldd", "/bin/sh", *programs], capture_output=True, text=True, check=False).stdout
     paths = (Path(one) for one in re.findall(r"(/\S+) \(0x", listed))
-    return {str(one).lstrip("/"): one for one in paths if not (below and one.resolve().is_relative_to(below))}
+    return {str(one).lstrip("/"): one for one in paths}
 
 
 def pack(path: Path, name: str, files: Mapping[str, Path], settings: Mapping[str, object] | None = None) -> None:

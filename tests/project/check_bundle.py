@@ -1,30 +1,28 @@
-"""Tests of the bundle and the container image in `dist/`.
+"""Tests of the bundle in `dist/`: `make test-bundle`.
 
-`make test-bundle` builds the bundle and runs the tests without `image` in their name. `make test-portable` runs all.
-
-The bundle runs as on CentOS 7: with glibc 2.17 and the system calls of Linux 3.10. The image runs as in a cluster: as
-its own user, with a read-only root file system.
+The bundle runs as on CentOS 7: with glibc 2.17 and the system calls of Linux 3.10.
 """
 
 from __future__ import annotations
 
 import errno
-import json
 import os
 import platform
+import re
 import shutil
 import struct
 import subprocess
-import tarfile
 from pathlib import Path
-from typing import IO, Any
 
 import pytest
 import yaml
 
-import dcos_etcd
 from dcos_etcd.testing import Cluster
+from support.docs.documents import group_code_blocks
+from support.machines.etcd_machines import ManagedMachines
+from support.machines.hosts import BUNDLE, LINK
 from support.paths import ROOT
+from support.waiting import wait_until
 
 DIST = ROOT / "dist"
 CENTOS = ROOT / "target" / "centos7"
@@ -46,8 +44,6 @@ def run_isolated(options: list[str], command: list[str], file_descriptors: tuple
     assert done.returncode == 0, f"{command}: exit status {done.returncode}\n{done.stdout}"
     return done.stdout
 
-
-# The bundle
 
 LOAD, EQUAL, GREATER_OR_EQUAL, HAS_BITS, RETURN = 0x20, 0x15, 0x35, 0x45, 0x06
 """Instructions of a seccomp program. A comparison has the numbers of instructions to skip if it is true and if not."""
@@ -123,95 +119,33 @@ def test_bundle_on_centos_7(tmp_path: Path) -> None:
         assert run("diagnostic", "--endpoints", cluster.endpoints[0]).startswith("healthy\n")
 
 
-# The image
+def test_the_bundle_alone_sets_up_the_services_of_the_systemd_guide(tmp_path):
+    [archive] = DIST.glob("dcos-etcd-*-linux-*.tar.xz")
+    [install] = group_code_blocks(ROOT / "docs/install.md")["Bundle"]
+    with ManagedMachines(tmp_path / "machines", "m") as cluster:
+        cluster.run("systemctl start --no-block etcd")
+        cluster.wait()
+        server = cluster.machines[0]
+        shutil.copy(archive, server.host_path("/"))
+        server.run(f"rm -r {BUNDLE} {LINK}; mkdir /var/lib/node_exporter\n{install.text}")
+        docs = server.host_path(f"{BUNDLE}/docs")
+        guide = group_code_blocks(docs / "guide/systemd.md")
+
+        for block in guide["Back up every hour"] + guide["Record all changes"]:
+            server.run(block.text)
+        server.connect().put(b"key", b"recorded")
+
+        read = ["dcos-etcdctl", "get", "/var/backups/etcd/", "key", "--at=now"]
+        wait_until(lambda: "recorded" in server.machine.run(*read).stdout)
+        assert server.systemctl("is-enabled", "backup-etcd.timer", "record-etcd.service").split() == ["enabled"] * 2
+        manual = "".join(page.read_text() for page in docs.rglob("*.md"))
+        server.machine.run_checked("stat", *re.findall(r"/opt/dcos-etcd/[\w./-]+\w", manual))
 
 
-@pytest.fixture(scope="module")
-def image(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, dict[str, Any]]:
-    """The root directory and the settings of the image."""
-    root = tmp_path_factory.mktemp("image")
-    [path] = DIST.glob("dcos-etcd-*-image-*.tar")
-    with tarfile.open(path) as archive:
-
-        def read_blob(digest: str) -> IO[bytes]:
-            blob = archive.extractfile(f"blobs/{digest.replace(':', '/')}")
-            assert blob is not None
-            return blob
-
-        index = archive.extractfile("index.json")
-        assert index is not None
-        [entry] = json.load(index)["manifests"]
-        manifest = json.load(read_blob(entry["digest"]))
-        for layer in manifest["layers"]:
-            with tarfile.open(fileobj=read_blob(layer["digest"])) as files:
-                files.extractall(root, filter="tar")
-        # A container runtime creates the directories for its mounts.
-        for name in ("dev", "proc", "pki", "backups"):
-            (root / name).mkdir()
-        return root, json.load(read_blob(manifest["config"]["digest"]))["config"]
-
-
-def run_image(image: tuple[Path, dict[str, Any]], arguments: list[str], options: list[str], user: str = "") -> str:
-    """Runs a command of the image like a container with a read-only root file system."""
-    root, settings = image
-    uid, gid = (user or settings["User"]).split(":")
-    identity = ["--unshare-user", "--uid", uid, "--gid", gid, "--cap-drop", "ALL"]
-    return run_isolated(["--ro-bind", str(root), "/", *identity, *options], [*settings["Entrypoint"], *arguments])
-
-
-def test_image_without_a_shell(image: tuple[Path, dict[str, Any]], archive: Path, tmp_path: Path) -> None:
-    root, settings = image
-    assert not [path for path in root.rglob("*") if path.name in {"sh", "bash", "busybox"}]
-    assert settings["User"] == "65532:65532"
-    assert (root / "tmp").is_dir()
-
-    data = ["--bind", str(tmp_path), settings["WorkingDir"], "--chdir", settings["WorkingDir"]]
-    (tmp_path / "etcd.tar.gz").write_bytes(archive.read_bytes())
-    run_image(image, ["restore", "etcd.tar.gz", "--data-dir", "restored.etcd"], data)
-
-    assert (tmp_path / "restored.etcd" / "member" / "snap" / "db").is_file()
-
-
-def read_kubernetes_job() -> dict[str, Any]:
-    job: dict[str, Any] = yaml.safe_load((ROOT / "deploy" / "backup-etcd.yaml").read_text())
-    return job
-
-
-@pytest.mark.parametrize("name", ["backup-etcd.yaml", "record-etcd.yaml"])
+@pytest.mark.parametrize("name", ["backup-etcd.yaml", "record-etcd.yaml", "volume-etcd.yaml"])
 def test_kubernetes_accepts_the_manifests(name: str) -> None:
     manifest = yaml.safe_load((ROOT / "deploy" / name).read_text())
     pytest.importorskip("kubernetes_validate").validate(manifest, "1.31", strict=True)
-
-
-def test_image_runs_as_kubernetes_job(image: tuple[Path, dict[str, Any]], tmp_path: Path) -> None:
-    job = read_kubernetes_job()
-    pod = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
-    user = f"{pod['securityContext']['runAsUser']}:{pod['securityContext']['runAsGroup']}"
-    with Cluster(1, tls=True, directory=tmp_path / "cluster") as cluster:
-        tls = cluster.access["tls"]
-        host_paths = {"/etc/kubernetes/pki/etcd": tmp_path / "pki", "/var/backups/etcd": tmp_path / "backups"}
-        for path in host_paths.values():
-            path.mkdir()
-        for source, name in ((tls.cacert, "ca.crt"), (tls.cert, "server.crt"), (tls.key, "server.key")):
-            shutil.copy(source, tmp_path / "pki" / name)
-        (tmp_path / "empty").mkdir()
-        volumes = {
-            volume["name"]: tmp_path / "empty" if "emptyDir" in volume else host_paths[volume["hostPath"]["path"]]
-            for volume in pod["volumes"]
-        }
-        for container in pod["containers"]:
-            assert container["image"] == f"localhost/dcos-etcd:{dcos_etcd.__version__}"
-            options = []
-            for mount in container["volumeMounts"]:
-                bind = "--ro-bind" if mount.get("readOnly") else "--bind"
-                options += [bind, str(volumes[mount["name"]]), mount["mountPath"]]
-            for variable in container.get("env", ()):
-                value = variable["value"].replace("https://127.0.0.1:2379", cluster.endpoints[0])
-                options += ["--setenv", variable["name"], value]
-            root, settings = image
-            run_image((root, settings | {"Entrypoint": container["command"]}), container["args"], options, user)
-
-    assert len(dcos_etcd.Repository(tmp_path / "backups").list().snapshots) == 1
 
 
 # The licenses
@@ -231,9 +165,3 @@ def test_bundle_has_the_licenses_of_its_libraries(tmp_path):
     names = list_licenses(tmp_path / "python/share/licenses")
 
     assert [name for name in (*LIBRARIES, "openssl") if name not in names] == []
-
-
-def test_image_has_the_licenses_of_its_libraries(image):
-    names = list_licenses(image[0] / "usr/share/licenses")
-
-    assert [name for name in (*LIBRARIES, "libc6", "LGPL-2.1", "ca-certificates") if name not in names] == []

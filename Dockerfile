@@ -1,0 +1,37 @@
+# The dcos-etcd image. Its build needs nothing but Docker:
+#
+#     docker build --tag localhost/dcos-etcd:0.4.0 .
+#
+# It uses no feature of BuildKit, because the Docker packages of some distributions lack Buildx.
+# The released path deploy/Containerfile has a copy of Dockerfile, because BuildKit follows no link out of a directory.
+
+# To use a mirror, set these with --build-arg. The Python image must not have an older glibc than the Rust image.
+ARG RUST_IMAGE=docker.io/library/rust:1.95-slim-trixie
+ARG PYTHON_IMAGE=docker.io/library/python:3.13-slim-trixie
+
+FROM ${RUST_IMAGE} AS compiler
+RUN apt-get update && apt-get install --yes --no-install-recommends make python3-venv
+WORKDIR /source
+COPY . .
+RUN make image-wheels && mv target/image-wheels /wheels && rm -r target
+
+# The tests replace this stage by a development build, with --build-context.
+FROM scratch AS wheels
+COPY --from=compiler /wheels /
+
+FROM ${PYTHON_IMAGE} AS installer
+COPY --from=wheels / /wheels
+RUN python3 -m pip install --no-index --root-user-action=ignore --root /installed /wheels/*.whl
+# For `--version`. The build can't ask git, because `.git` is left out of its context.
+ARG COMMIT=
+RUN cd /installed/usr/local/lib/python3.*/site-packages && echo "$COMMIT" > dcos_etcd/commit.txt
+
+FROM ${PYTHON_IMAGE}
+# The base image has no bytecode, and the user can't write any, so each command would compile its modules again.
+RUN python3 -m compileall -q -x '/(idlelib|site-packages|test|tkinter)/' /usr/local/lib/python3.*/
+COPY --from=installer /installed /
+# Released manifests rely on this path of Python, on the user, and on the entry point.
+RUN ln -s /usr/local/bin/python3 /usr/bin/python3 && install -d -o 65532 -g 65532 /data
+USER 65532:65532
+WORKDIR /data
+ENTRYPOINT ["/usr/bin/python3", "-I", "-m", "dcos_etcd"]
