@@ -22,6 +22,19 @@ def test_names_the_data_that_etcd_may_use(archive, tmp_path, present, given, dry
     [warning] = list_warnings(archive, volume / given, existing="keep", dry_run=dry_run)
 
     assert f"member data was found in {volume / present}. " in warning
+    assert ("this restore moves" in warning) == (given in {".", "member"})
+
+
+@pytest.mark.parametrize("given", ["..", "member", "member/snap", "member/wal"])
+def test_the_data_of_a_running_etcd_is_not_moved(archive, etcd_cluster, given):
+    cluster = etcd_cluster(1)
+    cluster.start()
+    data_dir = cluster.members[0].data_dir
+
+    with pytest.raises(dcos_etcd.DataDirInUseError):
+        dcos_etcd.restore(archive, data_dir=(data_dir / given).resolve(), existing="keep")
+
+    assert (data_dir / "member/snap/db").exists()
 
 
 def test_members_may_share_a_parent_directory(archive, tmp_path):

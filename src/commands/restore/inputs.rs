@@ -55,9 +55,21 @@ impl RestoreDestination {
         Ok(destination)
     }
 
-    /// Returns an error if a running etcd uses the data directory that the restore will replace.
+    /// Returns an error if a running etcd uses data that the restore will replace.
     pub(super) fn check_unused(&self, options: &RestoreOptions) -> Result<()> {
-        if self.data_dir.has_content() { check_unused(&options.data_dir) } else { Ok(()) }
+        if !self.data_dir.has_content() {
+            return Ok(());
+        }
+        check_unused(&options.data_dir)?;
+        let nearby = find_nearby(self.data_dir.absolute_path());
+        nearby.iter().filter(|dir| self.replaces_member_of(dir)).try_for_each(|dir| check_unused(dir))
+    }
+
+    /// Returns true if the restore takes files away from the member in the data directory `dir`. That also happens if
+    /// `--data-dir` is too high or too low.
+    pub(super) fn replaces_member_of(&self, dir: &Path) -> bool {
+        let replaced = self.data_dir.replaced_path();
+        ["member/snap", DEFAULT_WAL_DIR].iter().any(|part| dir.join(part).starts_with(&replaced))
     }
 
     /// Returns an error if the restore would delete the snapshot file or the repository at `path`.

@@ -72,13 +72,19 @@ fn warn_about_other_member(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -
     })
 }
 
-/// Returns a warning if there is no member to replace, but one lies nearby. etcd would go on serving its old data.
+/// Returns a warning if there is no member to replace, but one lies nearby. etcd would not serve the restored data.
 fn warn_about_place(inputs: &RestoreInputs<'_>) -> Option<String> {
     let nearby: Vec<_> = inputs.nearby_data.iter().take(MAX_NAMED).map(shell_word).collect();
+    let is_moved = inputs.nearby_data.iter().any(|dir| inputs.destination.replaces_member_of(dir));
+    let effect = if is_moved {
+        "find neither the restored data nor its old data, which this restore moves to the old data dir"
+    } else {
+        "not see the restored data"
+    };
     (!nearby.is_empty()).then(|| {
         format!(
             "no member to replace was found in {}, but member data was found in {}. If etcd uses that directory, it \
-             will not see the restored data: restore with that path as {DATA_DIR}",
+             will {effect}: restore with that path as {DATA_DIR}",
             shell_word(&inputs.options.data_dir),
             nearby.join(", ")
         )
