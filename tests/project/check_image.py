@@ -106,7 +106,8 @@ def test_the_backups_of_the_shipped_service_bring_destroyed_data_back(host, proj
         if has_command:
             project.run("recover", steps.REPOSITORY, "--at=now", "--yes")
         else:
-            project.paste(GUIDE["Restore with only the image"][0].text)
+            for block in GUIDE["Restore with only the image"]:
+                project.paste(block.text)
 
     assert (project.etcdctl(member, "get", "--prefix", ""), len(saved.splitlines())) == (saved, 40)
 
