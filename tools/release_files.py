@@ -146,6 +146,28 @@ def record_histories(release: Release, repository: str) -> None:
     Path("histories.json").write_text(json.dumps(listed["histories"]) + "\n")
 
 
+def write_marks(release: Release, repository: str) -> None:
+    """Writes four encrypted backups of two members: pinned, corrupt and marked, good, and taken without a quorum."""
+    recipient = subprocess.check_output(["age-keygen", "-y", "identity.txt"], text=True).strip()
+
+    def back_up(*flags: str) -> Path:
+        time.sleep(1)  # the names have whole seconds
+        report = release.run("backup", repository, "--json", f"--recipient={recipient}", *release.flags, *flags)
+        return Path(json.loads(report)["path"])
+
+    release.etcdctl("put", "/app/key", "pinned")
+    back_up("--pin=before the upgrade")
+    release.etcdctl("put", "/app/key", "later")
+    corrupt = back_up()
+    content = bytearray(corrupt.read_bytes())
+    content[len(content) // 2] ^= 1
+    corrupt.write_bytes(content)
+    assert subprocess.run([release.program, "verify", repository, "--mark-bad"], check=False).returncode == 1
+    back_up()
+    release.cluster.members[1].kill()
+    back_up()
+
+
 def main(program: str, etcd_dir: str, directory: str) -> None:
     """Writes all files."""
     binaries = EtcdBinaries.find(directories=[Path(etcd_dir).absolute()])
@@ -171,6 +193,8 @@ def main(program: str, etcd_dir: str, directory: str) -> None:
         Path("keys.json").write_text(json.dumps(release.keys) + "\n")
     with Cluster(1, binaries=binaries) as cluster:
         record_histories(Release(program, cluster), "histories/")
+    with Cluster(2, binaries=binaries) as cluster:
+        write_marks(Release(program, cluster), "marks/")
 
 
 if __name__ == "__main__":

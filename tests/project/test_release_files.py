@@ -18,14 +18,16 @@ from dcos_etcd._machine import journal
 from dcos_etcd.testing import Cluster, make_snapshot
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
+from support.stores.corruption import flip_bit
 
 RELEASES = Path(__file__).parent / "releases"
-FORMATS = {"c5b336fce0": 1, "205dcd449a": 2, "6e4d08471a": 2, "7ecba264bf": 2, "a3f9dc1c87": 2}
+FORMATS = {"c5b336fce0": 1, "205dcd449a": 2, "6e4d08471a": 2, "7ecba264bf": 2, "a3f9dc1c87": 2, "180fde7af4": 2}
 """The archive format of each release."""
 
 ARCHIVES = sorted(RELEASES.glob("*/etcd.tar.*"))
 REPOSITORIES = sorted(RELEASES.glob("*/*repository"))
 HISTORIES = sorted(RELEASES.glob("*/histories"))
+MARKS = sorted(RELEASES.glob("*/marks"))
 JOURNALS = sorted(RELEASES.glob("*/journal-*.json"))
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*copied to a temporary file:dcos_etcd.SnapshotWarning")
@@ -62,8 +64,9 @@ def serve(path, **options):
 def test_each_release_has_small_files():
     assert {path.parent.name for path in ARCHIVES} == set(FORMATS)
     assert {path.name for path in REPOSITORIES} == {"repository", "encrypted-repository"}
-    assert {path.parent.name for path in JOURNALS} == {"6e4d08471a", "7ecba264bf", "a3f9dc1c87"}
-    assert {path.parent.name for path in HISTORIES} == {"a3f9dc1c87"}
+    assert {path.parent.name for path in JOURNALS} == {"6e4d08471a", "7ecba264bf", "a3f9dc1c87", "180fde7af4"}
+    assert {path.parent.name for path in HISTORIES} == {"a3f9dc1c87", "180fde7af4"}
+    assert {path.parent.name for path in MARKS} == {"180fde7af4"}
     assert sum(path.stat().st_size for path in RELEASES.rglob("*") if path.is_file()) <= 100_000 * len(FORMATS)
 
 
@@ -138,6 +141,35 @@ def test_log_reads_the_note_of_a_revert(path):
 
     assert deletion.first_revision == 4
     assert note.name.startswith(f"{deletion.taken_back_at:%Y%m%dT%H%M%SZ}")
+
+
+@pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+@pytest.mark.parametrize("path", MARKS, ids=name_of)
+def test_pins_and_marks_keep_their_effect(path, tmp_path):
+    repository = dcos_etcd.Repository(shutil.copytree(path, tmp_path / "copy"))
+
+    pinned, _, good, _ = backups = repository.list().snapshots
+    repository.prune(keep_last=1)
+
+    assert [(backup.pin_reason, backup.problem, backup.without_quorum) for backup in backups] == [
+        ("before the upgrade", None, False),
+        (None, "not-restorable", False),
+        (None, None, False),
+        (None, None, True),
+    ]
+    for backup, value in ((pinned, b"pinned"), (good, b"later")):
+        with dcos_etcd.open(backup.path, identity=path.with_name("identity.txt")) as snapshot:
+            assert snapshot["/app/key"].value == value
+
+
+@pytest.mark.parametrize("path", MARKS, ids=name_of)
+def test_stored_hashes_are_checked_without_the_key(path, tmp_path):
+    repository = dcos_etcd.Repository(shutil.copytree(path, tmp_path / "copy"))
+    flip_bit(repository.list().snapshots[0])
+
+    results = repository.verify(all_backups=True).backups
+
+    assert [(result.checked, result.corrupt) for result in results] == [("hash", True)] * 2 + [("hash", False)] * 2
 
 
 @pytest.mark.parametrize("path", JOURNALS, ids=name_of)
