@@ -53,9 +53,11 @@ pub struct EntryRef<'a> {
     pub key: &'a [u8],
     /// The value of the key.
     pub value: &'a [u8],
+    /// True if the entry is from an [`Outline`](crate::Outline), which has replaced the value by its digest.
+    pub is_digest: bool,
     /// The id of the page that contains the entry.
     pub page: u64,
-    /// The byte offset of the key in the database.
+    /// The byte offset of the key in the database. In an outline, only its page is right.
     pub offset: u64,
 }
 
@@ -379,7 +381,13 @@ impl<R: ReadAt> Database<R> {
 
 impl<'a> EntryRef<'a> {
     pub(crate) fn new(page: &Page<'_>, element: &LeafElement<'a>) -> Self {
-        Self { key: element.key, value: element.value, page: page.id, offset: page.key_offset(element) }
+        Self {
+            key: element.key,
+            value: element.value,
+            is_digest: page.has_digests,
+            page: page.id,
+            offset: page.key_offset(element),
+        }
     }
 }
 

@@ -83,6 +83,7 @@
 //! - [`Database`] opens a file and reads buckets and entries. Only the pages that are read are checked.
 //! - [`check_file`] checks all pages and passes all entries and defects to a [`DatabaseVisitor`].
 //! - [`EntryFinder`] finds entries while a database file is received.
+//! - [`OutlineBuilder`] keeps what that check needs of a database that passes only once.
 //! - [`scan_pages`] finds the pages of a damaged file.
 //! - [`DatabasePatch`] changes a database by appending pages.
 //! - [`NewDatabaseWriter`] writes a database of any size in one pass.
@@ -97,6 +98,7 @@ mod encode;
 mod freelist;
 mod key_order;
 mod meta;
+mod outline;
 mod page;
 mod page_reader;
 mod page_set;
@@ -119,6 +121,7 @@ pub use database::{Bucket, BucketEntry, Database, EntryRef};
 pub use defect::Defect;
 pub use freelist::{drop_freelist, for_each_leaked_key};
 pub use meta::{Meta, PGID_NO_FREELIST, newest_meta, valid_metas};
+pub use outline::{Digester, OVER_LIMIT, Outline, OutlineBuilder};
 pub use patch::{AppendedEntry, DatabasePatch, PagesToWrite};
 pub use read_at::{FileSource, ReadAt};
 pub use read_error::ReadError;

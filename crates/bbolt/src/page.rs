@@ -95,6 +95,8 @@ pub(crate) struct Page<'a> {
     pub(crate) offset: u64,
     /// True if the page is the leaf page of an inline bucket.
     pub(crate) inline: bool,
+    /// See [`EntryRef::is_digest`](crate::EntryRef::is_digest).
+    pub(crate) has_digests: bool,
     pub(crate) header: PageHeader,
     bytes: &'a [u8],
 }
@@ -133,7 +135,7 @@ impl<'a> Page<'a> {
     pub(crate) fn new(page_id: u64, offset: u64, bytes: &'a [u8]) -> Result<Self, Defect> {
         let header = PageHeader::decode(bytes)
             .ok_or_else(|| Defect::new("database-unreadable", "a page has no header").on_page(page_id))?;
-        Ok(Self { id: page_id, offset, inline: false, header, bytes })
+        Ok(Self { id: page_id, offset, inline: false, has_digests: false, header, bytes })
     }
 
     /// Creates the leaf page of an inline bucket. The leaf page begins at byte `page_offset` of the database file.

@@ -52,7 +52,11 @@ impl<'d, R: ReadAt> PageReader<'d, R> {
     pub(crate) fn read_ahead(&self, branch: &Page<'_>, child_index: usize) -> u64 {
         let offset = branch.child_page_id(child_index).map(|page_id| self.page_offset(page_id));
         let is_in_buffer = offset.is_some_and(|offset| self.buffered(offset, self.page_size).is_some());
-        if is_in_buffer { 1 } else { count_read_ahead(branch, child_index, self.page_size) }
+        if is_in_buffer || self.source.as_outline().is_some() {
+            1
+        } else {
+            count_read_ahead(branch, child_index, self.page_size)
+        }
     }
 
     /// Reads the header of page `page_id`. Returns an error if the page is not below the high water mark, but does not
@@ -99,8 +103,10 @@ impl<'d, R: ReadAt> PageReader<'d, R> {
     /// Reads page `page_id` and its overflow pages, which are `page_count` pages in total.
     pub(crate) fn read_page(&mut self, page_id: u64, page_count: u64) -> io::Result<Page<'_>> {
         let offset = self.page_offset(page_id);
-        let bytes = self.read_pages(page_id, page_count, page_count)?;
-        Ok(Page::new(page_id, offset, bytes)?)
+        let has_digests = self.source.as_outline().is_some_and(|outline| outline.has_digests(page_id));
+        let mut page = Page::new(page_id, offset, self.read_pages(page_id, page_count, page_count)?)?;
+        page.has_digests = has_digests;
+        Ok(page)
     }
 
     /// Returns a copy of page `page_id` and its overflow pages, and adds its size to the used memory.
@@ -109,9 +115,9 @@ impl<'d, R: ReadAt> PageReader<'d, R> {
         let size = page_count.saturating_mul(self.page_size);
         self.reserve(page_id, size)?;
         let copied = self.read_page(page_id, page_count).map(|page| page.bytes().to_vec());
-        if copied.is_err() {
-            self.release(size);
-        }
+        // An outline returns a whole page, even if the caller has found that a part of it belongs to another page.
+        self.used_memory += copied.as_ref().map_or(0, |bytes| bytes.len() as u64);
+        self.release(size);
         copied
     }
 
@@ -135,6 +141,13 @@ impl<'d, R: ReadAt> PageReader<'d, R> {
     /// them, they are read from the file together with the next pages, up to `read_ahead` pages in total.
     fn read_pages(&mut self, page_id: u64, page_count: u64, read_ahead: u64) -> io::Result<&[u8]> {
         let (offset, length) = (self.page_offset(page_id), page_count.saturating_mul(self.page_size));
+        if let Some(outline) = self.source.as_outline() {
+            if self.filled == 0 || self.start != offset {
+                outline.read_page(page_id, &mut self.window)?;
+                (self.start, self.filled) = (offset, self.window.len());
+            }
+            return Ok(&self.window);
+        }
         if self.buffered(offset, length).is_none() {
             let wanted = read_ahead.saturating_mul(self.page_size).min(READ_AHEAD).max(length);
             self.fill_buffer(offset, wanted)?;

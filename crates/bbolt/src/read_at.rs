@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-use crate::Defect;
+use crate::{Defect, Outline};
 
 /// A file or buffer of fixed length that can be read at any offset.
 pub trait ReadAt: Send + Sync {
@@ -23,6 +23,11 @@ pub trait ReadAt: Send + Sync {
     /// Returns a second reader of the same bytes, for a caller that reads all of them roughly from start to end. A
     /// source with slow requests returns one that reads ahead. Returns `None` if this source is just as fast.
     fn read_ahead(&self) -> Option<Arc<dyn ReadAt>> {
+        None
+    }
+
+    /// Returns the source if it is an [`Outline`], whose pages are read by their ids.
+    fn as_outline(&self) -> Option<&Outline> {
         None
     }
 
@@ -86,6 +91,10 @@ impl ReadAt for Vec<u8> {
 impl<R: ReadAt + ?Sized> ReadAt for &R {
     fn len(&self) -> u64 {
         (**self).len()
+    }
+
+    fn as_outline(&self) -> Option<&Outline> {
+        (**self).as_outline()
     }
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {

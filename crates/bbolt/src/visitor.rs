@@ -17,7 +17,7 @@ pub trait DatabaseVisitor {
     fn visit_entry(&mut self, element: EntryRef<'_>);
 
     /// Called with the bytes of one or more entries of the current bucket, like [`EntryAccumulator::hash_entries`].
-    /// `visit_entry` is called for these entries too.
+    /// `visit_entry` is called for these entries too. Entries with a digest are left out.
     fn hash_entries(&mut self, _keys_and_values: &[u8]) {}
 
     /// Called for each nested bucket, which is a bucket inside the current bucket. etcd creates no nested buckets.

@@ -89,6 +89,9 @@ impl<'v, V: DatabaseVisitor> LoadedPageChecker<'v, V> {
                     let message = "the root bucket has an entry that is not a bucket";
                     visitor.visit_defect(page.new_defect("root-entry", 0, message));
                 }
+                (false, BucketLevel::TopLevel) if page.has_digests => {
+                    visitor.visit_entry(EntryRef::new(page, &element))
+                }
                 (false, BucketLevel::TopLevel) => {
                     let range = element.data_range();
                     if range.start != unhashed.end {

@@ -5,6 +5,7 @@ mod bulk;
 mod defects;
 mod failed_reads;
 mod hostile;
+mod outline;
 mod patching;
 mod properties;
 mod tree_shape;
@@ -172,12 +173,14 @@ pub(super) fn check_with_and_without_threads(
 /// Checks a valid database and returns its buckets.
 pub(super) fn check_valid_database(bytes: &Vec<u8>) -> BTreeMap<Vec<u8>, Vec<BucketEntry>> {
     let (seen, _) = check_with_and_without_threads(bytes).unwrap();
+    outline::assert_same_result(bytes);
     assert_eq!(seen.defects, []);
     seen.buckets
 }
 
 /// Returns the codes of all defects.
 pub(super) fn defect_codes(source: &impl ReadAt) -> Vec<&'static str> {
+    outline::assert_same_result(source);
     match check_with_and_without_threads(source) {
         Ok((seen, _)) => seen.defect_codes(),
         Err(error) => error_codes(error),
