@@ -4,10 +4,11 @@
 #![no_main]
 
 use std::io::Write;
+use std::path::Path;
 
 use dcos_etcd::base::progress::NoProgress;
 use dcos_etcd::snapshot::file::{SnapshotFile, SnapshotFileFormat};
-use dcos_etcd::snapshot::verify::{VerifyOptions, VerifyReport, verify};
+use dcos_etcd::snapshot::verify::{ReceivedDatabase, StreamCheck, VerifyOptions, VerifyReport, verify};
 use dcos_etcd::storage::Location;
 use dcos_etcd::storage::encryption::Identities;
 use dcos_etcd::{Error, Result};
@@ -36,6 +37,7 @@ fuzz_target!(|bytes: &[u8]| {
             format_comparable_result(&verify(&Location::local(&compressed), &options, &NoProgress)),
             format_comparable_result(&verified)
         );
+        check_stream(bytes, &path, &verified);
     }
     let verified = verified.ok();
     readers::read_snapshot_with_all_readers(&path, verified.as_ref());
@@ -43,6 +45,15 @@ fuzz_target!(|bytes: &[u8]| {
         readers::restore_and_compare(&path, &report, crc32c::crc32c(bytes));
     }
 });
+
+/// A stream that fails its check is read again from a file, so the comparison above would not show a false alarm.
+fn check_stream(bytes: &[u8], path: &Path, verified: &Result<VerifyReport>) {
+    let Ok(report) = verified else { return };
+    let mut stream = StreamCheck::default();
+    bytes.chunks(1000).for_each(|chunk| stream.feed(chunk));
+    let received = ReceivedDatabase::new(stream, path, report.database_size, &NoProgress).expect("nothing is read");
+    assert!(received.defects.is_empty() || bbolt::Meta::decode(bytes, 0).is_err(), "{:?}", received.defects);
+}
 
 /// Returns the result of the verification without the parts that depend on the compression.
 fn format_comparable_result(verify_result: &Result<VerifyReport>) -> String {

@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub(crate) use bbolt::OVER_LIMIT;
 use bbolt::{Defect, ReadError};
 
 use crate::base::size::format_size;
@@ -23,9 +24,6 @@ pub(crate) fn strip_errno(text: &str) -> &str {
 
 /// Code and message of a defect, without its position in the file.
 pub(crate) type BareDefect = (&'static str, String);
-
-/// Code of the defect of a file that may be intact, but needs more memory or space than a reader may use.
-pub(crate) const OVER_LIMIT: &str = "over-limit";
 
 /// Code of the defect of a file that was changed on its way. It causes the other defects, and may end with a command.
 pub(crate) const TRANSFER: &str = "transfer";

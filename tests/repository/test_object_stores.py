@@ -122,11 +122,11 @@ def test_explains_a_missing_directory_for_temporary_files(
 ) -> None:
     url = object_store.upload(archive)
 
-    failed = call_main("verify", url, TMPDIR=str(tmp_path / "absent"))
+    failed = call_main("status", url, TMPDIR=str(tmp_path / "absent"))
 
     assert f"{tmp_path}/absent" in failed.stderr
     assert "set TMPDIR to a directory that exists" in failed.stderr
-    assert call_main("verify", url, TMPDIR="").returncode == 0
+    assert call_main("status", url, TMPDIR="").returncode == 0
 
 
 def test_explains_wrong_settings(object_store_server: S3Server) -> None:

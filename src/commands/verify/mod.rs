@@ -8,7 +8,7 @@ use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::member::{advise_salvage, open_snapshot, warn_about_start};
 use crate::repository::{Expected, Selection, newest_archive, open_reader};
-use crate::snapshot::verify::{self, StatusReport, VerifiedSnapshot, VerifyOptions, VerifyReport};
+use crate::snapshot::verify::{self, StatusReport, VerifyOptions, VerifyReport};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
@@ -50,15 +50,13 @@ fn verify_file(
     progress: &dyn Progress,
 ) -> Result<VerifyReport> {
     let file = open_snapshot(location, &options.identities, progress)?;
-    let verified = timed!(
-        format_args!("verifying {location}"),
-        VerifiedSnapshot::from_file(&file, options.skip_hash_check, progress)
-    )?;
+    let report =
+        timed!(format_args!("verifying {location}"), verify::file_report(&file, options.skip_hash_check, progress))?;
     if let Some(expected) = expected {
-        expected.check_manifest(verified.manifest())?;
-        expected.check_sha256(&verified.database_sha256())?;
+        expected.check_manifest(report.manifest.as_ref())?;
+        expected.check_sha256(&report.sha256)?;
     }
-    Ok(verified.report())
+    Ok(report)
 }
 
 /// Returns the values that `etcdutl snapshot status` prints, see [`verify::snapshot_status`].

@@ -39,7 +39,7 @@ impl KeyRevision {
 }
 
 /// Returns the first 8 bytes of the BLAKE3 hash of a key.
-pub(super) fn hash_key(key: &[u8]) -> u64 {
+pub fn hash_key(key: &[u8]) -> u64 {
     blake3::hash(key).as_bytes().first_chunk().map_or(0, |start| u64::from_be_bytes(*start))
 }
 

@@ -1,4 +1,4 @@
-//! Opens snapshot files of every format, and extracts the database.
+//! Opens snapshot files of every format.
 
 use std::fmt;
 use std::fs::File;
@@ -6,18 +6,15 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{Sender, channel};
-use std::thread::{self, Builder};
 
 use bbolt::{FileSource, ReadAt};
 
-use super::blocks::{BlockDecompressor, BlockEnd, BlockIndex, read_index};
+use super::blocks::{BlockIndex, read_index};
 use super::codec::Codec;
 use super::content::{Content, HEAD_LEN, describe};
 use super::decompressed_reader::DecompressedReader;
 use super::format::SnapshotFileFormat;
-use super::layout::{HASH_LEN, PAGE_UNIT, TAR_BLOCK, has_hash_trailer};
+use super::layout::{HASH_LEN, TAR_BLOCK, has_hash_trailer};
 use super::mangled::IgnoredText;
 use super::mangled::text::leading_len;
 use super::manifest::Manifest;
@@ -25,24 +22,16 @@ use super::member_files::MemberFiles;
 use super::origin::Origin;
 use super::random_access::RandomAccessArchive;
 use super::search::is_own_tar;
-use super::size_limit::{check_len, check_ratio, needed_len};
-use super::tar_reader::{self, EntrySink, Extracted};
+use super::size_limit::{check_len, needed_len};
+use super::tar_reader;
 use super::write_detector::WriteDetector;
 use crate::base::error::{Error, Result, read_error};
-use crate::base::progress::{NoProgress, Progress, ProgressStage};
-use crate::base::threads::{cancel_flag, set_cancel_flag};
+use crate::base::progress::NoProgress;
 use crate::storage::Location;
 #[cfg(feature = "client")]
 use crate::storage::cloud::ObjectSource;
 use crate::storage::disk::open_trusted;
 use crate::storage::encryption::{DecryptedSource, Identities};
-
-/// Number of bytes that are read at once from a database file that is not in a tar archive.
-const CHUNK_LEN: usize = 1 << 20;
-
-/// Maximum number of threads that extract blocks. More threads are not faster, because the disk is slower than eight
-/// threads.
-const MAX_THREADS: usize = 8;
 
 /// An opened snapshot file whose format is known. The file is local or in an object store.
 pub struct SnapshotFile {
@@ -248,207 +237,10 @@ impl SnapshotFile {
         Some(RandomAccessArchive::new(Arc::clone(&self.source), index.clone()))
     }
 
-    /// Compares each block with its hash, without writing a file. Returns false if the file has no block hashes.
-    pub fn check_blocks(&self, progress: &dyn Progress) -> Result<bool> {
-        let Some((_, index)) = &self.blocks else { return Ok(false) };
-        let source = &*self.source.read_ahead().unwrap_or_else(|| Arc::clone(&self.source));
-        let (mut decompressor, mut block, mut done) = (BlockDecompressor::default(), Vec::new(), 0);
-        for number in 0..index.block_count() {
-            let read = index.read_block(source, number, &mut decompressor, &mut block);
-            read.map_err(|error| read_error(error, &self.path))?;
-            done = index.snapshot_len().min(done + block.len() as u64);
-            progress.report_progress(ProgressStage::Read, done, Some(index.snapshot_len()))?;
-        }
-        Ok(true)
-    }
-
-    /// Extracts the database into `target`, an empty file that is open for reading and writing.
-    ///
-    /// An archive with block hashes is extracted by several threads, which compare the hash of each block. All other
-    /// files are extracted by one thread, which checks no hash. Then `sha256` in the result is `None`, and the caller
-    /// must compute the SHA-256. The caller can hash the database during the extraction: the number of extracted bytes
-    /// is repeatedly sent to `hashable_len`, and the last number is the length of the database.
-    ///
-    /// # Errors
-    /// [`Error::NotASnapshot`]; [`Error::Corrupt`] if the compression, the tar or a block is damaged;
-    /// [`Error::Interrupted`]; [`Error::Io`].
-    pub fn extract(
-        &self,
-        target: &File,
-        hashable_len: &Sender<u64>,
-        progress: &dyn Progress,
-    ) -> Result<SnapshotFileInfo> {
-        if matches!(self.layout, Layout::Packed { .. }) {
-            return self.unpacked(progress)?.extract(target, hashable_len, progress);
-        }
-        let source = &*self.source.read_ahead().unwrap_or_else(|| Arc::clone(&self.source));
-        let mut ends = BlockEnd::Intact;
-        let Extracted { snapshot_len, manifest, text_after, has_other_files } = match &self.blocks {
-            Some((manifest, index)) => {
-                ends = self.extract_parallel(source, index, target, progress)?;
-                Extracted {
-                    snapshot_len: index.snapshot_len(),
-                    manifest: Some(manifest.clone()),
-                    text_after: Vec::new(),
-                    has_other_files: false,
-                }
-            }
-            None => self.extract_stream(source, target, hashable_len, progress).map_err(|error| self.explain(error))?,
-        };
-        if has_other_files {
-            self.require_single(progress)?;
-        }
-        let (snapshot_len, mut origin) = self.trim_copy(target, snapshot_len, &text_after)?;
-        origin.warnings.extend((ends == BlockEnd::Damaged).then(|| {
-            "the compression of the archive is corrupt, so gzip and tar can't read it; the snapshot is complete, but \
-             make a new backup"
-                .to_owned()
-        }));
-        let (database_len, trailer) = read_trailer(target, snapshot_len)
-            .and_then(|(database_len, trailer)| target.set_len(database_len).map(|()| (database_len, trailer)))
-            .map_err(Error::io("writing the database of", &self.path))?;
-        // The backup has verified etcd's SHA-256, and has computed the block hashes from the verified bytes. So if all
-        // block hashes match, the SHA-256 matches too and is not computed again.
-        let sha256 = trailer.filter(|_| self.blocks.is_some());
-        if sha256.is_none() {
-            send_hashable_len(hashable_len, database_len);
-        }
-        let (format, file_len) = (self.format, self.file_len);
-        Ok(SnapshotFileInfo { format, origin, file_len, database_len, trailer, sha256, manifest })
-    }
-
     /// Returns the open file if it is an uncompressed database on this machine, which can be read in place. Returns
     /// `None` for all other files, whose database must be extracted first.
     pub fn plain_file(&self) -> Option<&File> {
         self.database_file.as_ref()
-    }
-
-    /// Reads and checks all blocks on several threads, in any order, and extracts the snapshot. Returns the worst end
-    /// of a block.
-    fn extract_parallel(
-        &self,
-        source: &dyn ReadAt,
-        index: &BlockIndex,
-        target: &File,
-        progress: &dyn Progress,
-    ) -> Result<BlockEnd> {
-        let threads = thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS);
-        let next_block = &AtomicUsize::new(0);
-        let (sender, blocks) = channel();
-        let mut worst_end = BlockEnd::Intact;
-        let finished = thread::scope(|scope| {
-            for number in 0..threads {
-                let (sender, cancel_flag) = (sender.clone(), cancel_flag());
-                let extract = move || {
-                    set_cancel_flag(cancel_flag);
-                    extract_blocks(source, &self.path, index, next_block, target, &sender);
-                };
-                let started = Builder::new().name("dcos-etcd-unpack".to_owned()).spawn_scoped(scope, extract);
-                // If the system refuses to start all threads, fewer threads extract the blocks.
-                if let Err(error) = started
-                    && number == 0
-                {
-                    return Err(Error::io("starting a thread to read", &self.path)(error));
-                }
-            }
-            drop(sender);
-            let (mut finished, mut read_len) = (0, 0);
-            // If this loop returns an error, `blocks` is dropped. Then the threads can't send results, and stop.
-            for block in blocks {
-                let (compressed_len, end) = block?;
-                finished += 1;
-                read_len += compressed_len;
-                worst_end = worst_end.max(end);
-                progress.report_progress(ProgressStage::Read, read_len, Some(self.source.len()))?;
-            }
-            Ok(finished)
-        })?;
-        if finished == index.block_count() {
-            return Ok(worst_end);
-        }
-        Err(Error::io("reading", &self.path)(io::Error::other("a decompression thread ended unexpectedly")))
-    }
-
-    /// Extracts the snapshot while the file is read from start to end.
-    fn extract_stream(
-        &self,
-        source: &dyn ReadAt,
-        target: &File,
-        hashable_len: &Sender<u64>,
-        progress: &dyn Progress,
-    ) -> Result<Extracted> {
-        let mut reader = DecompressedReader::new(source, &self.path, progress)?;
-        let (mut written, mut database_len) = (0, None);
-        let sink: &mut EntrySink<'_> = &mut |bytes| {
-            if written == 0 {
-                database_len = needed_len(bytes);
-            }
-            // The length of a compressed database, or a length in a PAX header, was unknown when the file was opened.
-            if self.format.codec != Codec::None {
-                check_len(&self.path, written, database_len)?;
-                check_ratio(&self.path, written, self.file_len)?;
-            }
-            target.write_all_at(bytes, written).map_err(Error::io("writing the database of", &self.path))?;
-            written += bytes.len() as u64;
-            // The length is rounded down to a multiple of 512 bytes, so that etcd's 32-byte SHA-256 at the end of the
-            // snapshot is never hashed. The bytes after the pages in use can be text.
-            send_hashable_len(hashable_len, (written - written % PAGE_UNIT).min(database_len.unwrap_or(u64::MAX)));
-            Ok(())
-        };
-        if self.layout == Layout::Archive {
-            return tar_reader::read_tar(&mut reader, sink);
-        }
-        let mut buffer = vec![0; CHUNK_LEN];
-        loop {
-            let count = reader.fill(&mut buffer)?;
-            if count == 0 {
-                let text_after = reader.text_after().to_vec();
-                return Ok(Extracted {
-                    snapshot_len: reader.position(),
-                    manifest: None,
-                    text_after,
-                    has_other_files: false,
-                });
-            }
-            sink(buffer.get(..count).unwrap_or_default())?;
-        }
-    }
-}
-
-/// Sends the number of extracted bytes, which the caller of [`SnapshotFile::extract`] can already hash.
-fn send_hashable_len(hashable_len: &Sender<u64>, len: u64) {
-    // Sending fails if the caller doesn't hash the database. So the error is ignored.
-    let _ = hashable_len.send(len);
-}
-
-/// Extracts blocks until no block is left. Several threads run this function, and share the number of the next block in
-/// `next_block`. Sends the compressed length and the end of each extracted block to `blocks`. `path` is used only in
-/// error messages.
-fn extract_blocks(
-    source: &dyn ReadAt,
-    path: &Path,
-    index: &BlockIndex,
-    next_block: &AtomicUsize,
-    target: &File,
-    blocks: &Sender<Result<(u64, BlockEnd)>>,
-) {
-    let (mut decompressor, mut block) = (BlockDecompressor::default(), Vec::new());
-    loop {
-        let number = next_block.fetch_add(1, Ordering::Relaxed);
-        if number >= index.block_count() {
-            return;
-        }
-        let read = index.read_block(source, number, &mut decompressor, &mut block);
-        let extracted = read.map_err(|error| read_error(error, path)).and_then(|end| {
-            if let Some(offset) = index.snapshot_offset(number) {
-                target.write_all_at(&block, offset).map_err(Error::io("writing the database of", path))?;
-            }
-            Ok((index.compressed_len(number), end))
-        });
-        let has_failed = extracted.is_err();
-        if blocks.send(extracted).is_err() || has_failed {
-            return;
-        }
     }
 }
 
@@ -467,7 +259,7 @@ pub fn read_info(path: &Path, file: &File) -> Result<SnapshotFileInfo> {
 
 /// Returns the length of the database in a snapshot of `snapshot_len` bytes, and the SHA-256 at the end of the
 /// snapshot.
-fn read_trailer(snapshot: &File, snapshot_len: u64) -> io::Result<(u64, Option<[u8; 32]>)> {
+pub(super) fn read_trailer(snapshot: &File, snapshot_len: u64) -> io::Result<(u64, Option<[u8; 32]>)> {
     if !has_hash_trailer(snapshot_len) {
         return Ok((snapshot_len, None));
     }

@@ -1,33 +1,35 @@
-//! Checks all pages and entries of a database in a file, and collects the defects and warnings.
+//! Checks all pages and entries of a database, and collects the defects and warnings.
 
+use std::cell::RefCell;
 use std::fs::File;
 use std::path::Path;
 use std::time::Instant;
 
-use bbolt::{Database, Defect, FileSource, PageCounts};
+use bbolt::{Database, Defect, FileSource, Outline, PageCounts, ReadAt};
 
 use super::bare_database::warn_about_origin;
 use super::content::DatabaseSummary;
 use super::free_list;
 use super::hashed::{HashedDatabase, with_extracted};
-use crate::base::error::{Error, Result};
+use super::streamed::StreamCheck;
+use crate::base::error::{Error, Result, read_error};
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::snapshot::file::{SnapshotFile, SnapshotFileInfo};
 
 /// A database that could be opened, with the summary of its content and its page counts. It may have defects.
-pub(super) struct SummarizedDatabase {
-    pub(super) database: Database<FileSource>,
+pub(super) struct SummarizedDatabase<R = FileSource> {
+    pub(super) database: Database<R>,
     pub(super) contents: DatabaseSummary,
     pub(super) page_usage: PageCounts,
 }
 
 /// A database after the check of all its pages: the open database, if it can be opened, and its defects.
-pub(super) struct CheckedDatabase {
+pub(super) struct CheckedDatabase<R = FileSource> {
     /// The database, or `None` if its defects prevent opening it.
-    opened: Option<SummarizedDatabase>,
+    pub(super) opened: Option<SummarizedDatabase<R>>,
     /// All defects in the database.
-    defects: Vec<Defect>,
+    pub(super) defects: Vec<Defect>,
 }
 
 impl CheckedDatabase {
@@ -35,7 +37,31 @@ impl CheckedDatabase {
     /// the result is `Ok` and contains the defects. `path` is used in error messages.
     pub(super) fn open(path: &Path, file: &File, database_len: u64, progress: &dyn Progress) -> Result<Self> {
         let file = file.try_clone().map_err(Error::io("opening", path))?;
-        let database = match Database::open(FileSource::new(file, database_len)) {
+        Self::read(path, FileSource::new(file, database_len), progress)
+    }
+
+    /// Does the same as [`Self::open`] for a database that has `passed` on its way into `file`. Its pages are read again
+    /// only to list their defects.
+    fn adopt(
+        passed: CheckedDatabase<Outline>,
+        path: &Path,
+        file: &File,
+        database_len: u64,
+        progress: &dyn Progress,
+    ) -> Result<Self> {
+        let Ok(SummarizedDatabase { contents, page_usage, .. }) = passed.into_valid(path, Vec::new()) else {
+            return Self::open(path, file, database_len, progress);
+        };
+        let file = file.try_clone().map_err(Error::io("opening", path))?;
+        let database = Database::open(FileSource::new(file, database_len)).map_err(|error| read_error(error, path))?;
+        Ok(Self { opened: Some(SummarizedDatabase { database, contents, page_usage }), defects: Vec::new() })
+    }
+}
+
+impl<R: ReadAt> CheckedDatabase<R> {
+    /// Does the same as [`CheckedDatabase::open`] for any source.
+    pub(super) fn read(path: &Path, source: R, progress: &dyn Progress) -> Result<Self> {
+        let database = match Database::open(source) {
             Ok(database) => database,
             Err(error) => {
                 let defects = error.into_defects().map_err(Error::io("reading", path))?;
@@ -57,7 +83,7 @@ impl CheckedDatabase {
         &mut self,
         path: &Path,
         progress: &dyn Progress,
-    ) -> Result<Option<(SummarizedDatabase, Vec<Defect>)>> {
+    ) -> Result<Option<(SummarizedDatabase<R>, Vec<Defect>)>> {
         let Some(damaged) = self.opened.take_if(|_| !self.defects.is_empty()) else { return Ok(None) };
         let repaired = free_list::repair(damaged.database, &self.defects, path, progress)?;
         Ok(repaired.map(|database| (database, self.defects.clone())))
@@ -65,7 +91,7 @@ impl CheckedDatabase {
 
     /// Returns the open database. Returns [`Error::Corrupt`] if the database has defects, or if `other_defects` is not
     /// empty.
-    pub(super) fn into_valid(self, path: &Path, mut other_defects: Vec<Defect>) -> Result<SummarizedDatabase> {
+    pub(super) fn into_valid(self, path: &Path, mut other_defects: Vec<Defect>) -> Result<SummarizedDatabase<R>> {
         other_defects.extend(self.defects);
         match self.opened {
             Some(opened) if other_defects.is_empty() => Ok(opened),
@@ -80,15 +106,20 @@ pub(super) fn extract_checked(
     target_file: &File,
     progress: &dyn Progress,
 ) -> Result<HashedDatabase<CheckedDatabase>> {
-    let started = Instant::now();
-    with_extracted(snapshot_file, target_file, progress, |database_len| {
+    let (path, started, check) = (snapshot_file.path(), Instant::now(), RefCell::new(StreamCheck::default()));
+    with_extracted(snapshot_file, target_file, &mut |bytes| check.borrow_mut().feed(bytes), progress, |database_len| {
         log::info!("extracting {database_len} bytes took {:.3} s", started.elapsed().as_secs_f64());
-        CheckedDatabase::open(snapshot_file.path(), target_file, database_len, progress)
+        let passed = check.take().finish(path, database_len, progress)?;
+        CheckedDatabase::adopt(passed, path, target_file, database_len, progress)
     })
 }
 
 /// Returns warnings if the file is the database of a member and not a snapshot, or an archive that has lost its footer.
-pub(super) fn file_warnings(path: &Path, extracted: &SnapshotFileInfo, database: &Database<FileSource>) -> Vec<String> {
+pub(super) fn file_warnings(
+    path: &Path,
+    extracted: &SnapshotFileInfo,
+    database: &Database<impl ReadAt>,
+) -> Vec<String> {
     let mut warnings = warn_about_origin(path, &extracted.origin, extracted.trailer.is_some(), database);
     warnings.extend(extracted.footer_warning().map(str::to_owned));
     warnings

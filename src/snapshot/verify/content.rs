@@ -7,16 +7,16 @@ use bbolt::{
     BatchRejectedError, Database, DatabaseVisitor, Defect, EntryAccumulator, EntryRef, PageCounts, ReadAt, ReadError,
 };
 
-use crate::base::error::{BareDefect, Error, Result};
+use crate::base::error::{BareDefect, Error, OVER_LIMIT, Result};
 use crate::base::option::{COMPACT, DROP_LEASES, bump, join};
 use crate::base::progress::{Progress, check_database};
-use crate::snapshot::calico;
 use crate::snapshot::schema::{
-    KeyValue, Lease, MetaBucketContents, Revision, RevisionKey, StoredAlarm, StoredMember, StoredRole, StoredUser,
-    USUAL_BUMP, buckets, parse_member_id, parse_u64,
+    Lease, MetaBucketContents, Revision, RevisionKey, StoredAlarm, StoredMember, StoredRole, StoredUser, USUAL_BUMP,
+    buckets, parse_member_id, parse_u64,
 };
 
 use super::crc::combine_crcs;
+use super::digest::{Digest, ValueFacts};
 use super::live_key_counter::{HashedKeyOperation, LiveKeyCounter, MAX_LEASES, OperationHasher};
 
 /// Maximum number of defects of a database that are listed. Further defects are only counted.
@@ -49,7 +49,7 @@ pub struct DatabaseSummary {
     pub has_live_empty_key: bool,
     /// True if a version of a key has the prefix or the value format of Kubernetes.
     pub has_kubernetes_keys: bool,
-    /// True if a version of a key passes [`calico::is_ipam_key`].
+    /// True if a version of a key passes [`is_ipam_key`](crate::snapshot::calico::is_ipam_key).
     pub has_ipam_keys: bool,
     /// Number of entries in bucket `key`: versions of keys, and deletions.
     pub revisions: u64,
@@ -274,6 +274,10 @@ impl EntryChecker {
                 let operation = self.key_bucket.add(element, self.counter.hasher())?;
                 self.counter.apply(operation);
             }
+            // The other buckets reject a revision by its key alone, or have no rules.
+            buckets::META | buckets::AUTH | buckets::CLUSTER if element.is_digest => {
+                return Err((OVER_LIMIT, "a bucket other than `key` has revisions".to_owned()));
+            }
             buckets::META => contents.meta.set_field(key, value).map_err(bad("meta-malformed"))?,
             buckets::LEASE => {
                 let lease = Lease::parse(key, value).map_err(bad("lease-malformed"))?;
@@ -336,6 +340,9 @@ impl DatabaseVisitor for EntryChecker {
     }
 
     fn visit_entry(&mut self, element: EntryRef<'_>) {
+        if let Some(digest) = Digest::of(&element) {
+            self.contents.hash = digest.extend_crc(self.contents.hash);
+        }
         if let Err((code, message)) = self.add(&element) {
             self.visit_defect(Defect::new(code, message).on_page(element.page).at_offset(element.offset));
         }
@@ -415,6 +422,10 @@ impl EntryAccumulator for BatchChecker {
         if self.operations.len() >= MAX_OPERATIONS {
             return Err(BatchRejectedError);
         }
+        if let Some(digest) = Digest::of(&element) {
+            self.crc = digest.extend_crc(self.crc);
+            self.len += digest.len as usize;
+        }
         let operation = self.key_bucket.add(&element, &self.hasher);
         self.operations.push(operation.map_err(|_| BatchRejectedError)?);
         Ok(())
@@ -456,32 +467,31 @@ impl KeyBucketChecker {
         element: &EntryRef<'_>,
         hasher: &OperationHasher,
     ) -> std::result::Result<HashedKeyOperation, BareDefect> {
-        let RevisionKey { revision, tombstone } =
+        let at @ RevisionKey { revision, tombstone } =
             RevisionKey::parse(element.key).map_err(|error| ("revision-malformed", error))?;
         let Revision { main, sub } = revision;
         self.revisions += 1;
         if self.advance(revision) == Some(revision) {
             return Err(("revision-twice", format!("revision {main}_{sub} is both a put and a deletion")));
         }
-        let kv = KeyValue::parse_message(element.value).map_err(|error| ("value-malformed", error))?;
-        let KeyValue { key, mod_revision, lease, .. } = kv;
+        let facts =
+            ValueFacts::read(at, element, |key| hasher.hash(key)).map_err(|error| ("value-malformed", error))?;
         // A `mod_revision` that is greater than the revision in the database key makes etcd panic, because a watcher
         // continues after the last `mod_revision` that it received (mvcc `watcher_group.go: chooseAll`). Deletions are
         // not affected, because etcd takes their revision from the database key.
-        if !tombstone && mod_revision > main {
+        if facts.lead > 0 {
+            let mod_revision = main + facts.lead;
             let message =
                 format!("mod_revision {mod_revision} is ahead of revision {main}_{sub}, under which it is stored");
             return Err(("revision-ahead", message));
         }
-        // Two kinds of entries have no `mod_revision` and are correct: deletions, and the entry with an empty value
-        // that `--bump-revision` adds.
-        self.wrong_mod_revisions += u64::from(!tombstone && mod_revision != main && !element.value.is_empty());
-        if key.is_empty() {
+        self.wrong_mod_revisions += u64::from(facts.lead != 0);
+        if facts.has_empty_key {
             self.is_empty_key_live = Some(!tombstone);
         }
-        self.has_kubernetes_keys |= kv.is_of_kubernetes();
-        self.has_ipam_keys |= calico::is_ipam_key(key);
-        Ok(hasher.operation(key, lease, tombstone))
+        self.has_kubernetes_keys |= facts.is_of_kubernetes;
+        self.has_ipam_keys |= facts.is_ipam;
+        Ok(hasher.operation(facts.key_hash, facts.lease, tombstone))
     }
 }
 

@@ -4,6 +4,9 @@
 //! 8. So the CRC of both parts is the CRC of the first part times a power of `x`, plus the CRC of the second part. The
 //! `crc32c` crate does this with matrices, which is much slower.
 
+use std::sync::LazyLock;
+use std::{array, mem};
+
 /// The Castagnoli polynomial with reversed bits. Its highest term is omitted.
 const POLYNOMIAL: u32 = 0x82F6_3B78;
 /// The polynomial 1 with reversed bits.
@@ -11,28 +14,36 @@ const ONE: u32 = 1 << 31;
 /// The polynomial `x` to the power of 8, with reversed bits. This factor appends one zero byte to a CRC.
 const FACTOR_FOR_BYTE: u32 = ONE >> 8;
 
+/// `FACTORS[place][digit]` appends `digit` times 256 to the power of `place` zero bytes.
+static FACTORS: LazyLock<[[u32; 256]; 8]> = LazyLock::new(|| {
+    let mut factor = FACTOR_FOR_BYTE;
+    array::from_fn(|_| {
+        let step = mem::replace(&mut factor, ONE);
+        array::from_fn(|_| {
+            let next = multiply(factor, step);
+            mem::replace(&mut factor, next)
+        })
+    })
+});
+
 /// Returns the CRC of a byte string from the CRCs of its first and second part. `second_len` is the length of the
 /// second part in bytes.
 pub(super) fn combine_crcs(first_crc: u32, second_crc: u32, second_len: usize) -> u32 {
-    let (mut crc, mut factor, mut rest) = (first_crc, FACTOR_FOR_BYTE, second_len);
-    while rest > 0 {
-        if rest & 1 == 1 {
-            crc = multiply(crc, factor);
+    let mut crc = first_crc;
+    for (factors, digit) in FACTORS.iter().zip((second_len as u64).to_le_bytes()) {
+        if let Some(factor) = factors.get(usize::from(digit)).filter(|_| digit != 0) {
+            crc = multiply(crc, *factor);
         }
-        factor = multiply(factor, factor);
-        rest >>= 1;
     }
     crc ^ second_crc
 }
 
 fn multiply(left: u32, mut right: u32) -> u32 {
-    let (mut product, mut term) = (0, ONE);
-    while term != 0 {
-        if left & term != 0 {
-            product ^= right;
-        }
-        right = if right & 1 == 1 { right >> 1 ^ POLYNOMIAL } else { right >> 1 };
-        term >>= 1;
+    let mut product = 0;
+    // Masks replace branches, which the processor could not predict.
+    for bit in (0..32).rev() {
+        product ^= right & (left >> bit & 1).wrapping_neg();
+        right = right >> 1 ^ POLYNOMIAL & (right & 1).wrapping_neg();
     }
     product
 }

@@ -8,7 +8,7 @@
 
 use std::path::Path;
 
-use bbolt::{Database, Defect, FileSource, PGID_NO_FREELIST};
+use bbolt::{Database, Defect, PGID_NO_FREELIST, ReadAt};
 
 use super::checked::SummarizedDatabase;
 use super::content::DatabaseSummary;
@@ -22,12 +22,12 @@ use crate::snapshot::schema::{KeySpace, open_key_space};
 const LEAKED: &str = "page-unreachable-unfreed";
 
 /// Returns the database without its list of free pages, if this removes all of its `defects`.
-pub(super) fn repair(
-    database: Database<FileSource>,
+pub(super) fn repair<R: ReadAt>(
+    database: Database<R>,
     defects: &[Defect],
     path: &Path,
     progress: &dyn Progress,
-) -> Result<Option<SummarizedDatabase>> {
+) -> Result<Option<SummarizedDatabase<R>>> {
     if database.meta().freelist == PGID_NO_FREELIST || has_lost_keys(&database, defects, path, progress)? {
         return Ok(None);
     }
@@ -41,7 +41,7 @@ pub(super) fn repair(
 /// Returns whether a page that is neither used nor free has a revision that the tree lacks, and that no compaction has
 /// removed.
 fn has_lost_keys(
-    database: &Database<FileSource>,
+    database: &Database<impl ReadAt>,
     defects: &[Defect],
     path: &Path,
     progress: &dyn Progress,

@@ -28,7 +28,7 @@ pub fn extract_to_temp(
 ) -> Result<(FileSource, SnapshotFileInfo)> {
     let path = snapshot_file.path();
     with_temp_file(path, |temp_file, _| {
-        let database = with_extracted(snapshot_file, temp_file, progress, |_| Ok(()))?;
+        let database = with_extracted(snapshot_file, temp_file, &mut |_| {}, progress, |_| Ok(()))?;
         database.check_hash(path)?;
         let file = temp_file.try_clone().map_err(Error::io("opening", path))?;
         Ok((FileSource::new(file, database.extracted.database_len), database.extracted))
@@ -69,17 +69,19 @@ impl<T> HashedDatabase<T> {
 }
 
 /// Extracts the database into the empty `target_file`, and then calls `work` with the length of the database.
+/// `observe` gets the bytes in their order.
 ///
 /// A second thread computes the SHA-256 at the same time. The SHA-256 is not computed for an archive with block hashes,
 /// because the extraction checks these hashes instead.
 pub(super) fn with_extracted<T>(
     snapshot_file: &SnapshotFile,
     target_file: &File,
+    observe: &mut dyn FnMut(&[u8]),
     progress: &dyn Progress,
     work: impl FnOnce(u64) -> Result<T>,
 ) -> Result<HashedDatabase<T>> {
     let extract_and_work = |hashable_len: Sender<u64>| {
-        let extracted = snapshot_file.extract(target_file, &hashable_len, progress)?;
+        let extracted = snapshot_file.extract_observed(target_file, &hashable_len, observe, progress)?;
         let result = work(extracted.database_len)?;
         Ok((extracted, result))
     };

@@ -3,7 +3,7 @@
 //! A key is live if its last entry is a put and not a deletion, as in `etcdutl`. The stored fields `create_revision`
 //! and `version` are ignored, because they can be wrong in a damaged file.
 //!
-//! The counter stores a random 64-bit hash of each live key, which takes 10 to 20 bytes of memory. If two keys had
+//! The counter stores a 64-bit hash of each live key, which takes 10 to 20 bytes of memory. If two keys had
 //! equal hashes, the count would be one too small. With ten million keys, this happens once in 400,000 counts.
 
 use std::hash::{BuildHasher, RandomState};
@@ -40,10 +40,14 @@ pub(super) struct OperationHasher {
 }
 
 impl OperationHasher {
-    pub(super) fn operation(&self, key: &[u8], lease_id: i64, is_tombstone: bool) -> HashedKeyOperation {
+    pub(super) fn hash(&self, key: &[u8]) -> u64 {
+        self.random_state.hash_one(key)
+    }
+
+    pub(super) fn operation(&self, key_hash: u64, lease_id: i64, is_tombstone: bool) -> HashedKeyOperation {
         let is_lease_stored = || self.leases.as_ref().is_none_or(|leases| leases.binary_search(&lease_id).is_ok());
         HashedKeyOperation {
-            key_hash: self.random_state.hash_one(key),
+            key_hash,
             is_put: !is_tombstone,
             has_missing_lease: !is_tombstone && lease_id != 0 && !is_lease_stored(),
         }
@@ -134,7 +138,8 @@ impl DatabaseVisitor for FilteredKeyVisitor<'_> {
             return;
         };
         if (self.should_count_key)(kv.key) {
-            let operation = self.counter.hasher().operation(kv.key, 0, at.tombstone);
+            let hasher = self.counter.hasher();
+            let operation = hasher.operation(hasher.hash(kv.key), 0, at.tombstone);
             self.counter.apply(operation);
         }
     }
@@ -162,7 +167,7 @@ mod tests {
             for (key, lease) in records {
                 let hasher = counter.hasher();
                 let lease_id = lease.unwrap_or_default();
-                let operation = hasher.operation(&key.to_be_bytes(), lease_id, lease.is_none());
+                let operation = hasher.operation(hasher.hash(&key.to_be_bytes()), lease_id, lease.is_none());
                 counter.apply(operation);
                 match lease {
                     Some(lease) => live.insert(key, lease),

@@ -10,9 +10,9 @@
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use bbolt::{Bucket, CheckAbortedError, Database, FileSource, for_each_leaked_key};
+use bbolt::{Bucket, CheckAbortedError, Database, ReadAt, for_each_leaked_key};
 
-use super::VerifiedSnapshot;
+use super::{DatabaseSummary, VerifiedSnapshot};
 use crate::base::error::{Error, Result, read_error};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::snapshot::extend::{LiveKeyTracker, visit_stored};
@@ -22,15 +22,13 @@ use crate::snapshot::schema::{KeyValue, RevisionKey, open_key_space};
 /// always.
 pub(super) fn find(snapshot: &VerifiedSnapshot, is_of_member: bool, progress: &dyn Progress) -> Result<Option<String>> {
     let (database, path, contents) = (snapshot.database(), snapshot.path(), snapshot.contents());
-    let compacted = contents.meta.compact_revision().unwrap_or_default();
-    if let Some(last) = contents.last_gap() {
-        let key_bucket = open_key_space(database).map_err(|error| read_error(error, path))?.key_bucket;
-        if let Some(revision) = find_cut_off(database, &key_bucket, compacted, last, path, progress)? {
-            return Ok(Some(format!("revision {revision} is on a page that is cut off from the others")));
-        }
-    } else if !is_of_member {
+    if let Some(proof) = examine_gap(database, contents, path, progress)? {
+        return Ok(Some(proof));
+    }
+    if contents.last_gap().is_none() && !is_of_member {
         return Ok(None);
     }
+    let compacted = contents.meta.compact_revision().unwrap_or_default();
     let (mut keys, mut proof) = (LiveKeyTracker::new(0), None);
     visit_stored(snapshot, i64::MAX, progress, &mut |entry| {
         let revision = entry.at.revision.main;
@@ -46,10 +44,24 @@ pub(super) fn find(snapshot: &VerifiedSnapshot, is_of_member: bool, progress: &d
     Ok(proof)
 }
 
+/// Returns the second kind of proof, which needs no values.
+pub(super) fn examine_gap(
+    database: &Database<impl ReadAt>,
+    contents: &DatabaseSummary,
+    path: &Path,
+    progress: &dyn Progress,
+) -> Result<Option<String>> {
+    let Some(last) = contents.last_gap() else { return Ok(None) };
+    let compacted = contents.meta.compact_revision().unwrap_or_default();
+    let key_bucket = open_key_space(database).map_err(|error| read_error(error, path))?.key_bucket;
+    let cut_off = find_cut_off(database, &key_bucket, compacted, last, path, progress)?;
+    Ok(cut_off.map(|revision| format!("revision {revision} is on a page that is cut off from the others")))
+}
+
 /// Returns a revision after `compacted` and up to `last` that the tree lacks, but that is on a page which is neither
 /// used nor listed as free.
 pub(super) fn find_cut_off(
-    database: &Database<FileSource>,
+    database: &Database<impl ReadAt>,
     key_bucket: &Bucket,
     compacted: i64,
     last: i64,

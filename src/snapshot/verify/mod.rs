@@ -3,7 +3,8 @@
 //! The module checks the archive, the SHA-256, the pages of bbolt, and the entries of etcd. A restore accepts only a
 //! `VerifiedSnapshot`.
 //!
-//! The database of an archive is first extracted into a file. Then its pages are read and checked with several threads.
+//! A database that is received or unpacked is checked while it passes, through its [`bbolt::Outline`]. A database in a
+//! file is checked in place, and only that check lists the exact defects. Both apply the same rules.
 //!
 //! # Guarantees
 //!
@@ -16,6 +17,7 @@ mod bare_database;
 mod checked;
 mod content;
 mod crc;
+mod digest;
 mod free_list;
 mod hashed;
 mod live_key_counter;
@@ -23,6 +25,7 @@ mod loss;
 mod report;
 mod sha256;
 mod status;
+mod streamed;
 mod temp_file;
 #[cfg(test)]
 mod tests;
@@ -35,5 +38,6 @@ pub use hashed::{check_archive, check_file_hash, extract_to_temp};
 pub(crate) use live_key_counter::count_matching;
 pub use report::{SnapshotStatus, VerifyReport};
 pub use status::{StatusReport, file_status, snapshot_status};
+pub use streamed::StreamCheck;
 pub(crate) use temp_file::{temp_dirs, with_temp_file};
-pub use verified_snapshot::{VerifiedSnapshot, VerifyOptions, verify};
+pub use verified_snapshot::{VerifiedSnapshot, VerifyOptions, file_report, verify};

@@ -1,6 +1,6 @@
 //! The values that `etcdutl snapshot status` prints.
 
-use bbolt::{Database, FileSource};
+use bbolt::{Database, ReadAt};
 
 use super::checked::{CheckedDatabase, SummarizedDatabase, extract_checked, file_warnings};
 use super::content::DatabaseSummary;
@@ -59,7 +59,7 @@ fn read_status(snapshot_file: &SnapshotFile, progress: &dyn Progress) -> Result<
     Ok(StatusReport { status: build_status(&database, &contents), warnings })
 }
 
-pub(super) fn build_status(database: &Database<FileSource>, contents: &DatabaseSummary) -> SnapshotStatus {
+pub(super) fn build_status(database: &Database<impl ReadAt>, contents: &DatabaseSummary) -> SnapshotStatus {
     SnapshotStatus {
         hash: contents.hash,
         revision: contents.last_revision,

@@ -1,5 +1,7 @@
 //! Tests with small databases that contain one defect each.
 
+mod streamed;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -10,6 +12,7 @@ use proptest::prelude::*;
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 
+use self::streamed::assert_same_result;
 use super::*;
 use crate::base::error::Error;
 use crate::base::progress::NoProgress;
@@ -82,6 +85,7 @@ impl TestDirectory {
     fn file(&self, content: &[u8]) -> PathBuf {
         let path = self.0.path().join("snapshot.db");
         fs::write(&path, content).unwrap();
+        assert_same_result(content);
         path
     }
 }
@@ -98,6 +102,7 @@ fn verify_buckets(buckets: &Buckets) -> std::result::Result<VerifyReport, Vec<&'
 
 /// Returns the codes of all defects in a database.
 fn defect_codes(database: &Vec<u8>) -> Vec<&'static str> {
+    assert_same_result(database);
     let (.., defects) = DatabaseSummary::read(&Database::open(database).unwrap(), &NoProgress).unwrap();
     defects.iter().map(|defect| defect.code).collect()
 }

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use bbolt::{Database, Defect, FileSource, PageCounts};
+use bbolt::{Database, Defect, FileSource, PageCounts, ReadAt};
 
 use crate::base::error::{Error, Result, TRANSFER};
 use crate::base::hex::hex;
@@ -23,6 +23,7 @@ use super::hashed::{HashedDatabase, hash_defect, with_hashed};
 use super::loss;
 use super::report::{SnapshotStatus, VerifyReport};
 use super::status::build_status;
+use super::streamed::scan_checked;
 use super::temp_file::with_temp_file;
 
 /// Options for the verification of a snapshot.
@@ -45,9 +46,9 @@ struct Accepted {
 
 /// A snapshot whose database passed every check and is open for reading.
 #[derive(Debug)]
-pub struct VerifiedSnapshot {
+pub struct VerifiedSnapshot<R: ReadAt = FileSource> {
     path: PathBuf,
-    database: Database<FileSource>,
+    database: Database<R>,
     extracted: SnapshotFileInfo,
     sha256: [u8; 32],
     contents: DatabaseSummary,
@@ -161,11 +162,25 @@ impl VerifiedSnapshot {
         self.write_detector.confirm(result)
     }
 
-    /// Creates a verified snapshot from a checked database. Returns an error if the database has a defect, the SHA-256
-    /// is wrong, the SHA-256 is missing, or the storage version is not supported.
+    /// Does the same as [`Self::accept`], and searches for lost writes.
     fn new(
         path: &Path,
         database: HashedDatabase<CheckedDatabase>,
+        accepted: Accepted,
+        progress: &dyn Progress,
+    ) -> Result<Self> {
+        let snapshot = Self::accept(path, database, accepted, progress)?;
+        let loss = loss::find(&snapshot, snapshot.extracted.trailer.is_none(), progress)?;
+        Ok(Self { loss, ..snapshot })
+    }
+}
+
+impl<R: ReadAt> VerifiedSnapshot<R> {
+    /// Creates a verified snapshot from a checked database. Returns an error if the database has a defect, the SHA-256
+    /// is wrong, the SHA-256 is missing, or the storage version is not supported.
+    fn accept(
+        path: &Path,
+        database: HashedDatabase<CheckedDatabase<R>>,
         accepted: Accepted,
         progress: &dyn Progress,
     ) -> Result<Self> {
@@ -220,7 +235,7 @@ impl VerifiedSnapshot {
             file_warnings.extend(warn_about_release(&manifest.etcd_version));
         }
         let hash_checked = extracted.trailer.is_some() && !skip_hash_check;
-        let snapshot = Self {
+        Ok(Self {
             path: path.to_owned(),
             database,
             extracted,
@@ -232,9 +247,7 @@ impl VerifiedSnapshot {
             file_warnings,
             free_list_warning,
             loss: None,
-        };
-        let loss = loss::find(&snapshot, snapshot.extracted.trailer.is_none(), progress)?;
-        Ok(Self { loss, ..snapshot })
+        })
     }
 
     /// Returns the proof that the database has lost writes, if its entries have one.
@@ -258,7 +271,7 @@ impl VerifiedSnapshot {
     }
 
     /// Returns the verified database for reading.
-    pub fn database(&self) -> &Database<FileSource> {
+    pub fn database(&self) -> &Database<R> {
         &self.database
     }
 
@@ -334,7 +347,23 @@ impl VerifiedSnapshot {
 /// verified.
 #[allow(dead_code, reason = "for tests and fuzzers")]
 pub fn verify(location: &Location, options: &VerifyOptions, progress: &dyn Progress) -> Result<VerifyReport> {
-    VerifiedSnapshot::open(location, options, progress).map(|snapshot| snapshot.report())
+    file_report(&SnapshotFile::open(location, &options.identities)?, options.skip_hash_check, progress)
+}
+
+/// Does the same as [`verify`] for a file that is already open.
+///
+/// A file that `backup` has written needs no temporary copy, which would put decrypted secrets on the disk. It is
+/// extracted only to list its defects, or to examine a gap in its revisions.
+pub fn file_report(file: &SnapshotFile, skip_hash_check: bool, progress: &dyn Progress) -> Result<VerifyReport> {
+    if let Some(database) = scan_checked(file, progress)? {
+        let accepted = Accepted { any_hash: skip_hash_check, any_free_list: false };
+        match VerifiedSnapshot::accept(file.path(), database, accepted, progress) {
+            Ok(snapshot) if snapshot.contents.last_gap().is_none() => return Ok(snapshot.report()),
+            Ok(_) | Err(Error::Corrupt { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    VerifiedSnapshot::from_file(file, skip_hash_check, progress).map(|snapshot| snapshot.report())
 }
 
 /// Compares the manifest of an archive with the size and the SHA-256 of the extracted database.

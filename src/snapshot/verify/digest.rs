@@ -1,0 +1,114 @@
+//! Reduces an entry of bucket `key` to what its check needs, so that the entries of a whole database fit into memory.
+
+use bbolt::{Digester, EntryRef};
+
+use super::crc::combine_crcs;
+use crate::snapshot::calico;
+use crate::snapshot::file::hash_key;
+use crate::snapshot::schema::{KeyValue, Malformed, RevisionKey};
+
+/// What the rules need of the value of an entry.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
+pub(super) struct ValueFacts {
+    pub(super) key_hash: u64,
+    pub(super) lease: i64,
+    /// How far `mod_revision` is ahead of the revision under which a put is stored. It is 0 in a correct entry.
+    pub(super) lead: i64,
+    pub(super) is_valid: bool,
+    pub(super) has_empty_key: bool,
+    pub(super) is_of_kubernetes: bool,
+    pub(super) is_ipam: bool,
+}
+
+impl ValueFacts {
+    /// Reads the facts from a value or from its digest. `hash` is applied to the key in a value.
+    pub(super) fn read(at: RevisionKey, entry: &EntryRef<'_>, hash: impl Fn(&[u8]) -> u64) -> Result<Self, Malformed> {
+        match Digest::of(entry) {
+            None => Self::parse(at, entry.value, hash),
+            Some(Digest { facts, .. }) if facts.is_valid => Ok(facts),
+            Some(_) => Err(format!("the value of revision {} is no valid KeyValue", at.revision.main)),
+        }
+    }
+
+    fn parse(at: RevisionKey, value: &[u8], hash: impl Fn(&[u8]) -> u64) -> Result<Self, Malformed> {
+        let kv = KeyValue::parse_message(value)?;
+        // Two kinds of entries have no `mod_revision` and are correct: deletions, and the entry with an empty value
+        // that `--bump-revision` adds.
+        let has_mod_revision = !at.tombstone && !value.is_empty();
+        Ok(Self {
+            key_hash: hash(kv.key),
+            lease: kv.lease,
+            lead: if has_mod_revision { kv.mod_revision.saturating_sub(at.revision.main) } else { 0 },
+            is_valid: true,
+            has_empty_key: kv.key.is_empty(),
+            is_of_kubernetes: kv.is_of_kubernetes(),
+            is_ipam: calico::is_ipam_key(kv.key),
+        })
+    }
+}
+
+/// What an outline has in place of a value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Digest {
+    pub(super) facts: ValueFacts,
+    /// CRC-32C of the key and the value of the entry.
+    crc: u32,
+    /// Length of the key and the value in bytes.
+    pub(super) len: u32,
+}
+
+const DIGEST_LEN: usize = 33;
+
+impl Digest {
+    /// Returns `None` if the entry has its real value.
+    pub(super) fn of(entry: &EntryRef<'_>) -> Option<Self> {
+        let (key_hash, rest) = entry.is_digest.then_some(entry.value)?.split_first_chunk()?;
+        let (lease, rest) = rest.split_first_chunk()?;
+        let (lead, rest) = rest.split_first_chunk()?;
+        let (crc, rest) = rest.split_first_chunk()?;
+        let (len, rest) = rest.split_first_chunk()?;
+        let flags = rest.first()?;
+        let [is_valid, has_empty_key, is_of_kubernetes, is_ipam] = [8, 4, 2, 1].map(|bit| flags & bit != 0);
+        let (key_hash, [lease, lead]) = (u64::from_le_bytes(*key_hash), [*lease, *lead].map(i64::from_le_bytes));
+        let facts = ValueFacts { key_hash, lease, lead, is_valid, has_empty_key, is_of_kubernetes, is_ipam };
+        Some(Self { facts, crc: u32::from_le_bytes(*crc), len: u32::from_le_bytes(*len) })
+    }
+
+    fn to_bytes(self) -> [u8; DIGEST_LEN] {
+        let ValueFacts { key_hash, lease, lead, is_valid, has_empty_key, is_of_kubernetes, is_ipam } = self.facts;
+        let flags = [is_valid, has_empty_key, is_of_kubernetes, is_ipam];
+        let mut bytes = [0; DIGEST_LEN];
+        bytes[..8].copy_from_slice(&key_hash.to_le_bytes());
+        bytes[8..16].copy_from_slice(&lease.to_le_bytes());
+        bytes[16..24].copy_from_slice(&lead.to_le_bytes());
+        bytes[24..28].copy_from_slice(&self.crc.to_le_bytes());
+        bytes[28..32].copy_from_slice(&self.len.to_le_bytes());
+        bytes[32] = flags.into_iter().fold(0, |bits, flag| bits << 1 | u8::from(flag));
+        bytes
+    }
+
+    /// Returns what `crc` becomes if the key and the value of the entry are appended to its data.
+    pub(super) fn extend_crc(self, crc: u32) -> u32 {
+        combine_crcs(crc, self.crc, self.len as usize)
+    }
+}
+
+/// Replaces the values on pages of revisions. It hashes keys as the key revision table of an archive does, so that this
+/// table can be written from an outline.
+#[derive(Debug)]
+pub(super) struct RevisionDigester;
+
+impl Digester for RevisionDigester {
+    type Digest = [u8; DIGEST_LEN];
+
+    fn selects(&self, first_key: &[u8]) -> bool {
+        RevisionKey::parse(first_key).is_ok()
+    }
+
+    fn digest(&self, key: &[u8], value: &[u8]) -> Self::Digest {
+        let facts = RevisionKey::parse(key).and_then(|at| ValueFacts::parse(at, value, hash_key)).unwrap_or_default();
+        let crc = crc32c::crc32c_append(crc32c::crc32c(key), value);
+        Digest { facts, crc, len: u32::try_from(key.len() + value.len()).unwrap_or(u32::MAX) }.to_bytes()
+    }
+}
