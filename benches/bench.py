@@ -185,7 +185,7 @@ def list_comparisons(bench: Benchmark) -> list[tuple[Step, Step]]:
     return [
         (bench["`backup` to `.db`"], bench[SAVE]),
         (backup, bench[SAVE]),
-        (backup, chain(f"{SAVE}, `zstd`", SAVE, "`zstd`")),
+        (backup, chain(f"{SAVE}, `snapshot status`, `zstd`", SAVE, STATUS, "`zstd`")),
         (backup, dcos_backup),
         (bench["`backup` to `.tar.gz`"], dcos_backup),
         (archive, chain(f"`zstd -d`, {RESTORE}", "`zstd -d`", RESTORE)),

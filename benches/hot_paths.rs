@@ -145,6 +145,7 @@ fn create_sample_manifest(database_size: u64) -> Manifest {
         members: Vec::new(),
         size: database_size,
         sha256: String::new(),
+        check: None,
     }
 }
 

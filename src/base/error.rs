@@ -467,7 +467,8 @@ fn verdict(defects: &[Defect]) -> &'static str {
     }
 }
 
-fn summarize_defects(defects: &[Defect]) -> String {
+/// Returns the first defect, and the number of the others.
+pub(crate) fn summarize_defects(defects: &[Defect]) -> String {
     match defects {
         [] => "unknown defect".to_owned(),
         [cause, ..] if cause.code == TRANSFER => cause.message.clone(),

@@ -272,20 +272,6 @@ impl Connection {
         }
     }
 
-    /// Returns whether this member has a live key. The requests need no leader.
-    ///
-    /// All keys are counted only if `likely_key` does not exist. etcd delays writes while it counts, and it visits every
-    /// key even if the request has a limit.
-    pub async fn has_keys(&self, likely_key: Option<&[u8]>) -> RequestResult<bool> {
-        let options = GetOptions::new().with_count_only().with_serializable();
-        if let Some(key) = likely_key
-            && self.range("Range", key, options.clone()).await?.0.count > 0
-        {
-            return Ok(true);
-        }
-        Ok(self.range("Range", SMALLEST_KEY, options.with_all_keys()).await?.0.count > 0)
-    }
-
     /// Sends `Maintenance.HashKV`, which returns a hash of all keys at `revision`. 0 means the newest revision.
     pub async fn hash_kv(&self, revision: i64) -> RequestResult<HashKv> {
         let answer = self.send_request("HashKV", self.client.maintenance_client().hash_kv(revision)).await?.0;

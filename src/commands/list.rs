@@ -6,6 +6,9 @@ use crate::repository::timeline::{DamagedFile, Gap, HistorySpan, Range, Span, Ti
 use crate::repository::{Budget, DrillResult, Repository, StoredBackup, Survey};
 use crate::storage::encryption::Identities;
 
+/// The number of backups whose verdicts are read without [`ListOptions::read_all`]. Each needs a request.
+const MAX_MANIFESTS: usize = 100;
+
 /// Options of [`list`] and [`check`](super::check::check).
 #[derive(Debug, Clone, Default)]
 pub struct ListOptions {
@@ -47,6 +50,7 @@ pub struct Listing {
 /// Lists a repository. `now` is a Unix time in seconds.
 pub fn list(repository: &Repository, options: &ListOptions, now: u64, progress: &dyn Progress) -> Result<Listing> {
     let mut survey = survey(repository, options, now, progress)?;
+    survey.ask(|timeline| timeline.want_manifests(if options.read_all { usize::MAX } else { MAX_MANIFESTS }))?;
     let mut listing = Listing { others: survey.others()?.to_vec(), ..survey.ask(describe)? };
     for backup in listing.snapshots.iter_mut().filter(|backup| backup.pinned) {
         backup.pin_reason = repository.read_reason(&backup.name)?;

@@ -12,6 +12,7 @@ use super::timeline::BackupProblem;
 use crate::base::clock::{format_rfc3339, format_stamp, parse_stamp};
 use crate::base::hex::random_hex;
 use crate::repository::changes::parse_name_revision;
+use crate::snapshot::file::DatabaseCheck;
 use crate::storage::ListedFile;
 use crate::storage::Location;
 
@@ -64,6 +65,8 @@ pub struct StoredBackup {
     pub pinned: bool,
     /// The reason for the pin, if it was read.
     pub pin_reason: Option<String>,
+    /// What the backup has found in its database, if the manifest has it and was read.
+    pub check: Option<DatabaseCheck>,
 }
 
 impl StoredBackup {
@@ -84,6 +87,7 @@ impl StoredBackup {
             without_quorum: false,
             pinned: false,
             pin_reason: None,
+            check: None,
         }
     }
 }
@@ -256,7 +260,7 @@ mod tests {
             serde_json::to_string(&found[1]).unwrap(),
             "{\"name\":\"20261217T060000Z-r12345-4f2a9c\",\"created_at\":\"2026-12-17T06:00:00Z\",\"revision\":12345,\
              \"size\":7,\"encrypted\":false,\"problem\":null,\"read_error\":null,\"tool\":null,\"time_source\":\"name\",\
-             \"without_quorum\":false,\"pinned\":false,\"pin_reason\":null}"
+             \"without_quorum\":false,\"pinned\":false,\"pin_reason\":null,\"check\":null}"
         );
     }
 

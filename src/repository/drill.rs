@@ -43,6 +43,14 @@ pub struct DrillResult {
     pub warnings: Vec<String>,
 }
 
+impl DrillResult {
+    /// Returns the mark of a corrupt backup. It is a failed drill without members, which all releases read.
+    pub fn mark(backup: String, finished_at: u64, failure: String) -> Self {
+        let (backup, failure) = (Some(backup), Some(failure));
+        Self { backup, revision: None, finished_at, seconds: 0.0, members: 0, failure, warnings: Vec::new() }
+    }
+}
+
 impl Repository {
     /// Stores the result of a test restore.
     pub fn add_drill_result(&self, result: &DrillResult) -> Result<()> {

@@ -6,7 +6,7 @@ use super::timeline::{BackupProblem, Fact};
 use super::{DrillResult, Survey, log_rejection};
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
-use crate::snapshot::file::SnapshotFile;
+use crate::snapshot::file::{SnapshotFile, Verdict};
 use crate::snapshot::verify::check_archive;
 
 /// How far a backup could be checked.
@@ -15,7 +15,7 @@ use crate::snapshot::verify::check_archive;
 pub enum Checked {
     /// The archive was unpacked.
     Content,
-    /// No private key fits, so only the hash of the stored bytes was compared.
+    /// Only the hash of the stored bytes was compared.
     Hash,
     /// Not even that was possible.
     Nothing,
@@ -28,7 +28,16 @@ impl Survey<'_> {
     /// Corruption, failed reads, and [`Error::NoKey`] if private keys were given and none of them fits.
     pub fn check_backup(&mut self, backup: usize) -> Result<Checked> {
         let expected = self.ask(|timeline| timeline.expected(backup))?;
-        let checked = match SnapshotFile::open(&self.timeline().stored(backup).location, self.identities) {
+        let stored = self.timeline().stored(backup);
+        let was_valid = stored.check.is_some_and(|check| check.verdict == Verdict::Valid);
+        // A file that was encrypted again has another hash, so only its content can show that it is corrupt.
+        let is_unchanged = || match expected.check_bytes(self.progress) {
+            Err(error) if error.is_damage() => Ok(false),
+            compared => compared,
+        };
+        let checked = match SnapshotFile::open(&stored.location, self.identities) {
+            // The backup has checked these very bytes, so they need not be unpacked.
+            Ok(_) if was_valid && is_unchanged()? => Ok(Checked::Hash),
             Ok(file) => expected
                 .check_manifest(file.manifest())
                 .and_then(|()| check_archive(&file, self.progress))
@@ -71,7 +80,7 @@ impl Survey<'_> {
         self.learn(flaws.into_iter().map(|(backup, error)| Fact::Flaw(backup, error)));
     }
 
-    /// Marks a backup as corrupt, unless it is marked. The mark is a failed drill without members, which all releases read.
+    /// Marks a backup as corrupt, unless it is marked.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if the backup may only be incomplete. `prune` protects an incomplete backup, but
@@ -91,16 +100,13 @@ impl Survey<'_> {
         if timeline.is_marked(backup) {
             return Ok(());
         }
-        self.repository().add_drill_result(&DrillResult {
-            backup: Some(timeline.stored(backup).name.clone()),
-            revision: None,
-            // The last result counts, and those of one second have no order.
-            finished_at: timeline.now().max(timeline.last_drill(backup).map_or(0, |last| last.finished_at + 1)),
-            seconds: 0.0,
-            members: 0,
-            failure: Some(failure.to_owned()),
-            warnings: Vec::new(),
-        })
+        // The last result counts, and those of one second have no order.
+        let time = timeline.now().max(timeline.last_drill(backup).map_or(0, |last| last.finished_at + 1));
+        self.repository().add_drill_result(&DrillResult::mark(
+            timeline.stored(backup).name.clone(),
+            time,
+            failure.to_owned(),
+        ))
     }
 
     /// Marks those of `backups` that this survey has found corrupt. Returns a warning for each one that can't be marked.

@@ -31,6 +31,7 @@ MANIFEST: dict[str, Any] = {
     ],
     "size": 20480,
     "sha256": "ab" * 32,
+    "check": None,
 }
 
 STATUS: dict[str, Any] = {

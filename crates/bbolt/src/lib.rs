@@ -82,7 +82,6 @@
 //!
 //! - [`Database`] opens a file and reads buckets and entries. Only the pages that are read are checked.
 //! - [`check_file`] checks all pages and passes all entries and defects to a [`DatabaseVisitor`].
-//! - [`EntryFinder`] finds entries while a database file is received.
 //! - [`OutlineBuilder`] keeps what that check needs of a database that passes only once.
 //! - [`scan_pages`] finds the pages of a damaged file.
 //! - [`DatabasePatch`] changes a database by appending pages.
@@ -106,7 +105,6 @@ mod patch;
 mod read_at;
 mod read_error;
 mod scan;
-mod streamed_entries;
 mod subtree_threads;
 mod tree_shape;
 mod tree_traversal;
@@ -126,5 +124,4 @@ pub use patch::{AppendedEntry, DatabasePatch, PagesToWrite};
 pub use read_at::{FileSource, ReadAt};
 pub use read_error::ReadError;
 pub use scan::{Scanned, scan_pages};
-pub use streamed_entries::EntryFinder;
 pub use visitor::{BatchRejectedError, DatabaseVisitor, EntryAccumulator};

@@ -104,8 +104,8 @@ def restore(  # noqa: PLR0913 - two arguments also have their released names
         disable_auth: Disable authentication. Users and roles are kept.
         drop_leases: Remove all leases. The keys are kept, but do not expire any more.
         skip_hash_check: Accept a snapshot without a SHA-256.
-        salvage: Save what is left of the corrupt data directory `path`. The path of a backup also checks and
-            completes the data with it. `RestoreReport.salvage` says whether the result is exact.
+        salvage: Save what is left of the corrupt data directory or backup `path`. The path of a good backup also checks
+            and completes the data with it. `RestoreReport.salvage` says whether the result is exact.
         identity: As in `verify`.
         dry_run: Write nothing. The report lists the steps of the restore.
         progress: See `dcos_etcd.api`.

@@ -65,7 +65,14 @@ if TYPE_CHECKING:
     from dcos_etcd.models.revert import NearbyChanges, RevertReport, RevertStep
     from dcos_etcd.models.salvage import Salvage
     from dcos_etcd.models.setup import MemberSetup, PeerSetup
-    from dcos_etcd.models.snapshot import BackupManifest, BackupReport, SkippedEndpoint, SnapshotStatus, VerifyReport
+    from dcos_etcd.models.snapshot import (
+        BackupManifest,
+        BackupReport,
+        DatabaseCheck,
+        SkippedEndpoint,
+        SnapshotStatus,
+        VerifyReport,
+    )
     from dcos_etcd.models.verification import RepositoryVerification, VerifiedBackup
 
 __all__ = [
@@ -83,6 +90,7 @@ __all__ = [
     "DataDefect",
     "DataDirInspection",
     "DataDirMoveHooks",
+    "DatabaseCheck",
     "DefragMember",
     "DefragProgress",
     "DefragReport",
@@ -195,7 +203,14 @@ _NAMES_OF_MODULE = {
     "models.revert": ("NearbyChanges", "RevertReport", "RevertStep"),
     "models.salvage": ("Salvage",),
     "models.setup": ("MemberSetup", "PeerSetup"),
-    "models.snapshot": ("BackupManifest", "BackupReport", "SkippedEndpoint", "SnapshotStatus", "VerifyReport"),
+    "models.snapshot": (
+        "BackupManifest",
+        "BackupReport",
+        "DatabaseCheck",
+        "SkippedEndpoint",
+        "SnapshotStatus",
+        "VerifyReport",
+    ),
     "models.verification": ("RepositoryVerification", "VerifiedBackup"),
 }
 

@@ -15,6 +15,7 @@ from dcos_etcd._base.output.formats import (
 from dcos_etcd._base.output.options import either, option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportBlock, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay, TabularReport
+from dcos_etcd.models.snapshot import DatabaseCheck
 
 _GAP_DESCRIPTIONS = {
     "recorder-started": "'record' was started again",
@@ -92,6 +93,8 @@ class StoredBackup:
             be much older than `created_at`. Releases up to 0.3.0 did not store this.
         pinned: True if `Repository.prune` keeps the backup, whatever its rules are.
         pin_reason: The reason for the pin. Only `Repository.list` and `Repository.pin` fill it in.
+        check: What the backup has found in its database when it was taken. `None` for releases up to 0.4.0, and if the
+            manifest was not read. `Repository.list` reads the newest 100, or all with `read_all`.
     """
 
     name: str
@@ -107,6 +110,7 @@ class StoredBackup:
     without_quorum: bool = False
     pinned: bool = False
     pin_reason: str | None = None
+    check: DatabaseCheck | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -514,6 +518,9 @@ def _describe_gap(gap: RecordingGap, texts: dict[str, str]) -> str:
 def _backup_notes(backup: StoredBackup, last_drill: DrillResult | None) -> str:
     """Return the notes about a backup, for example `encrypted, can be restored`."""
     notes = [backup.tool] if backup.tool and backup.tool != "unknown" else []
+    # A later problem of the file outweighs a good verdict.
+    if backup.check and (backup.problem is None or backup.check.verdict == "corrupt"):
+        notes.append(str(backup.check))
     if backup.encrypted:
         notes.append("encrypted")
     if backup.without_quorum:

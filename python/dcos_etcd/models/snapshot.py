@@ -56,6 +56,27 @@ class SnapshotStatus(ReportDisplay):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class DatabaseCheck:
+    """What a backup has found when it checked all pages and entries of its database, before any encryption.
+
+    Attributes:
+        verdict: `valid`: no defect was found. `needs-compact`: only the list of free pages is broken, so a restore
+            needs `compact`. `corrupt`: only `salvage` can read it. `unchecked`: it exceeds a limit of the check.
+        revision: The exact revision of the backup. `None` if it is corrupt or unchecked.
+        key_count: The number of live keys. `None` if the backup is corrupt or unchecked.
+    """
+
+    verdict: Literal["valid", "needs-compact", "corrupt", "unchecked"]
+    revision: int | None
+    key_count: int | None
+
+    def __str__(self) -> str:
+        if self.key_count is None:
+            return self.verdict
+        return f"{self.verdict}, {format_count(self.key_count, 'key')} at revision {self.revision}"
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class BackupManifest:
     """The manifest of an archive: where, when and how the backup was made.
 
@@ -75,6 +96,7 @@ class BackupManifest:
         members: The members of the cluster.
         size: The size of the database in bytes, without the hash at its end.
         sha256: The SHA-256 of the database in hexadecimal.
+        check: The result of the check of the database. `None` for an export, and for releases up to 0.4.0.
     """
 
     format_version: int
@@ -91,6 +113,7 @@ class BackupManifest:
     members: tuple[Member, ...]
     size: int
     sha256: str
+    check: DatabaseCheck | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -118,7 +141,7 @@ class BackupReport(TabularReport):
         skipped: The endpoints that were tried before and skipped.
         manifest: The manifest of the archive.
         duration_seconds: The duration of the backup.
-        warnings: The warnings. The backup is complete and valid.
+        warnings: The warnings. The backup is complete, and `manifest.check` has its verdict.
         kind: The format of the file, as in `VerifyReport`. `backup` always sets it.
         without_quorum: True if the member could not reach a quorum, so that the snapshot may lack the last writes of
             the cluster. A repository stores this with the backup.
@@ -154,6 +177,7 @@ class BackupReport(TabularReport):
             ("member", f"{manifest.member_id or 'unknown'} (etcd version {manifest.etcd_version or 'unknown'})"),
             ("members", len(manifest.members)),
             ("revision", f"{manifest.revision} (when the backup started)"),
+            *([("database", str(manifest.check))] if manifest.check else []),
             ("duration", f"{self.duration_seconds:.1f} s"),
         ]
         return PrintableReport("Backup", (FieldList(pairs),), self.warnings)

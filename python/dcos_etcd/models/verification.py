@@ -42,7 +42,8 @@ class RepositoryVerification(TabularReport):
 
     Attributes:
         backups: The result for each backup. The oldest backup is the first.
-        failures: The failures that belong to none of these: missing archives, and a private key that fits no backup.
+        failures: The failures that belong to none of these: missing archives, corrupt change files, and a private key
+            that fits no backup.
         warnings: What could not be checked or marked, with the reason.
     """
 

@@ -13,6 +13,7 @@ use crate::client::{Connection, EndpointConnector, EndpointUrl, FailureKind, Req
 use crate::repository::Repository;
 
 /// A member that may be able to send a snapshot.
+#[derive(Clone)]
 pub(super) struct SenderCandidate {
     pub(super) connection: Connection,
     /// Status of the member. All fields are empty if the user can't read the status.

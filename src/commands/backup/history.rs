@@ -19,15 +19,25 @@ const MAX_MESSAGE_BYTES: usize = 8 << 20;
 
 /// Reads the counters and the last changes of a cluster. Changes that don't come are left out.
 pub(in crate::commands) async fn observe(connection: &Connection, lineage: &Lineage) -> RequestResult<Live> {
+    let (connection, mut live) = read_counters(connection).await?;
+    add_changes(&connection, lineage, &mut live).await;
+    Ok(live)
+}
+
+/// Reads the revision and the raft index. The returned connection accepts only answers of the same cluster.
+pub(super) async fn read_counters(connection: &Connection) -> RequestResult<(Connection, Live)> {
     let mut connection = connection.clone();
     let index_before = connection.status().await?.raft_applied_index;
     let revision = connection.pin_cluster(READ_KEY).await?;
     // Behind a proxy, another member can answer, which is behind.
     let index_after = connection.status().await?.raft_index.max(index_before);
-    let mut live = Live { revision, index_before, index_after, ..Live::default() };
-    let first = lineage.first_wanted(&live);
-    let _ = timeout(MAX_WATCH_TIME, Box::pin(read_changes(&connection, first, &mut live))).await;
-    Ok(live)
+    Ok((connection, Live { revision, index_before, index_after, ..Live::default() }))
+}
+
+/// Adds the last changes before the counters. etcd reads them from its database, and can panic if that is corrupt.
+pub(super) async fn add_changes(connection: &Connection, lineage: &Lineage, live: &mut Live) {
+    let first = lineage.first_wanted(live);
+    let _ = timeout(MAX_WATCH_TIME, Box::pin(read_changes(connection, first, live))).await;
 }
 
 async fn read_changes(connection: &Connection, first: i64, live: &mut Live) -> RequestResult<()> {

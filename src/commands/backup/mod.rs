@@ -1,68 +1,49 @@
 //! Backs up a running cluster into one verified archive.
 //!
-//! The snapshot is received, hashed, compressed and written at the same time. So no temporary copy of the database is
-//! needed. The memory use depends only on the number of keys: see
-//! [`KeyRevisionCollector`](crate::snapshot::file::KeyRevisionCollector).
+//! The snapshot is received, checked, compressed and written at the same time. So no temporary copy of the database is
+//! needed, and the check comes before the encryption. Without the private key, nothing could look into the file later.
 //!
 //! The archive gets its file name only after the size and the SHA-256 of the snapshot were checked. If the backup fails
 //! or is cancelled, the incomplete archive is deleted.
 
 mod candidates;
+mod corrupt;
 pub(super) mod history;
 mod plan;
 mod reset;
 mod sender;
+mod transfer;
 mod writer;
 
 use std::fmt::Display;
-use std::mem;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use bbolt::Defect;
+use futures::FutureExt;
 use serde::Serialize;
-use tokio::sync::mpsc;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
+use tokio::time::Instant;
 
 pub use self::plan::{BackupPlan, plan};
 use self::reset::ResetCheck;
 use self::sender::{SenderChoice, StartedDownload, open_download};
-use self::writer::{BackupFileWriter, SnapshotChunks, WriterChannels};
+use self::transfer::{CancelBackupOnDrop, SharedBackupState, transfer};
+use self::writer::BackupFileWriter;
 use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::facts::known_cluster;
 use crate::base::option::{MAX_RATE, PIN, RECIPIENT, STALL_TIMEOUT};
-use crate::base::progress::{Progress, ProgressStage};
-use crate::base::threads::{CancelFlag, uncancellable};
+use crate::base::progress::Progress;
+use crate::base::threads::uncancellable;
 use crate::base::timing::timed;
-use crate::client::{ClusterAccess, EndpointConnector, FailureKind, RequestFailure, SnapshotStream};
+use crate::client::{ClusterAccess, EndpointConnector, FailureKind, RequestFailure};
 use crate::repository::history::{HistoryEntry, HistoryId, Lineage};
 use crate::repository::marks::MarkKind;
 use crate::repository::{Admission, ClusterIdentity, ManifestFile, Pin, Repository, backup_name};
 use crate::snapshot::file::{Codec, Manifest, SnapshotFileFormat, member_dir};
-use crate::snapshot::verify::NO_KEYS_WARNING;
 use crate::storage::encryption::{self, Recipients, check_name, strip_age};
 use crate::storage::{Location, PendingFile};
-
-/// Minimum size in bytes of a message to the writer thread. etcd sends only 32 KiB at a time. Larger messages wake the
-/// writer thread less often.
-const MIN_MESSAGE_BYTES: usize = 256 << 10;
-
-/// Number of received bytes after which the progress callback is called again. In a slow download,
-/// [`PROGRESS_INTERVAL`] causes earlier calls.
-const PROGRESS_STEP_BYTES: u64 = 1 << 20;
-
-/// Maximum time between two calls of the progress callback. The callback can cancel the backup.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Maximum time that a cancelled backup waits until the writer thread has deleted the incomplete archive. The limit
-/// does not apply once the thread has begun to give the complete archive its final name.
-const MAX_CLEANUP_TIME: Duration = Duration::from_secs(5);
-
-/// Maximum lost time that a backup with a rate limit makes up for, by reading faster after a pause. Without this
-/// maximum, the download would exceed the rate limit for a long time after a long pause.
-const MAX_CATCH_UP: Duration = Duration::from_millis(100);
 
 /// Options of a backup.
 #[derive(Debug, Clone)]
@@ -165,8 +146,8 @@ pub struct BackupReport {
 /// Saves a snapshot of the cluster as the archive `path`, or as a new backup if `path` is a repository.
 ///
 /// The snapshot comes from the first healthy endpoint. If no endpoint is healthy, the snapshot comes from an unhealthy
-/// endpoint that still answers, and the report has a warning. If the connection breaks during the download, the backup
-/// begins again with the next endpoint.
+/// endpoint that still answers, and the report has a warning. If the connection breaks during the download, or the
+/// member's database is corrupt, the backup begins again with the next endpoint.
 ///
 /// The backup is cancelled if the returned future is dropped or `progress` returns false. `progress` is called at least
 /// every 100 ms.
@@ -175,22 +156,28 @@ pub struct BackupReport {
 /// `ArchiveExists` and `Io` for the destination. `InvalidArgument` for invalid options, for endpoints of different
 /// clusters, and for a repository with backups of another cluster. `Unavailable` and `Denied` if no endpoint can be
 /// used. `Stalled` and `SnapshotTransfer` if the snapshot is incomplete. `Interrupted` if the backup was cancelled. No
-/// archive is left after an error.
+/// archive is left after these errors. `Corrupt` if no member has sent an intact database: that archive is kept.
 pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<dyn Progress>) -> Result<BackupReport> {
     let started = Instant::now();
     options.check()?;
     let connector = EndpointConnector::new(&options.access)?;
-    let (mut choice, mut last_break) = (SenderChoice::default(), None);
+    let (mut choice, mut last_break, mut warnings) = (SenderChoice::default(), None, Vec::new());
     loop {
         let error = match Box::pin(attempt(location, options, &connector, &mut choice, Arc::clone(&progress))).await {
-            Ok(mut report) => {
+            Ok(Outcome::Rejected(warning)) => {
+                warnings.push(warning);
+                continue;
+            }
+            Ok(Outcome::Saved(report, defects)) if !defects.is_empty() => return Err(corrupt::error(&report, defects)),
+            Ok(Outcome::Saved(mut report, _)) => {
+                report.warnings.extend(warnings);
                 report.warnings.extend(
                     last_break
                         .map(|error| format!("a download has failed, so another member sent the snapshot: {error}")),
                 );
                 report.duration_seconds = started.elapsed().as_secs_f64();
                 log::info!("saved {} in {:.3} s", report.path.display(), report.duration_seconds);
-                return Ok(report);
+                return Ok(*report);
             }
             Err(error @ Error::Unavailable { .. }) => return Err(last_break.unwrap_or(error)),
             Err(error) => error,
@@ -200,11 +187,22 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
         };
         let message = error.to_string().replacen(&format!("{endpoint}: "), "", 1);
         choice.broken.push((endpoint.clone(), RequestFailure { kind: FailureKind::ServerError, message }));
-        if choice.broken.len() >= connector.endpoints().len() {
+        if choice.is_last_resort(endpoint) {
+            return Err(error);
+        }
+        if choice.broken.len() >= connector.endpoints().len() && choice.last_resort.is_none() {
             return Err(error);
         }
         last_break = Some(error);
     }
+}
+
+/// What has become of a snapshot that arrived whole.
+enum Outcome {
+    /// It is saved. It has defects only if no other member was left.
+    Saved(Box<BackupReport>, Vec<Defect>),
+    /// It is corrupt, as this warning says, and the next member must be tried.
+    Rejected(String),
 }
 
 /// Saves the snapshot of one member.
@@ -214,15 +212,18 @@ async fn attempt(
     connector: &EndpointConnector,
     choice: &mut SenderChoice,
     progress: Arc<dyn Progress>,
-) -> Result<BackupReport> {
+) -> Result<Outcome> {
     let recipients = Recipients::parse(&options.recipients)?;
     let encrypted = !options.recipients.is_empty();
     let (format, destination) = BackupDestination::open(location, options)?;
     let state = Arc::new(SharedBackupState::new(progress));
     let _cancel_on_drop = CancelBackupOnDrop(Arc::clone(&state));
     let start = open_download(connector, options, destination.repository(), choice);
-    let StartedDownload { stream, connection, manifest, is_healthy, without_quorum, skipped, mut warnings } =
+    let StartedDownload { stream, sender, is_last, manifest, skipped, mut warnings } =
         timed!("choosing a member", Box::pin(state.with_progress(start)).await)?;
+    let (connection, without_quorum, member) =
+        (&sender.connection, sender.without_quorum, corrupt::name_sender(&manifest));
+    let is_known_corrupt = choice.is_last_resort(&manifest.endpoint);
     choice.cluster_id = known_cluster(&manifest.cluster_id).map(str::to_owned);
     let (mut reset, started_at) = (ResetCheck::default(), now_seconds());
     let (archive_path, new_file, repository) = match destination {
@@ -232,8 +233,8 @@ async fn attempt(
         }
         BackupDestination::Repository(repository) => {
             let admission = options.admit(&repository, &manifest)?;
-            if !without_quorum {
-                reset = ResetCheck::new(&admission, manifest.revision, &connection).await;
+            if !without_quorum && !is_known_corrupt {
+                reset = ResetCheck::new(&admission, manifest.revision, connection).await;
             }
             warnings.extend(admission.warnings);
             let suffix = if encrypted { format!(".{}", encryption::EXTENSION) } else { String::new() };
@@ -243,13 +244,12 @@ async fn attempt(
             (archive.to_path(), new_file, Some(Arc::new(repository)))
         }
     };
-    let lineage = repository.as_ref().filter(|_| is_healthy).and_then(|repository| {
-        Lineage::read(repository, &manifest.cluster_id, Some(manifest.revision), None)
-            .inspect_err(|error| note_unknown_history(error))
-            .ok()
-    });
-    let mut live = None;
-    state.total_bytes.store(stream.expected_len(), Ordering::Relaxed);
+    let lineage =
+        repository.as_ref().filter(|_| sender.unhealthy_reason.is_none() && !is_known_corrupt).and_then(|repository| {
+            Lineage::read(repository, &manifest.cluster_id, Some(manifest.revision), None)
+                .inspect_err(|error| note_unknown_history(error))
+                .ok()
+        });
     let report = BackupReport {
         path: archive_path.clone(),
         kind: format.extension(),
@@ -267,40 +267,36 @@ async fn attempt(
     };
     let unchecked_repository =
         repository.clone().filter(|_| report.manifest.members.is_empty() && !options.allow_other_cluster);
-    let writer = BackupFileWriter { format, recipients, report, unchecked_repository, state: Arc::clone(&state) };
-    let WriterChannels { snapshot_sender, mut result } = writer.start_thread(new_file)?;
-    let mut is_cluster_empty = false;
-    let work = async {
-        let download = forward(stream, snapshot_sender.clone(), options.max_rate, &state);
-        let observe = async {
-            let Some(lineage) = &lineage else { return Ok(()) };
-            live = history::observe(&connection, lineage).await.inspect_err(|error| note_unknown_history(error)).ok();
-            Ok(())
-        };
-        timed!("receiving the snapshot", tokio::try_join!(Box::pin(download), Box::pin(observe)))?;
-        // A failed request must not prevent a backup. `verify` counts the keys again.
-        let has_keys = connection.has_keys(state.first_key.get().map(Vec::as_slice)).await;
-        is_cluster_empty = has_keys.is_ok_and(|has_keys| !has_keys);
-        // The writer commits the archive only now, so a cancellation during the request leaves no archive.
-        drop(snapshot_sender);
-        let no_result = || Error::io("writing", &archive_path)(std::io::Error::other("the writer thread panicked"));
-        timed!("completing the file", result.recv().await.unwrap_or_else(|| Err(no_result())))
+    let writer = BackupFileWriter {
+        format,
+        recipients,
+        report,
+        unchecked_repository,
+        keeps_corrupt: is_last,
+        state: Arc::clone(&state),
     };
-    let mut report = match Box::pin(state.with_progress(work)).await {
-        Ok(report) => report,
-        Err(error) => {
-            // The writer thread may have completed the archive just before the cancellation. In this case the backup is
-            // successful.
-            match timeout(state.cancel(), result.recv()).await {
-                Ok(Some(Ok(report))) => report,
-                _ => return Err(error),
-            }
+    let mut counters = None;
+    let read_counters = async {
+        if lineage.is_some() {
+            counters = history::read_counters(connection).await.inspect_err(|error| note_unknown_history(error)).ok();
         }
     };
+    let (mut report, defects) =
+        match Box::pin(transfer(stream, writer, new_file, options.max_rate, read_counters)).await {
+            Err(Error::Corrupt { path, defects }) if path == archive_path => {
+                return Ok(Outcome::Rejected(corrupt::reject(choice, sender, &member, &defects)));
+            }
+            transferred => transferred?,
+        };
     if let Some(repository) = repository {
+        let mut decision = None;
+        if let Some((lineage, (connection, mut live))) = lineage.zip(counters).filter(|_| defects.is_empty()) {
+            // The archive exists, so a cancellation only ends this wait.
+            let _ = Box::pin(state.with_progress(history::add_changes(&connection, &lineage, &mut live).map(Ok))).await;
+            decision = Some(uncancellable(|| lineage.decide(&live, encrypted)));
+        }
         // The archive is complete, but a repository does not list it without its manifest.
         report.history = uncancellable(|| {
-            let decision = lineage.zip(live).map(|(lineage, live)| lineage.decide(&live, encrypted));
             let entry = decision.as_ref().map(|decision| &decision.entry);
             // The manifest has the whole history too. So the first one needs no file, and the next writer adds a lost one.
             let later = decision.as_ref().filter(|decision| decision.entry.history.number > 1);
@@ -310,14 +306,16 @@ async fn attempt(
             if let Some(Err(error)) = later.map(|decision| repository.add_history(decision, started_at)) {
                 log::warn!("{error}");
             }
+            if !defects.is_empty() {
+                corrupt::mark(&repository, &report, &defects);
+            }
             publish(&repository, &report, options.pin.as_ref(), entry)?;
             Ok::<_, Error>(entry.map(|entry| entry.history.name))
         })?;
         report.warnings.extend(reset.finish(&repository, &report.path));
     }
-    report.warnings.extend(is_cluster_empty.then(|| NO_KEYS_WARNING.to_owned()));
     report.warnings.extend(location.take_warnings());
-    Ok(report)
+    Ok(Outcome::Saved(Box::new(report), defects))
 }
 
 /// Writes the small files next to a complete archive. The repository lists the backup from then on.
@@ -394,167 +392,4 @@ fn choose_destination(
     }
     let name = check_name(&location.to_path(), !options.recipients.is_empty())?;
     Ok((options.format.unwrap_or_else(|| SnapshotFileFormat::from_path(&name)), None))
-}
-
-/// State of a running backup. The task that receives the snapshot and the thread that writes the archive share the
-/// state.
-struct SharedBackupState {
-    progress: Arc<dyn Progress>,
-    received_bytes: AtomicU64,
-    /// Size of the snapshot stream in bytes, or 0 if the size is not known yet.
-    total_bytes: AtomicU64,
-    is_snapshot_received: AtomicBool,
-    /// The first key that the writer thread has found in the snapshot. It may be deleted.
-    first_key: OnceLock<Vec<u8>>,
-    /// True if the writer thread has begun to give the archive its name.
-    is_commit_started: AtomicBool,
-    is_cancelled: CancelFlag,
-}
-
-impl SharedBackupState {
-    fn new(progress: Arc<dyn Progress>) -> Self {
-        Self {
-            progress,
-            received_bytes: AtomicU64::default(),
-            total_bytes: AtomicU64::default(),
-            is_snapshot_received: AtomicBool::default(),
-            first_key: OnceLock::new(),
-            is_commit_started: AtomicBool::default(),
-            is_cancelled: Arc::default(),
-        }
-    }
-
-    /// Records that the archive is about to get its final name. The writer thread must call this function first.
-    ///
-    /// # Errors
-    /// [`Error::Interrupted`] if the backup is cancelled.
-    fn begin_commit(&self) -> Result<()> {
-        // This function sets `is_commit_started` and then reads `is_cancelled`. A cancellation sets and reads them in
-        // the reverse order. So if both happen at the same time, at least one of them notices the other.
-        self.is_commit_started.store(true, Ordering::SeqCst);
-        if self.is_cancelled.load(Ordering::SeqCst) { Err(Error::Interrupted) } else { Ok(()) }
-    }
-
-    /// Cancels the backup, and returns how long the caller must wait for the result of the writer thread.
-    ///
-    /// If the thread has begun to give the archive its final name, the wait is unlimited: only the result shows whether
-    /// the archive exists, and the disk or object store can be slow. If the thread has not begun, the wait is short,
-    /// because no archive can appear any more.
-    fn cancel(&self) -> Duration {
-        self.is_cancelled.store(true, Ordering::SeqCst);
-        if self.is_commit_started.load(Ordering::SeqCst) { Duration::MAX } else { MAX_CLEANUP_TIME }
-    }
-
-    /// Calls the progress callback with the current stage and the number of received bytes.
-    ///
-    /// # Errors
-    /// [`Error::Interrupted`] if the callback cancels the backup.
-    fn report_progress(&self) -> Result<()> {
-        let total_bytes = Some(self.total_bytes.load(Ordering::Relaxed)).filter(|total| *total > 0);
-        let stage =
-            if self.is_snapshot_received.load(Ordering::SeqCst) { ProgressStage::Sync } else { ProgressStage::Receive };
-        self.progress.report_progress(stage, self.received_bytes.load(Ordering::Relaxed), total_bytes)
-    }
-
-    /// Runs the future `work`, and calls the progress callback at regular intervals. If the callback cancels the
-    /// backup, `work` is dropped.
-    async fn with_progress<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let mut ticks = interval(PROGRESS_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let report_until_cancelled = async {
-            loop {
-                ticks.tick().await;
-                if let Err(error) = self.report_progress() {
-                    return error;
-                }
-            }
-        };
-        tokio::select! {
-            outcome = work => outcome,
-            error = report_until_cancelled => Err(error),
-        }
-    }
-}
-
-/// Cancels the backup when the `CancelBackupOnDrop` is dropped. The writer thread then deletes the incomplete archive.
-struct CancelBackupOnDrop(Arc<SharedBackupState>);
-
-impl Drop for CancelBackupOnDrop {
-    fn drop(&mut self) {
-        self.0.is_cancelled.store(true, Ordering::SeqCst);
-    }
-}
-
-/// Receives the snapshot, and sends its bytes to the writer thread. Stops early if the writer thread has failed.
-async fn forward(
-    mut stream: SnapshotStream,
-    writer: mpsc::Sender<SnapshotChunks>,
-    max_bytes_per_second: Option<u64>,
-    state: &SharedBackupState,
-) -> Result<()> {
-    let (mut chunks, mut chunk_bytes, mut reported_bytes) = (Vec::new(), 0, 0);
-    let mut next_read = Instant::now();
-    while let Some(chunk) = stream.next_chunk().await? {
-        if let Some(rate) = max_bytes_per_second {
-            next_read = next_read_time(next_read, Instant::now(), chunk.len() as u64, rate);
-        }
-        chunk_bytes += chunk.len();
-        chunks.push(chunk);
-        let received_bytes = stream.received_bytes();
-        let is_last = received_bytes == stream.expected_len();
-        if chunk_bytes >= MIN_MESSAGE_BYTES || is_last {
-            chunk_bytes = 0;
-            if writer.send(mem::take(&mut chunks)).await.is_err() {
-                return Ok(());
-            }
-        }
-        state.received_bytes.store(received_bytes, Ordering::Relaxed);
-        if received_bytes - reported_bytes >= PROGRESS_STEP_BYTES || is_last {
-            reported_bytes = received_bytes;
-            state.report_progress()?;
-        }
-        sleep_until(next_read).await;
-    }
-    state.is_snapshot_received.store(true, Ordering::SeqCst);
-    Ok(())
-}
-
-/// Returns the time at which the next bytes may be read, so that a download is not faster than `max_bytes_per_second`.
-/// `previous_read_time` is the time that the previous call returned.
-fn next_read_time(
-    previous_read_time: Instant,
-    now: Instant,
-    received_bytes: u64,
-    max_bytes_per_second: u64,
-) -> Instant {
-    let earliest = now.checked_sub(MAX_CATCH_UP).unwrap_or(now);
-    previous_read_time.max(earliest)
-        + Duration::from_nanos(received_bytes.saturating_mul(1_000_000_000) / max_bytes_per_second)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::base::progress::NoProgress;
-
-    #[test]
-    fn a_cancellation_prevents_the_commit_or_waits_for_its_end() {
-        let cancelled = SharedBackupState::new(Arc::new(NoProgress));
-        assert_eq!(cancelled.cancel(), MAX_CLEANUP_TIME);
-        assert!(matches!(cancelled.begin_commit(), Err(Error::Interrupted)));
-
-        let committing = SharedBackupState::new(Arc::new(NoProgress));
-        committing.begin_commit().unwrap();
-        assert_eq!(committing.cancel(), Duration::MAX);
-    }
-
-    #[test]
-    fn download_with_a_rate_limit_catches_up_only_a_part_of_lost_time() {
-        let start = Instant::now();
-        let seconds = |seconds| start + Duration::from_millis(seconds);
-
-        assert_eq!(next_read_time(start, seconds(200), 250, 1000), seconds(350));
-        assert_eq!(next_read_time(start, seconds(50), 250, 1000), seconds(250));
-        assert_eq!(next_read_time(start, start, u64::MAX, u64::MAX), start + Duration::from_nanos(1));
-    }
 }

@@ -36,13 +36,11 @@ const ELECTION_TIME: Duration = Duration::from_secs(3);
 /// The open stream of a snapshot, its manifest, and warnings about the member that sends it.
 pub(super) struct StartedDownload {
     pub(super) stream: SnapshotStream,
-    pub(super) connection: Connection,
+    pub(super) sender: SenderCandidate,
+    /// True if no other member is left to try.
+    pub(super) is_last: bool,
     /// Manifest of the snapshot. Its SHA-256 is empty, because the SHA-256 is not known yet.
     pub(super) manifest: Manifest,
-    /// False if the sender may lack writes of the cluster.
-    pub(super) is_healthy: bool,
-    /// True if the sender has failed a linearizable read.
-    pub(super) without_quorum: bool,
     /// Endpoints that could not be used.
     pub(super) skipped: Vec<SkippedEndpoint>,
     pub(super) warnings: Vec<String>,
@@ -51,10 +49,18 @@ pub(super) struct StartedDownload {
 /// What limits the choice of the sender.
 #[derive(Default)]
 pub(super) struct SenderChoice {
-    /// The endpoints whose download has broken off.
+    /// The endpoints whose download has broken off, or whose database is corrupt.
     pub(super) broken: Vec<(String, RequestFailure)>,
+    /// The first member with a corrupt database. It sends its snapshot again if no other member can.
+    pub(super) last_resort: Option<SenderCandidate>,
     /// The cluster of these downloads. No other cluster may take its place.
     pub(super) cluster_id: Option<String>,
+}
+
+impl SenderChoice {
+    pub(super) fn is_last_resort(&self, endpoint: &str) -> bool {
+        self.last_resort.as_ref().is_some_and(|sender| sender.connection.endpoint().to_string() == endpoint)
+    }
 }
 
 /// Checks the endpoints at the same time. Returns those that answer, and the reason for each that is not healthy.
@@ -109,8 +115,9 @@ pub(super) async fn open_download(
         skipped.push((endpoint, RequestFailure { kind: FailureKind::ServerError, message: reason }));
     }
     sources.sort_by_key(|source| Reverse(source.priority()));
-    let mut stream_error = None;
-    for source in sources {
+    sources.extend(choice.last_resort.clone());
+    let (mut stream_error, mut sources) = (None, sources.into_iter());
+    while let Some(source) = sources.next() {
         let endpoint = source.connection.endpoint().to_string();
         skipped.retain(|(skipped_endpoint, _)| *skipped_endpoint != endpoint);
         let failure = match Box::pin(start_download(connector, &source, options.stall_timeout)).await {
@@ -123,7 +130,8 @@ pub(super) async fn open_download(
                 let skipped = skipped.into_iter();
                 let skipped = skipped.map(|(endpoint, failure)| SkippedEndpoint { endpoint, reason: failure.message });
                 let warnings = [warnings, snapshot.warnings].concat();
-                return Ok(StartedDownload { skipped: skipped.collect(), warnings, ..snapshot });
+                let is_last = sources.len() <= usize::from(choice.last_resort.is_some());
+                return Ok(StartedDownload { is_last, skipped: skipped.collect(), warnings, ..snapshot });
             }
             // If one member denies access, no other endpoint is tried, because all members have the same users and
             // roles.
@@ -226,9 +234,7 @@ fn into_download(
         }
     }
     let manifest = draft_manifest(source.connection.endpoint(), status, list.into_members(), &stream);
-    let (connection, is_healthy) = (source.connection.clone(), source.unhealthy_reason.is_none());
-    let without_quorum = source.without_quorum;
-    StartedDownload { stream, connection, manifest, is_healthy, without_quorum, skipped: Vec::new(), warnings }
+    StartedDownload { stream, sender: source.clone(), is_last: true, manifest, skipped: Vec::new(), warnings }
 }
 
 fn join_hex_ids(ids: &BTreeSet<u64>) -> String {
@@ -288,5 +294,6 @@ fn draft_manifest(
         members,
         size: stream.database_len(),
         sha256: String::new(),
+        check: None,
     }
 }

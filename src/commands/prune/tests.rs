@@ -273,7 +273,7 @@ fn keeps_a_truncated_archive_that_may_still_be_copied() {
     let keep: Vec<String> = report.decisions.iter().map(|decision| decision.keep.join(", ")).collect();
     assert_eq!(keep, ["last", "incomplete", "newest, last"]);
     let list_problems = || -> Vec<_> { list_backups(&repository).into_iter().map(|backup| backup.problem).collect() };
-    assert_eq!(list_problems(), [None; 3]);
+    assert_eq!(list_problems(), [None, Some(BackupProblem::Incomplete), None]);
     repository.add_drill_result(&make_failed_drill(names[2], 1_607_904_000)).unwrap();
     assert_eq!(list_problems(), [None, Some(BackupProblem::Incomplete), Some(BackupProblem::NotRestorable)]);
 }

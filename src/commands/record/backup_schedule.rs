@@ -164,7 +164,15 @@ impl BackupSchedule {
 
     /// Notes that the running backup has failed. Returns the pause before the next attempt.
     pub(super) fn failed(&mut self, now: Instant) -> Duration {
-        let pause = RETRY_PAUSE.after(self.failures);
+        self.retry(now, RETRY_PAUSE.after(self.failures))
+    }
+
+    /// Does the same as [`Self::failed`] for a corrupt member. Each attempt keeps its file, so the pause is longer.
+    pub(super) fn saved_corrupt(&mut self, now: Instant) -> Duration {
+        self.retry(now, WANTED_PAUSE.after(self.failures))
+    }
+
+    fn retry(&mut self, now: Instant, pause: Duration) -> Duration {
         self.failures = self.failures.saturating_add(1);
         let (was_required, was_wanted) = self.running_for.take().unwrap_or_default();
         self.required.is_open |= was_required;

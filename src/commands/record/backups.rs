@@ -166,7 +166,8 @@ impl Backups {
     }
 
     pub(super) fn note_failure(&mut self, error: &Error, notify: &NoticeFunction) {
-        let pause = self.schedule.failed(Instant::now());
+        let now = Instant::now();
+        let pause = if error.is_damage() { self.schedule.saved_corrupt(now) } else { self.schedule.failed(now) };
         notify(Level::Warn, format!("the backup has failed: {error}; trying again in {} seconds", pause.as_secs()));
         self.failure = Some(error.to_string());
     }
@@ -277,6 +278,8 @@ impl Backups {
         // snapshot.
         match back_up(self.repository.clone(), self.options.clone(), Arc::new(NoProgress)).await {
             Ok(_) => Ok(()),
+            // The repository has accepted the members of this snapshot too. Each reconnection would save it again.
+            Err(error) if error.is_damage() => Ok(()),
             Err(error @ Error::InvalidArgument { .. }) => Err(ConnectionEnd::OtherCluster(error)),
             Err(error) => Err(ConnectionEnd::Reconnect(error.to_string())),
         }

@@ -54,7 +54,7 @@ use crate::base::progress::{Progress, ProgressStage};
 use crate::snapshot::file::{MemberFiles, Salvage, SnapshotFile, Way, WriteDetector, data_dirs_in};
 use crate::snapshot::raft::wal::{WalSummary, read_wal_dir};
 use crate::snapshot::schema::buckets;
-use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
+use crate::snapshot::verify::{VerifiedSnapshot, extract_to_temp, with_temp_file};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
@@ -73,7 +73,7 @@ pub struct SalvageOptions {
 /// Returns a temporary database with what is left of the member in a data directory. Its origin has the [`Salvage`].
 ///
 /// # Errors
-/// [`Error::MemberData`] if nothing can be saved; [`Error::InvalidArgument`] if `location` is no data directory, or if
+/// [`Error::MemberData`] if nothing can be saved; [`Error::InvalidArgument`] if `location` is another directory, or if
 /// the backup is of another cluster; [`Error::Changed`] if etcd writes to the database.
 pub fn salvage(
     location: &Location,
@@ -82,10 +82,7 @@ pub fn salvage(
     progress: &dyn Progress,
 ) -> Result<SnapshotFile> {
     let Some((path, member)) = location.as_local().and_then(|path| Some((path, find_member(path)?))) else {
-        return Err(Error::invalid_argument(format!(
-            "{SALVAGE} needs the data directory of a member, but {location} has neither member/snap nor member/wal. \
-             Unpack an archive first"
-        )));
+        return salvage_file(location, options, identities, progress);
     };
     let database = member.join("snap/db");
     let detector = WriteDetector::new(&database).unwrap_or_default();
@@ -97,11 +94,32 @@ pub fn salvage(
         // Each way reads it again, and reports the error.
         Err(_) => Some(WalSummary::default()),
     };
-    let open = |backup| Backup::open(backup, identities, path, wal.as_ref(), &pages, progress);
-    let backup = options.backup.as_ref().map(open).transpose()?;
-    let site = Site { path, member, pages, wal, backup, progress };
-    let Saved { file, report, .. } = detector.confirm(site.choose())?;
-    SnapshotFile::from_salvage(&file, path, report)
+    detector.confirm(Site { path, member, pages, wal, backup: None, progress }.save(options, identities))
+}
+
+/// Does the same as [`salvage`] for the backup of a corrupt member, which is a database without a WAL.
+fn salvage_file(
+    location: &Location,
+    options: &SalvageOptions,
+    identities: &Identities,
+    progress: &dyn Progress,
+) -> Result<SnapshotFile> {
+    if location.ends_with_slash() || location.as_local().is_some_and(Path::is_dir) {
+        return Err(Error::invalid_argument(format!(
+            "{SALVAGE} needs the data directory of a member, or one backup file, but {location} has neither \
+             member/snap nor member/wal"
+        )));
+    }
+    let (path, file) = (&location.to_path(), SnapshotFile::open(location, identities)?.unpack(progress)?);
+    let (source, extracted) = extract_to_temp(&file, progress)?;
+    // Only a snapshot has a SHA-256. Any other database has a WAL, whose writes must not be left out.
+    if extracted.trailer.is_none() {
+        return Err(Error::invalid_argument(format!(
+            "{SALVAGE} needs the data directory of a member, because {location} is no snapshot. Unpack an archive first"
+        )));
+    }
+    let pages = Pages::scan(Some(source), path, progress)?;
+    Site { path, member: path.clone(), pages, wal: None, backup: None, progress }.save(options, identities)
 }
 
 /// Adds the way on to an error about a data directory, if a salvage has something to work with.
@@ -149,6 +167,7 @@ type Attempt = std::result::Result<Saved, String>;
 struct Site<'a> {
     /// The directory as the user has named it.
     path: &'a Path,
+    /// The directory `member`, or the backup file. Temporary files are created next to it.
     member: PathBuf,
     pages: Pages,
     /// `None` if the WAL is missing, or has no whole record.
@@ -158,6 +177,13 @@ struct Site<'a> {
 }
 
 impl Site<'_> {
+    fn save(mut self, options: &SalvageOptions, identities: &Identities) -> Result<SnapshotFile> {
+        let open = |backup| Backup::open(backup, identities, self.path, self.wal.as_ref(), &self.pages, self.progress);
+        self.backup = options.backup.as_ref().map(open).transpose()?;
+        let Saved { file, report, .. } = self.choose()?;
+        SnapshotFile::from_salvage(&file, self.path, report)
+    }
+
     fn choose(&self) -> Result<Saved> {
         let (mut best, mut reasons): (Option<Saved>, _) = (None, Vec::new());
         let mut replayed: Option<(i64, File)> = None;

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use bbolt::Defect;
 use serde::{Deserialize, Serialize};
 
 use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, Want};
@@ -16,6 +17,7 @@ use crate::repository::expected::{Expected, Hashes};
 use crate::repository::history::HistoryEntry;
 use crate::repository::marks::MarkKind;
 use crate::repository::{DrillResult, SNAPSHOT_DIR, StoredBackup};
+use crate::snapshot::file::{DatabaseCheck, Verdict};
 
 /// Reason why a backup is not good.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -48,6 +50,7 @@ pub struct ManifestFile {
     #[serde(default)]
     archive_blake3: String,
     revision: Option<i64>,
+    check: Option<DatabaseCheck>,
     #[serde(default)]
     member_id: String,
     #[serde(default)]
@@ -126,6 +129,13 @@ impl Timeline {
         (self.drills_since, self.drills) = (since, drills);
     }
 
+    /// Schedules the reading of the manifests of the newest `count` backups.
+    pub fn want_manifests(&self, count: usize) {
+        for backup in self.positions().rev().take(count) {
+            self.manifest(backup);
+        }
+    }
+
     pub(super) fn manifest(&self, backup: usize) -> Option<&ManifestFacts> {
         let manifest = self.backups[backup].manifest.as_ref();
         if manifest.is_none() {
@@ -195,6 +205,12 @@ impl Timeline {
                 self.note_history(entry.history.name, entry.history.number);
             }
             self.backups[backup].stored.without_quorum |= manifest.without_quorum;
+            self.backups[backup].stored.check = manifest.check;
+            if manifest.check.is_some_and(|check| check.verdict == Verdict::Corrupt) {
+                let defects = vec![Defect::new("member-corrupt", "the member has sent a corrupt database")];
+                self.backups[backup].flaw =
+                    Some(Error::Corrupt { path: self.stored(backup).location.to_path(), defects });
+            }
             let named = Expected::new(&self.stored(backup).location, Hashes::default());
             if let Some(Err(error)) = manifest.revision.map(|found| named.check_revision(found, &manifest.member_id)) {
                 self.backups[backup].flaw = Some(error);

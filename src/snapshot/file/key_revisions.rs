@@ -43,12 +43,11 @@ pub fn hash_key(key: &[u8]) -> u64 {
     blake3::hash(key).as_bytes().first_chunk().map_or(0, |start| u64::from_be_bytes(*start))
 }
 
-/// Collects the newest revisions of each key while a snapshot is received.
+/// Collects the newest revisions of each key in a snapshot.
 ///
-/// One revision per key is not enough, because the highest received revision may come from a free page, which is not
-/// part of the snapshot. Free pages contain compacted entries, and entries that etcd wrote during the backup. Two keys
-/// can also have the same hash. So the collector keeps every revision after the start of the backup, and the last
-/// revision up to the start. A reader picks the highest listed revision that the snapshot really contains.
+/// It keeps every revision after the start of the backup, and the last revision up to the start. A reader picks the
+/// highest listed revision at which the snapshot really has the key, because two keys can have the same hash, and
+/// because the tables of releases up to 0.4.0 also list entries of free pages.
 #[derive(Debug)]
 pub struct KeyRevisionCollector {
     /// Records of the received entries. A key can occur several times until the records are sorted.
@@ -67,8 +66,8 @@ impl Default for KeyRevisionCollector {
 }
 
 impl KeyRevisionCollector {
-    /// Adds an entry of `key` that was written at `main_revision`.
-    pub fn add_entry(&mut self, key: &[u8], main_revision: i64) {
+    /// Adds an entry that was written at `main_revision`. `key_hash` comes from [`hash_key`].
+    pub fn add_entry(&mut self, key_hash: u64, main_revision: i64) {
         if self.records.len() == self.max_records {
             self.compact(i64::MAX);
             self.has_removed_revisions = true;
@@ -80,7 +79,7 @@ impl KeyRevisionCollector {
             }
         }
         if !self.has_too_many_keys {
-            self.records.push(KeyRevision { key_hash: hash_key(key), main_revision });
+            self.records.push(KeyRevision { key_hash, main_revision });
         }
     }
 
@@ -122,7 +121,7 @@ mod tests {
         let mut collector = collector(8);
         for revision in [3, 9, 5, 7, 2, 8, 4, 6, 1] {
             for key in ["a", "b", "c", "d"] {
-                collector.add_entry(key.as_bytes(), revision * 10);
+                collector.add_entry(hash_key(key.as_bytes()), revision * 10);
             }
         }
 
@@ -138,7 +137,7 @@ mod tests {
         for (start_revision, kept) in [(1, &[2, 3, 5, 8][..]), (3, &[3, 5, 8]), (4, &[3, 5, 8]), (9, &[8])] {
             let mut collector = KeyRevisionCollector::default();
             for revision in [5, 2, 8, 3] {
-                collector.add_entry(b"a", revision);
+                collector.add_entry(hash_key(b"a"), revision);
             }
 
             let records = collector.into_records(start_revision);
@@ -151,7 +150,7 @@ mod tests {
     fn collects_nothing_if_there_are_too_many_keys() {
         let mut collector = collector(8);
         for key in 0..20_u8 {
-            collector.add_entry(&[key], 2);
+            collector.add_entry(hash_key(&[key]), 2);
         }
         assert_eq!(collector.into_records(0), []);
     }

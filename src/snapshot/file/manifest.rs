@@ -48,6 +48,35 @@ pub struct Manifest {
     pub size: u64,
     /// SHA-256 of the database in hex.
     pub sha256: String,
+    /// What the backup has found in the database. Releases up to 0.4.0 stored none, and neither does an export.
+    pub check: Option<DatabaseCheck>,
+}
+
+/// The result of the check that a backup makes of all pages and entries.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseCheck {
+    /// Whether the database can be restored.
+    pub verdict: Verdict,
+    /// The exact revision of the database. `None` if it is corrupt or unchecked.
+    pub revision: Option<i64>,
+    /// The number of live keys. `None` if the database is corrupt or unchecked.
+    pub key_count: Option<u64>,
+}
+
+/// Whether a database can be restored.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Verdict {
+    /// It has no defect.
+    Valid,
+    /// Only its list of free pages is broken, so a restore needs `--compact`.
+    NeedsCompact,
+    /// Only a salvage can read it.
+    Corrupt,
+    /// It exceeds a limit of the check, or a later release has stored a verdict that this one lacks.
+    #[default]
+    #[serde(other)]
+    Unchecked,
 }
 
 impl Manifest {
@@ -70,6 +99,7 @@ impl Manifest {
             members,
             size,
             sha256,
+            check: None,
         }
     }
 }
@@ -107,8 +137,7 @@ struct ManifestBlocksOnly {
 /// numbers.
 pub(super) fn render_manifest(manifest: &Manifest, block_table: &BlockTable) -> io::Result<Vec<u8>> {
     let mut text = serde_json::to_string_pretty(manifest)?;
-    let end = text.trim_end_matches(['}', '\n']).len();
-    text.truncate(end);
+    text.truncate(text.len() - "\n}".len());
     text.push_str(",\n  \"blocks\": ");
     text.push_str(&serde_json::to_string(block_table)?);
     text.push_str("\n}\n");
@@ -183,6 +212,7 @@ pub(super) mod tests {
             }],
             size: 1 << 40,
             sha256: "00".repeat(32),
+            check: None,
         }
     }
 

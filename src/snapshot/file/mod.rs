@@ -76,7 +76,7 @@ pub use format::SnapshotFileFormat;
 pub use key_revisions::{KeyRevisionCollector, hash_key};
 pub use layout::{BLOCK_LEN, HASH_LEN, MANIFEST_ENTRY, SNAPSHOT_ENTRY};
 pub use mangled::IgnoredText;
-pub use manifest::{FORMAT_VERSION, Manifest};
+pub use manifest::{DatabaseCheck, FORMAT_VERSION, Manifest, Verdict};
 pub use member_files::{MemberFiles, PackedMember, data_dirs_in, member_dir};
 pub use origin::Origin;
 pub use random_access::RandomAccessArchive;

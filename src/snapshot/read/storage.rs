@@ -195,7 +195,7 @@ mod tests {
     use crate::base::progress::{CancelAtOnce, NoProgress};
     use crate::snapshot::compose::{KeyChange, make_snapshot};
     use crate::snapshot::file::tests::archive_with_key_revisions;
-    use crate::snapshot::file::{Codec, KeyRevisionCollector};
+    use crate::snapshot::file::{Codec, KeyRevisionCollector, hash_key};
     use crate::snapshot::read::{HashKvVariant, KeyRange, SnapshotReader};
     use crate::storage::Location;
     use crate::storage::encryption::Identities;
@@ -243,7 +243,7 @@ mod tests {
 
     fn make_archive(snapshot: &[u8]) -> Vec<u8> {
         let mut table = KeyRevisionCollector::default();
-        (0..KEYS).for_each(|key| table.add_entry(&key.to_be_bytes(), i64::from(key) + 2));
+        (0..KEYS).for_each(|key| table.add_entry(hash_key(&key.to_be_bytes()), i64::from(key) + 2));
         archive_with_key_revisions(Codec::Zstd, snapshot, table, 0)
     }
 

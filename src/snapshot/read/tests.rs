@@ -16,7 +16,7 @@ use super::*;
 use crate::base::error::Error;
 use crate::base::progress::{CancelAtOnce, NoProgress, Progress, ProgressStage};
 use crate::snapshot::file::tests::{archive, archive_with_key_revisions};
-use crate::snapshot::file::{Codec, KeyRevisionCollector};
+use crate::snapshot::file::{Codec, KeyRevisionCollector, hash_key};
 use crate::snapshot::schema::proto::{append_bytes, append_uint};
 use crate::snapshot::schema::{KeyVersion, Revision, buckets};
 use crate::snapshot::verify::{VerifyOptions, verify};
@@ -154,7 +154,7 @@ fn open_with_key_revisions<'a>(
     start_revision: i64,
 ) -> OpenTestSnapshot {
     let mut key_revisions = KeyRevisionCollector::default();
-    entries.into_iter().for_each(|(key, revision)| key_revisions.add_entry(key, revision));
+    entries.into_iter().for_each(|(key, revision)| key_revisions.add_entry(hash_key(key), revision));
     let snapshot = [build_database(PAGE_SIZE, buckets).unwrap(), vec![0; 32]].concat();
     let directory = tempfile::tempdir().unwrap();
     let archive = archive_with_key_revisions(Codec::Zstd, &snapshot, key_revisions, start_revision);

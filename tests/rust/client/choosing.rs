@@ -15,7 +15,9 @@ use sha2::{Digest, Sha256};
 use tokio::net::{TcpListener, TcpSocket};
 
 use crate::fake_etcd::{ServerScript, StatusAnswer, StreamStep, start_fake_server};
-use crate::support::{Destination, back_up, backup_options, reserve_port, retry_with_longer_timeouts, run};
+use crate::support::{
+    Destination, back_up, backup_options, reserve_port, retry_with_longer_timeouts, run, valid_database,
+};
 
 /// Number of requests with which a diagnosis begins at each endpoint.
 const FIRST_DIAGNOSIS_REQUESTS: usize = 5;
@@ -26,7 +28,7 @@ const LOGIN_REQUESTS: usize = 2;
 const NO_LEADER: (u32, &str) = (14, "etcdserver: no leader");
 
 fn complete_stream() -> Vec<StreamStep> {
-    let database = vec![5; 8192];
+    let database = valid_database(1);
     let hash = Sha256::digest(&database).to_vec();
     vec![StreamStep::Send { blob: database, remaining: 0 }, StreamStep::Send { blob: hash, remaining: 0 }]
 }

@@ -10,13 +10,17 @@ use dcos_etcd::{Error, Result};
 use sha2::{Digest, Sha256};
 
 use crate::fake_etcd::{ServerScript, StreamStep, start_fake_server};
-use crate::support::{Destination, ProgressRecorder, backup_options, extract, retry_with_longer_timeouts, run};
+use crate::support::{
+    Destination, ProgressRecorder, backup_options, extract, retry_with_longer_timeouts, run, valid_database,
+};
 
 const CHUNK: usize = 32768;
 
-/// Returns bytes that the tests use as a database. A backup does not check the content.
+/// Returns a database of ten chunks.
 fn database_bytes() -> Vec<u8> {
-    (0..5 * 4096 * 16_u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 24) as u8).collect()
+    let mut database = valid_database(CHUNK);
+    database.resize(10 * CHUNK, 0);
+    database
 }
 
 fn sha256(database: &[u8]) -> Vec<u8> {

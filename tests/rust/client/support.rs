@@ -10,6 +10,7 @@ use dcos_etcd::Result;
 use dcos_etcd::base::progress::{NoProgress, Progress, ProgressStage};
 use dcos_etcd::client::ClusterAccess;
 use dcos_etcd::commands::backup::{BackupOptions, BackupReport, backup};
+use dcos_etcd::snapshot::compose::{KeyChange, make_snapshot};
 use dcos_etcd::snapshot::file::{SnapshotFile, SnapshotFileInfo};
 use dcos_etcd::storage::Location;
 use dcos_etcd::storage::encryption::Identities;
@@ -146,4 +147,12 @@ pub(crate) fn extract(path: &Path) -> (SnapshotFileInfo, Vec<u8>) {
     let mut database = vec![0; usize::try_from(extracted.database_len).unwrap()];
     target.read_exact_at(&mut database, 0).unwrap();
     (extracted, database)
+}
+
+/// Returns a valid database at the revision of the fake server, whose six values have this length.
+pub(crate) fn valid_database(value_len: usize) -> Vec<u8> {
+    let dir = tempfile::tempdir().unwrap();
+    let changes: Vec<_> = (0..6).map(|key| KeyChange { key: vec![key], value: Some(vec![key; value_len]) }).collect();
+    make_snapshot(&dir.path().join("etcd.db"), &changes).unwrap();
+    extract(&dir.path().join("etcd.db")).1
 }

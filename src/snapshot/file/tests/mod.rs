@@ -24,7 +24,9 @@ use super::blocks::{encode_footer, read_index};
 use super::layout::{META_MAGIC, TAR_BLOCK};
 use super::manifest::tests::example_manifest;
 use super::pool::CompressionPool;
-use super::{ArchiveWriter, Codec, KeyRevisionCollector, Manifest, SnapshotFile, SnapshotFileInfo, tar_header};
+use super::{
+    ArchiveWriter, Codec, KeyRevisionCollector, Manifest, SnapshotFile, SnapshotFileInfo, hash_key, tar_header,
+};
 use crate::base::error::{Error, Result};
 use crate::base::progress::{NoProgress, Progress};
 use crate::storage::encryption::Identities;
@@ -58,7 +60,7 @@ pub(crate) fn archive(codec: Codec, snapshot: &[u8]) -> Vec<u8> {
 /// Writes an archive with a table of a few key revisions.
 fn archive_with_some_key_revisions(codec: Codec, snapshot: &[u8]) -> Vec<u8> {
     let mut key_revisions = KeyRevisionCollector::default();
-    (1..4_u8).for_each(|key| key_revisions.add_entry(&[key], key.into()));
+    (1..4_u8).for_each(|key| key_revisions.add_entry(hash_key(&[key]), key.into()));
     archive_with_key_revisions(codec, snapshot, key_revisions, 0)
 }
 

@@ -65,7 +65,7 @@ fn find_revisions_of_number(archive: &RandomAccessArchive, number: i64) -> std::
 
 /// Writes an archive with 80000 keys. They need more than one block, because a block has 65536 records.
 fn archive_with_many_key_revisions(mut key_revisions: KeyRevisionCollector) -> Vec<u8> {
-    (0..80_000_i64).for_each(|number| key_revisions.add_entry(&number.to_le_bytes(), number));
+    (0..80_000_i64).for_each(|number| key_revisions.add_entry(hash_key(&number.to_le_bytes()), number));
     archive_with_key_revisions(Codec::Zstd, &snapshot(LEN), key_revisions, -1)
 }
 
@@ -73,7 +73,7 @@ fn archive_with_many_key_revisions(mut key_revisions: KeyRevisionCollector) -> V
 fn finds_the_revisions_of_each_key() {
     let mut key_revisions = KeyRevisionCollector::default();
     // The records of this key need more than one block.
-    (0..70_000_i64).for_each(|revision| key_revisions.add_entry(b"often", revision));
+    (0..70_000_i64).for_each(|revision| key_revisions.add_entry(hash_key(b"often"), revision));
     let bytes = archive_with_many_key_revisions(key_revisions);
     let archive = open_bytes(&bytes).unwrap().random_access().unwrap();
 
