@@ -12,7 +12,7 @@ const MAX_MANIFESTS: usize = 100;
 /// Options of [`list`] and [`check`](super::check::check).
 #[derive(Debug, Clone, Default)]
 pub struct ListOptions {
-    /// Private keys. Without them, encrypted change files are not checked.
+    /// Private keys. Without them, encrypted change files are only compared with their stored hashes.
     pub identities: Identities,
     /// True if all change files and all backups of other tools are checked, and not only the newest ones.
     pub read_all: bool,
@@ -67,6 +67,7 @@ pub(super) fn survey<'a>(
 ) -> Result<Survey<'a>> {
     let mut survey = Survey::new(repository, &options.identities, now, progress)?;
     let budget = if options.read_all { Budget::ALL } else { Budget::USUAL };
+    survey.use_hashes();
     survey.check_changes(budget)?;
     survey.check_foreign(budget, options.read_all)?;
     Ok(survey)

@@ -10,6 +10,7 @@
 //! | `snapshots/20261217T060000Z-r12345-4f2a9c.reset`, `.no-quorum` and others | see [`marks`] |
 //! | `snapshots/20261217T060000Z-r12345-4f2a9c.history-1f2e3d4c-2` | see [`history`] |
 //! | `changes/...` | all changes of the cluster, see [`changes`] |
+//! | `hashes/...` | the hash of each encrypted change file |
 //! | `drills/20261217T070000Z-83d10e.json` | the result of a test restore |
 //! | `reverts/20261217T080000Z-5c01d7.json` | the writes of a `revert` |
 //!

@@ -72,6 +72,8 @@ pub struct Survey<'a> {
     has_changes: bool,
     /// True if the data will be read, so that a file without a fitting private key is of no use.
     needs_keys: bool,
+    /// True if change files without a fitting private key are compared with their stored hashes.
+    checks_hashes: bool,
     /// Limit for the backups of other tools that are unpacked to see their members.
     contents_budget: Budget,
 }
@@ -166,8 +168,14 @@ impl<'a> Survey<'a> {
             drills: DrillFiles::default(),
             has_changes: false,
             needs_keys: false,
+            checks_hashes: false,
             contents_budget: Budget::ALL,
         })
+    }
+
+    /// Lets the survey read the change files that it can't decrypt, to compare them with their stored hashes.
+    pub fn use_hashes(&mut self) {
+        self.checks_hashes = true;
     }
 
     /// Sets all backups without a quorum aside, for a writer that compares its cluster with the repository.
@@ -340,7 +348,11 @@ impl<'a> Survey<'a> {
     /// Reads the newest change files, to find damage and late changes.
     pub fn check_changes(&mut self, mut budget: Budget) -> Result<()> {
         loop {
-            let readable = self.timeline.unread_files().into_iter().filter(|file| self.can_decrypt(&file.name));
+            let readable = self
+                .timeline
+                .unread_files()
+                .into_iter()
+                .filter(|file| self.checks_hashes || self.can_decrypt(&file.name));
             let wants: Vec<_> =
                 readable.take_while(|file| budget.spend(file.size)).map(|file| Want::File(file.name)).collect();
             if wants.is_empty() {
@@ -375,7 +387,8 @@ impl<'a> Survey<'a> {
         }
         let (repository, identities, needs_keys) = (&self.repository, self.identities, self.needs_keys);
         let backups: Vec<_> = self.timeline.positions().map(|backup| self.timeline.stored(backup)).collect();
-        let reader = Reader { repository, identities, needs_keys, backups: &backups };
+        let reader =
+            Reader { repository, identities, needs_keys, checks_hashes: self.checks_hashes, backups: &backups };
         let (facts, failed) = reader.read_all(&files);
         // What was read is kept, so that a caller who goes on after the error knows as much as possible.
         self.timeline.learn(facts);
@@ -430,6 +443,7 @@ struct Reader<'a> {
     repository: &'a Repository,
     identities: &'a Identities,
     needs_keys: bool,
+    checks_hashes: bool,
     backups: &'a [&'a StoredBackup],
 }
 
@@ -497,15 +511,27 @@ impl Reader<'_> {
 
     fn read_file(&self, name: &ChangeFileName) -> Result<FileState> {
         if name.is_encrypted && self.identities.is_empty() && !self.needs_keys {
-            return Ok(FileState::Locked);
+            return self.check_locked(name);
         }
         match self.repository.changes.try_read_file(name, self.identities) {
             Ok(Some(file)) => Ok(FileState::Good(file.header.into())),
             Ok(None) => Ok(FileState::Gone),
-            Err(Error::NoKey { .. }) if !self.needs_keys => Ok(FileState::Locked),
+            Err(Error::NoKey { .. }) if !self.needs_keys => self.check_locked(name),
             Err(error @ (Error::NoKey { .. } | Error::Corrupt { .. })) => Ok(FileState::Flawed(error)),
             Err(error) if is_refusal(&error) => Ok(FileState::Flawed(error)),
             Err(error) => Err(error),
+        }
+    }
+
+    fn check_locked(&self, name: &ChangeFileName) -> Result<FileState> {
+        if !self.checks_hashes {
+            return Ok(FileState::Locked);
+        }
+        match self.repository.changes.check_hash(name) {
+            Ok(true) => Ok(FileState::Unchanged),
+            Err(error @ Error::Corrupt { .. }) => Ok(FileState::Flawed(error)),
+            Err(error) if !is_refusal(&error) => Err(error),
+            Ok(false) | Err(_) => Ok(FileState::Locked),
         }
     }
 }

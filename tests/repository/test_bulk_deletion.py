@@ -49,14 +49,14 @@ def prune(object_store, etcd_state, tmp_path):
 
 
 def test_sends_one_request_for_each_kind_of_file(prune) -> None:
-    assert prune(lambda _: None) == (0, ["POST"] * 3, set())
+    assert prune(lambda _: None) == (0, ["POST"] * 4, set())
 
 
 @pytest.mark.parametrize("fault", ["501 NotImplemented", "405 MethodNotAllowed", "200", "lose answer"])
 def test_deletes_singly_what_the_store_has_not_confirmed(prune, fault) -> None:
     status, methods, left = prune(lambda methods: fault if methods[-1] == "POST" else None)
 
-    assert (status, methods.count("DELETE"), left) == (0, 9, set())
+    assert (status, methods.count("DELETE"), left) == (0, 12, set())
 
 
 @pytest.mark.parametrize(("allowed", "left"), [(0, {".zst", ".json", ".age"}), (1, {".json", ".age"}), (2, {".age"})])

@@ -75,6 +75,7 @@ pub fn prune(
 ) -> Result<PruneReport> {
     options.rules.check()?;
     let mut survey = Survey::of_own(repository, &options.identities, now, progress)?;
+    survey.use_hashes();
     survey.add_changes()?;
     let Findings { mut warnings, hopeless, fallbacks } =
         timed!("checking the newest backup", check_newest(&mut survey, &options.rules))?;

@@ -129,6 +129,15 @@ fn deletes_only_old_backups_and_old_incomplete_files() {
 
 #[test]
 fn deletes_small_files_only_after_it_has_read_their_old_merged_file() {
+    check_merged_deletion("");
+}
+
+#[test]
+fn an_encrypted_merged_file_is_checked_by_its_stored_hash() {
+    check_merged_deletion(".age");
+}
+
+fn check_merged_deletion(suffix: &str) {
     let dir = tempfile::tempdir().unwrap();
     let (repository, changes) = (Repository::open(&Location::local(dir.path())), dir.path().join("changes"));
     fs::create_dir(&changes).unwrap();
@@ -136,8 +145,13 @@ fn deletes_small_files_only_after_it_has_read_their_old_merged_file() {
         let mut file = ChangeFile::new("a1".to_owned(), first);
         let change = encode_revision([RecordedChange { is_deletion: false, stored_value: b"value" }]);
         (first..=last).for_each(|_| file.append(&change));
-        let name = format!("20201217T060000Z-20201217T060000Z.r{first}-r{last}.{:016x}-{last:016x}.zst", first - 1);
-        fs::write(changes.join(&name), file.compress().unwrap()).unwrap();
+        let name =
+            format!("20201217T060000Z-20201217T060000Z.r{first}-r{last}.{:016x}-{last:016x}.zst", first - 1) + suffix;
+        let (parsed, content) = (ChangeFileName::parse_name(&name).unwrap(), file.compress().unwrap());
+        fs::write(changes.join(&name), &content).unwrap();
+        if parsed.is_encrypted {
+            repository.changes().write_hash(&parsed, &blake3::hash(&content)).unwrap();
+        }
         changes.join(name)
     });
     let count_deleted = |seconds: u64| {
@@ -154,6 +168,7 @@ fn deletes_small_files_only_after_it_has_read_their_old_merged_file() {
     fs::write(&merged, &whole).unwrap();
     assert_eq!(count_deleted(HOUR), 2);
     assert!(merged.exists());
+    assert_eq!(fs::read_dir(dir.path().join("hashes")).map_or(0, Iterator::count), usize::from(!suffix.is_empty()));
 }
 
 #[test]

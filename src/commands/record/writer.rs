@@ -69,6 +69,8 @@ pub(super) struct WrittenFiles {
     last_files: BTreeMap<u64, ChangeFileName>,
     /// Error of the last attempt to write a change file, if it has failed.
     pub(super) failure: Option<String>,
+    /// True if the hash of the last change file could not be stored.
+    has_hash_failed: bool,
     /// The last status of another cluster that was overwritten.
     pub(super) other_status: Option<RecordingStatus>,
 }
@@ -213,12 +215,28 @@ impl WriterThread {
         if notice_at.is_some() {
             (self.notify)(Level::Info, "the repository can be written again".to_owned());
         }
+        let hash = blake3::hash(&stored);
+        if name.is_encrypted {
+            self.store_hash(name, &hash);
+        }
         let WrittenFiles { report, failure, .. } = &mut *lock(&self.written);
         *failure = None;
         report.last_revision = name.last_revision;
         report.files += 1;
         report.size += stored.len() as u64;
-        Ok(blake3::hash(&stored))
+        Ok(hash)
+    }
+
+    /// A failure does not hold up the recording, because no restore needs the hash.
+    fn store_hash(&self, name: &ChangeFileName, hash: &blake3::Hash) {
+        let failure = self.repository.changes().write_hash(name, hash).err();
+        let had_failed = std::mem::replace(&mut lock(&self.written).has_hash_failed, failure.is_some());
+        if let Some(error) = failure.filter(|_| !had_failed) {
+            (self.notify)(
+                Level::Warn,
+                format!("{error}; until this works, only the private key can check new changes"),
+            );
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use crate::base::error::{Error, Result};
 use crate::base::option::{IDENTITY, SKIP_HASH_CHECK};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::repository::timeline::BackupProblem;
-use crate::repository::{Checked, Repository, StoredBackup, Survey, is_refusal};
+use crate::repository::{Budget, Checked, Repository, StoredBackup, Survey, is_refusal};
 use crate::snapshot::verify::VerifyOptions;
 
 /// Options of [`verify_stored`].
@@ -40,7 +40,7 @@ pub struct VerifiedBackup {
 pub struct Verification {
     /// The oldest backup is the first.
     pub backups: Vec<VerifiedBackup>,
-    /// Missing archives, and private keys that fit nothing.
+    /// Missing archives, corrupt change files, and private keys that fit nothing.
     pub failures: Vec<String>,
     /// What could not be checked or marked.
     pub warnings: Vec<String>,
@@ -79,6 +79,9 @@ pub fn verify_stored(
         start += size;
         progress.report_progress(ProgressStage::Read, start, Some(total))?;
     }
+    if options.all && !survey.timeline().is_foreign() {
+        verify_changes(&mut survey, &mut report)?;
+    }
     // A job with a wrong key must not pass until the day on which a restore needs that key.
     let passed = report.backups.iter().filter(|result| result.backup.encrypted && result.failure.is_none());
     let is_locked = passed.map(|result| result.checked != Checked::Content).reduce(|a, b| a && b) == Some(true);
@@ -86,6 +89,26 @@ pub fn verify_stored(
         report.failures.push(format!("no key of {IDENTITY} decrypts any of these backups"));
     }
     Ok(report)
+}
+
+/// Reads all change files that a restore can need.
+fn verify_changes(survey: &mut Survey<'_>, report: &mut Verification) -> Result<()> {
+    survey.use_hashes();
+    match survey.add_changes().and_then(|()| survey.check_changes(Budget::ALL)) {
+        // The user may have rights only for the backups.
+        Err(error) if is_refusal(&error) => report.warnings.push(format!("no change file was checked: {error}")),
+        checked => checked?,
+    }
+    for file in survey.timeline().damaged_files() {
+        let messages = if file.is_damage && !file.has_copy { &mut report.failures } else { &mut report.warnings };
+        messages.push(file.message);
+    }
+    if let count @ 1.. = survey.timeline().unchecked_files() {
+        report.warnings.push(format!(
+            "{count} of the change files can't be checked: they are encrypted, and have no stored hash. Pass {IDENTITY}"
+        ));
+    }
+    Ok(())
 }
 
 /// Adds the backups that lack their archive or their manifest, as in a copy that is not complete.

@@ -24,6 +24,7 @@ mod compression;
 mod database;
 mod file_list;
 pub mod gardener;
+mod hashes;
 mod nearby;
 
 use std::borrow::Cow;
@@ -113,6 +114,7 @@ impl ListedChangeFile {
 #[derive(Debug, Clone)]
 pub struct ChangeLog {
     dir: Dir,
+    hashes: Dir,
     /// The paths of Gardener's files in `dir`.
     incr_paths: Arc<HashMap<ChangeFileId, String>>,
 }
@@ -120,7 +122,8 @@ pub struct ChangeLog {
 impl ChangeLog {
     /// Returns the change files of the repository at `repository`. Does not check that there are any.
     pub fn open(repository: &Location) -> Self {
-        Self { dir: Dir::new(repository.join(CHANGES_DIR)), incr_paths: Arc::default() }
+        let [dir, hashes] = [CHANGES_DIR, hashes::HASH_DIR].map(|name| Dir::new(repository.join(name)));
+        Self { dir, hashes, incr_paths: Arc::default() }
     }
 
     /// Lists all change files. Other files are ignored.
@@ -223,7 +226,9 @@ impl ChangeLog {
 
     /// Deletes change files, see [`Dir::delete_all`].
     pub fn delete_files(&self, names: &[ChangeFileName]) -> Result<()> {
-        self.dir.delete_all(names.iter().map(ToString::to_string))
+        self.dir.delete_all(names.iter().map(ToString::to_string))?;
+        self.delete_hashes(names);
+        Ok(())
     }
 
     /// Writes a compressed change file, which appears only when it is complete. Returns the stored bytes.

@@ -175,6 +175,8 @@ pub enum FileState {
     Good(FileFacts),
     /// No private key fits. The file counts as good.
     Locked,
+    /// No private key fits, but the file matches its stored hash.
+    Unchanged,
     /// The file can't be used.
     Flawed(Error),
     /// The file was deleted after it was listed.
@@ -417,7 +419,12 @@ impl Timeline {
 
     /// Returns how many files of all recordings are not known to be whole.
     pub fn unchecked_files(&self) -> usize {
-        self.chains.iter().filter(|name| self.peek(name).is_none()).count()
+        self.chains.iter().filter(|name| !self.is_whole(name)).count()
+    }
+
+    /// Returns whether a change file has passed a check, with or without its key.
+    fn is_whole(&self, name: &ChangeFileName) -> bool {
+        self.files.get(name).is_some_and(|entry| matches!(entry.state, Some(FileState::Good(_) | FileState::Unchanged)))
     }
 
     /// Returns the highest revision in the name of a file, or in the newest backup of another tool.

@@ -98,7 +98,7 @@ impl Timeline {
     }
 
     /// Returns the files whose changes are in a merged file that is whole and not new, in the order in which they must
-    /// be deleted. Also returns how many files stay because no private key fits their merged file.
+    /// be deleted. Also returns how many files stay because their merged file can't be checked.
     pub fn superseded_files(&self) -> (Vec<ChangeFileName>, usize) {
         let mut smallest: HashMap<_, i64> = HashMap::new();
         for file in self.usable_files() {
@@ -120,11 +120,12 @@ impl Timeline {
         };
         let mut list = link(&names);
         let all = deletable(&list).len();
-        let is_locked =
-            |file: &&ChangeFileName| is_merged(file) && self.header(file).is_none() && !self.is_unread(file);
+        let is_locked = |file: &&ChangeFileName| {
+            is_merged(file) && self.header(file).is_none() && !self.is_unread(file) && !self.is_whole(file)
+        };
         if list.iter().filter(is_locked).count() > 0 {
             // Older versions of a merged file have the same key.
-            names.retain(|file| !is_merged(file) || self.peek(file).is_some());
+            names.retain(|file| !is_merged(file) || self.is_whole(file));
             list = link(&names);
         }
         let checked = deletable(&list);

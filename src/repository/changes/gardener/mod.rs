@@ -88,7 +88,7 @@ impl ChangeLog {
             paths.insert(name.id, file.name.clone());
             listed.push(ListedChangeFile { name, size: file.size, modified: name.last_arrival });
         }
-        (Self { dir: Dir::new(root.clone()), incr_paths: Arc::new(paths) }, listed)
+        (Self { dir: Dir::new(root.clone()), incr_paths: Arc::new(paths), ..Self::open(root) }, listed)
     }
 }
 

@@ -1,0 +1,64 @@
+//! The stored hashes of encrypted change files, with which these are checked without the private key.
+//!
+//! Earlier releases accept neither a longer name nor bytes after the encrypted content. So each hash is a file of its own.
+//! It has another directory, so that the listing of the changes does not grow.
+
+use serde::{Deserialize, Serialize};
+
+use super::compression::corrupt_error;
+use super::{ChangeFileName, ChangeLog};
+use crate::base::error::{Error, Result};
+
+/// Directory of the hashes in a repository.
+pub(super) const HASH_DIR: &str = "hashes";
+
+#[derive(PartialEq, Serialize, Deserialize)]
+struct StoredHash {
+    /// BLAKE3 of the stored bytes in hex.
+    blake3: String,
+    /// CRC-32C of that text. Without it, a corrupt hash would condemn an intact change file.
+    crc32c: u32,
+}
+
+impl StoredHash {
+    fn new(blake3: String) -> Self {
+        Self { crc32c: crc32c::crc32c(blake3.as_bytes()), blake3 }
+    }
+}
+
+fn hash_name(name: &ChangeFileName) -> String {
+    format!("{name}.json")
+}
+
+impl ChangeLog {
+    /// Stores the hash of a change file. The file must be complete, because another attempt would encrypt it differently.
+    pub fn write_hash(&self, name: &ChangeFileName, hash: &blake3::Hash) -> Result<()> {
+        let text = serde_json::to_vec(&StoredHash::new(hash.to_string()));
+        let text = text.map_err(|error| Error::io("describing", &self.path_of(name))(error.into()))?;
+        self.hashes.create(&hash_name(name), &text)
+    }
+
+    /// Compares a change file with its stored hash. Returns false if there is no valid hash, or if the file is gone.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] if they differ; [`Error::Io`], also if the hash is missing.
+    pub fn check_hash(&self, name: &ChangeFileName) -> Result<bool> {
+        let stored = serde_json::from_slice::<StoredHash>(&self.hashes.read(&hash_name(name))?).ok();
+        let Some(stored) = stored.filter(|stored| *stored == StoredHash::new(stored.blake3.clone())) else {
+            return Ok(false);
+        };
+        let Some(content) = self.dir.try_read(&self.stored_name(name))? else { return Ok(false) };
+        if blake3::hash(&content).to_string() == stored.blake3 {
+            return Ok(true);
+        }
+        self.dir.confirm_len(&self.stored_name(name), content.len())?;
+        Err(corrupt_error(&self.path_of(name), "it differs from the file that the recorder wrote".to_owned()))
+    }
+
+    /// Deletes the hashes of deleted files. A hash that stays does no harm, and older policies grant no rights for it.
+    pub(super) fn delete_hashes(&self, names: &[ChangeFileName]) {
+        if let Err(error) = self.hashes.delete_all(names.iter().filter(|name| name.is_encrypted).map(hash_name)) {
+            log::info!("the hashes of deleted change files are kept: {error}");
+        }
+    }
+}
