@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::net::UnixStream;
 use tonic::transport::Uri;
 use tower::{BoxError, ServiceExt};
@@ -14,6 +14,9 @@ use super::tls::TlsClient;
 
 /// Idle time of a connection before the operating system sends TCP keepalive probes.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
+
+/// Without a buffer, HTTP/2 and TLS would read a snapshot with one system call for each few KiB.
+const READ_BUFFER_LEN: usize = 256 << 10;
 
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -37,6 +40,7 @@ pub(super) async fn open(
         tcp.set_connect_timeout(Some(timeout));
         Box::new(tcp.oneshot(Uri::try_from(endpoint.url())?).await?.into_inner())
     };
+    stream = Box::new(BufReader::with_capacity(READ_BUFFER_LEN, stream));
     if endpoint.is_tls {
         stream = Box::new(tls.connect(&endpoint.host, stream).await?);
     }
