@@ -34,7 +34,9 @@ def main(cpython: str) -> None:
     with tempfile.TemporaryDirectory() as scratch, boot_docker(Path(scratch, "machines")) as host:
         import_python(host, Path(cpython).resolve())
         docker = host.machine.enter("env", "-i", f"--chdir={ROOT}", f"PATH={PATH}", "docker")
-        flags = f"--network=host --build-context=wheels=target/image-wheels --build-arg=PYTHON_IMAGE={PYTHON_IMAGE}"
+        # BuildKit looks up the base image even of the stage that it skips.
+        bases = f"--build-arg=RUST_IMAGE={PYTHON_IMAGE} --build-arg=PYTHON_IMAGE={PYTHON_IMAGE}"
+        flags = f"--network=host --build-context=wheels=target/image-wheels {bases}"
         variables = [f"DOCKER={shlex.join(docker)}", f"ARGS={flags}", f"IMAGE_FILE={TRIAL_IMAGE.relative_to(ROOT)}"]
         subprocess.run(["make", "--no-print-directory", "image", *variables], cwd=ROOT, check=True)
 
