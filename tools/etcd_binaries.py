@@ -302,7 +302,7 @@ def install_any(cache: Path) -> bool:
     if any(cache.glob("3.[5-9].*/etcd")):
         return True
     version = read_pinned_version("3.6")
-    sources = {
+    sources: dict[str, Callable[[Path], None]] = {
         "Debian sid": debian_fetcher("sid"),
         OFFICIAL: partial(fetch_official, version),
         "Go modules": go_fetcher("3.6"),
