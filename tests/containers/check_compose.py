@@ -25,6 +25,8 @@ def test_a_single_member_with_a_removal_note_is_recovered(host):
     with Project(host, "bitnami") as project:
         backup = steps.back_up(project)
         note = steps.write_removal_note(project.members[0])
+        steps.check_refusal(project, ["recover", backup], "chmod g+w /bitnami/etcd")
+        host.machine.run_checked("chmod", "g+w", project.members[0].volume)
 
         steps.recover(project, backup)
 

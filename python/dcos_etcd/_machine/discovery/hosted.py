@@ -163,9 +163,10 @@ def _check_bitnami(setup: MemberSetup, launch: Launch) -> Iterator[str]:
             f"{setup.source} has ETCD_DISASTER_RECOVERY, with which its start script deletes restored data; turn it "
             "off (in the chart: disasterRecovery.enabled=false)"
         )
-    # The script never deletes the data of a member that is alone under Docker.
-    may_delete = "," in launch.variables.get("ETCD_INITIAL_CLUSTER", "") or setup.kind == "statefulset"
-    if may_delete and setup.keep_dir is None:
+    # The script deletes the data of a member that is alone under Docker only if it finds this note.
+    has_note = (setup.data_dir.parent / "member_removal.log").exists()
+    may_have_peers = "," in launch.variables.get("ETCD_INITIAL_CLUSTER", "") or setup.kind == "statefulset"
+    if (has_note or may_have_peers) and setup.keep_dir is None:
         top = str(setup.data_dir.parent)
         yield (
             f"the start script of {setup.source} can delete all of {setup.data_dir}, so the old data must be kept in "
