@@ -268,9 +268,6 @@ fn change_alarms(timeline: &Timeline, repository: &Repository) -> Vec<Alarm> {
         let message = format!("revision {revision} can't be restored from the recorded changes: {failure}");
         alarms.push(Alarm { id: "changes-not-restorable", message });
     }
-    // A backup of ours would hide the files of the other tool.
-    let back_up =
-        if timeline.is_foreign() { "let Gardener take a full snapshot" } else { "run 'dcos-etcdctl backup REPO/'" };
     let damaged = timeline.damaged_files();
     if let Some(worst) = damaged.iter().rfind(|file| !file.has_copy).or(damaged.last()) {
         let advice = if !worst.is_damage {
@@ -278,27 +275,13 @@ fn change_alarms(timeline: &Timeline, repository: &Repository) -> Vec<Alarm> {
         } else if worst.has_copy {
             "Other files have its changes: copy it again, or delete it".to_owned()
         } else {
-            format!("Copy it again, or delete it and {back_up}")
+            format!("Copy it again, or delete it and {}", advise_backup(timeline))
         };
         let more =
             if damaged.len() > 1 { format!(". 'list' shows all {} files", damaged.len()) } else { String::new() };
         alarms.push(Alarm { id: "changes-damaged", message: format!("{}. {advice}{more}", worst.message) });
     }
-    let is_backup_expected = |reason, started_at: u64| {
-        reason != GapReason::FilesDeleted
-            && !timeline.is_foreign()
-            && now.saturating_sub(started_at) <= MAX_FIRST_BACKUP_TIME
-    };
-    if let Some(span) =
-        timeline.newest_baseless().filter(|span| !is_backup_expected(span.start_reason, span.started_at))
-    {
-        let message = format!(
-            "the recorded revisions {} to {} can't be restored, because their backup or earlier changes are missing: \
-             {back_up}",
-            span.first_revision, span.last_revision
-        );
-        alarms.push(Alarm { id: "changes-without-backup", message });
-    }
+    alarms.extend(explain_baseless(timeline).map(|message| Alarm { id: "changes-without-backup", message }));
     if let Some(time) = timeline.saved_until().filter(|time| is_older(*time, MAX_RECORDING_DELAY, now)) {
         let message = format!(
             "the changes of the last {} are not recorded: check the service that runs 'dcos-etcdctl record' and the \
@@ -319,6 +302,27 @@ fn change_alarms(timeline: &Timeline, repository: &Repository) -> Vec<Alarm> {
         alarms.push(Alarm { id: "changes-from-future", message });
     }
     alarms
+}
+
+/// Returns a message if the newest changes can't be restored, because a file before them is missing.
+pub(super) fn explain_baseless(timeline: &Timeline) -> Option<String> {
+    let span = timeline.newest_baseless()?;
+    let is_backup_expected = span.start_reason != GapReason::FilesDeleted
+        && !timeline.is_foreign()
+        && timeline.now().saturating_sub(span.started_at) <= MAX_FIRST_BACKUP_TIME;
+    (!is_backup_expected).then(|| {
+        format!(
+            "the recorded revisions {} to {} can't be restored, because their backup or earlier changes are missing: {}",
+            span.first_revision,
+            span.last_revision,
+            advise_backup(timeline)
+        )
+    })
+}
+
+fn advise_backup(timeline: &Timeline) -> &'static str {
+    // A backup of ours would hide the files of the other tool.
+    if timeline.is_foreign() { "let Gardener take a full snapshot" } else { "run 'dcos-etcdctl backup REPO/'" }
 }
 
 fn cluster_alarm(Rivals { first, second, at }: Rivals) -> Alarm {

@@ -58,3 +58,13 @@ def test_a_bad_hash_leaves_its_file_unchecked(path, is_missing):
     report = dcos_etcd.Repository(path).verify(all_backups=True)
 
     assert (report.ok, len(report.warnings), dcos_etcd.Repository(path).list().unchecked_files) == (True, 1, 1)
+
+
+@pytest.mark.parametrize("revision", [3, 4])
+def test_warns_about_a_missing_file(path, revision):
+    [file] = path.glob(f"changes/*-r{revision}.*")
+    file.unlink()
+
+    [warning] = dcos_etcd.Repository(path).verify(all_backups=True).warnings
+
+    assert "are missing" in warning

@@ -7,6 +7,7 @@ use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::option::{IDENTITY, SKIP_HASH_CHECK};
 use crate::base::progress::{Progress, ProgressStage};
+use crate::commands::check::explain_baseless;
 use crate::repository::timeline::BackupProblem;
 use crate::repository::{Budget, Checked, Repository, StoredBackup, Survey, is_refusal};
 use crate::snapshot::verify::VerifyOptions;
@@ -97,7 +98,12 @@ fn verify_changes(survey: &mut Survey<'_>, report: &mut Verification) -> Result<
     match survey.add_changes().and_then(|()| survey.check_changes(Budget::ALL)) {
         // The user may have rights only for the backups.
         Err(error) if is_refusal(&error) => report.warnings.push(format!("no change file was checked: {error}")),
-        checked => checked?,
+        Err(error) => return Err(error),
+        // These are no failures, because a copy that was made during the recording can lack the newest files.
+        Ok(()) => {
+            let missing = survey.ask(|timeline| [explain_baseless(timeline), timeline.lost_end()])?;
+            report.warnings.extend(missing.into_iter().flatten());
+        }
     }
     for file in survey.timeline().damaged_files() {
         let messages = if file.is_damage && !file.has_copy { &mut report.failures } else { &mut report.warnings };

@@ -52,7 +52,11 @@ impl ChangeLog {
             return Ok(true);
         }
         self.dir.confirm_len(&self.stored_name(name), content.len())?;
-        Err(corrupt_error(&self.path_of(name), "it differs from the file that the recorder wrote".to_owned()))
+        let reason = format!(
+            "it differs from the file that the recorder wrote (if you have encrypted it again, keep it, and delete only \
+             its hash in {HASH_DIR}/)"
+        );
+        Err(corrupt_error(&self.path_of(name), reason))
     }
 
     /// Deletes the hashes of deleted files. A hash that stays does no harm, and older policies grant no rights for it.
