@@ -1,14 +1,18 @@
 """Tests backups of a running member whose database has a corrupt page."""
 
 import json
+import resource
 import shutil
+import subprocess
+import sys
 
 import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
-from support.command_line import call_main, cluster_flags
-from support.etcd.flags import STABLE_LEADER
+from support.command_line import call_main, cluster_flags, run
+from support.etcd.flags import QUICK_START, STABLE_LEADER
+from support.etcd.recording import Recorder, count_backups
 from support.stores.age import KEYS
 from support.waiting import count_requests, wait_for_next_second
 
@@ -100,3 +104,63 @@ def test_a_salvage_reads_the_kept_file(cluster, tmp_path, name):
             VALUES["/app/199"],
         ]
     assert any(first <= 19 <= last for first, last in report.salvage.missing_revisions)
+
+
+@pytest.mark.parametrize("others", [[], ["http://127.0.0.1:1"]], ids=["sent once", "sent again"])
+def test_a_corrupt_backup_stays_in_its_timeline(cluster, repository, tmp_path, others):
+    back_up(cluster, repository.path, *cluster.endpoints[: 1 + len(others)], *others)
+    wait_for_next_second()
+    back_up(cluster, repository.path, cluster.endpoints[2])
+
+    manifests = [json.loads(path.read_text()) for path in tmp_path.glob("backups/snapshots/*.json")]
+    assert (len(manifests), len({manifest["history"]["name"] for manifest in manifests})) == (3, 1)
+
+
+def test_a_wipe_after_a_corrupt_backup_is_noticed(tmp_path):
+    repository = dcos_etcd.Repository(tmp_path)
+    with Cluster(1, extra_args=QUICK_START) as single:
+        [member] = single.members
+        for key, value in list(VALUES.items())[:40]:
+            single.put(key, value)
+        good = dcos_etcd.backup(tmp_path, **single.access).path
+        single.etcdctl("defrag")
+        zero_page(member)
+        wait_for_next_second()
+        with pytest.raises(dcos_etcd.CorruptSnapshotError):
+            dcos_etcd.backup(tmp_path, **single.access)
+        member.kill()
+        shutil.rmtree(member.data_dir)
+        member.start()
+        for number in range(60):
+            single.put("other", str(number))
+        wait_for_next_second()
+        dcos_etcd.backup(tmp_path, **single.access)
+
+    repository.prune(keep_last=1)
+
+    assert good.exists()
+    assert [alarm.id for alarm in repository.check().alarms] == ["backup-not-restorable", "cluster-reset"]
+
+
+def test_standard_output_gets_the_last_copy_which_verify_rejects_without_disk_space(cluster, tmp_path):
+    path = tmp_path / "etcd.tar.gz"
+    command = [sys.executable, "-m", "dcos_etcd", "backup", "-", f"--endpoints={cluster.endpoints[0]}"]
+    saved = subprocess.run(command, capture_output=True, check=False)
+    path.write_bytes(saved.stdout)
+
+    verified = run("verify", path, preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0)))
+
+    assert (saved.returncode, b"the backup on standard output is corrupt" in saved.stderr) == (1, True)
+    assert (verified.returncode, "is corrupt" in verified.stderr) == (1, True), verified.stderr
+
+
+def test_a_new_recording_neither_crashes_the_member_nor_exits(cluster, tmp_path):
+    recorder = Recorder(tmp_path / "backups", cluster.endpoints[:1])
+    try:
+        recorder.wait_for_message("is corrupt.*trying again")
+
+        assert (count_backups(recorder.repository), cluster.members[0].running) == (1, True)
+    finally:
+        recorder.process.terminate()
+        status = recorder.process.wait()
+    assert status == 1

@@ -10,6 +10,7 @@ use crate::base::error::{Error, summarize_defects};
 use crate::base::hex::hex_id;
 use crate::base::option::SALVAGE;
 use crate::client::{FailureKind, RequestFailure};
+use crate::repository::history::Decision;
 use crate::repository::{DrillResult, Repository, backup_name};
 use crate::snapshot::file::Manifest;
 
@@ -26,7 +27,13 @@ fn describe(member: &str, defects: &[Defect]) -> String {
 }
 
 /// Lets the next attempt prefer any other member. Returns the warning for the case that one of them is intact.
-pub(super) fn reject(choice: &mut SenderChoice, sender: SenderCandidate, member: &str, defects: &[Defect]) -> String {
+pub(super) fn reject(
+    choice: &mut SenderChoice,
+    sender: SenderCandidate,
+    history: Option<Decision>,
+    member: &str,
+    defects: &[Defect],
+) -> String {
     let message = describe(member, defects);
     let warning = format!(
         "{message}. This backup is from another member. The corrupt one may crash, or fail to restart: rebuild it with \
@@ -34,7 +41,9 @@ pub(super) fn reject(choice: &mut SenderChoice, sender: SenderCandidate, member:
     );
     let failure = RequestFailure { kind: FailureKind::ServerError, message };
     choice.broken.push((sender.connection.endpoint().to_string(), failure));
-    choice.last_resort.get_or_insert(sender);
+    if choice.last_resort.is_none() {
+        (choice.last_resort, choice.last_resort_history) = (Some(sender), history);
+    }
     warning
 }
 
@@ -51,9 +60,9 @@ pub(super) fn mark(repository: &Repository, report: &BackupReport, defects: &[De
 pub(super) fn error(report: &BackupReport, defects: Vec<Defect>) -> Error {
     let others = report.skipped.iter().map(|skipped| format!("; {}: {}", skipped.endpoint, skipped.reason));
     let advice = format!(
-        "The damage is in the database of {}, and no other endpoint sent an intact one{}. The file is kept, because it \
-         may be the last copy: 'restore' reads it with {SALVAGE}. Do not restart that member. If the cluster has other \
-         members, back up from one of them",
+        "The damage is in the database of {}, and no other endpoint sent an intact one{}. The file is kept, and may be \
+         the last copy: save it where no job deletes it. 'restore' reads it with {SALVAGE}. Do not restart that \
+         member. If the cluster has other members, back up from one of them",
         name_sender(&report.manifest),
         others.collect::<Vec<_>>().concat()
     );

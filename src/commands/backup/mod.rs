@@ -284,20 +284,23 @@ async fn attempt(
     let (mut report, defects) =
         match Box::pin(transfer(stream, writer, new_file, options.max_rate, read_counters)).await {
             Err(Error::Corrupt { path, defects }) if path == archive_path => {
-                return Ok(Outcome::Rejected(corrupt::reject(choice, sender, &member, &defects)));
+                let history = lineage.zip(counters).map(|(lineage, (_, live))| lineage.decide(&live, encrypted));
+                return Ok(Outcome::Rejected(corrupt::reject(choice, sender, history, &member, &defects)));
             }
             transferred => transferred?,
         };
     if let Some(repository) = repository {
-        let mut decision = None;
-        if let Some((lineage, (connection, mut live))) = lineage.zip(counters).filter(|_| defects.is_empty()) {
-            // The archive exists, so a cancellation only ends this wait.
-            let _ = Box::pin(state.with_progress(history::add_changes(&connection, &lineage, &mut live).map(Ok))).await;
+        let mut decision = choice.last_resort_history.take().filter(|_| is_known_corrupt);
+        if let Some((lineage, (connection, mut live))) = lineage.zip(counters) {
+            if defects.is_empty() {
+                // The archive exists, so a cancellation only ends this wait.
+                let _ =
+                    Box::pin(state.with_progress(history::add_changes(&connection, &lineage, &mut live).map(Ok))).await;
+            }
             decision = Some(uncancellable(|| lineage.decide(&live, encrypted)));
         }
         // The archive is complete, but a repository does not list it without its manifest.
-        report.history = uncancellable(|| {
-            let entry = decision.as_ref().map(|decision| &decision.entry);
+        uncancellable(|| {
             // The manifest has the whole history too. So the first one needs no file, and the next writer adds a lost one.
             let later = decision.as_ref().filter(|decision| decision.entry.history.number > 1);
             if later.is_some_and(|decision| decision.needs_file) {
@@ -306,12 +309,9 @@ async fn attempt(
             if let Some(Err(error)) = later.map(|decision| repository.add_history(decision, started_at)) {
                 log::warn!("{error}");
             }
-            if !defects.is_empty() {
-                corrupt::mark(&repository, &report, &defects);
-            }
-            publish(&repository, &report, options.pin.as_ref(), entry)?;
-            Ok::<_, Error>(entry.map(|entry| entry.history.name))
+            publish(&repository, &report, &defects, options.pin.as_ref(), decision.as_ref().map(|one| &one.entry))
         })?;
+        report.history = decision.map(|decision| decision.entry.history.name);
         report.warnings.extend(reset.finish(&repository, &report.path));
     }
     report.warnings.extend(location.take_warnings());
@@ -322,11 +322,15 @@ async fn attempt(
 fn publish(
     repository: &Repository,
     report: &BackupReport,
+    defects: &[Defect],
     pin: Option<&Pin>,
     history: Option<&HistoryEntry>,
 ) -> Result<()> {
     // Marks come before the manifest, so that no other command sees the backup without them.
     let name = backup_name(&report.path);
+    if !defects.is_empty() {
+        corrupt::mark(repository, report, defects);
+    }
     if report.without_quorum {
         repository.add_mark(&name, MarkKind::NoQuorum)?;
     }

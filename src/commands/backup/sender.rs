@@ -24,6 +24,7 @@ use crate::client::{
     SnapshotStream, all_failed,
 };
 use crate::repository::Repository;
+use crate::repository::history::Decision;
 use crate::snapshot::file::{FORMAT_VERSION, Manifest};
 
 /// Maximum number of attempts to start the download. Behind a load balancer, the member that answers after the start
@@ -53,6 +54,8 @@ pub(super) struct SenderChoice {
     pub(super) broken: Vec<(String, RequestFailure)>,
     /// The first member with a corrupt database. It sends its snapshot again if no other member can.
     pub(super) last_resort: Option<SenderCandidate>,
+    /// Its history, as read before the corruption was known.
+    pub(super) last_resort_history: Option<Decision>,
     /// The cluster of these downloads. No other cluster may take its place.
     pub(super) cluster_id: Option<String>,
 }

@@ -67,7 +67,7 @@ pub(super) struct Recorder {
     next_status: Instant,
     /// Time at which an idle cluster is asked for the state of authentication.
     next_auth: Instant,
-    /// True if changes can be restored. Until then, an error stops the recorder, so that the user sees it at once.
+    /// True once the changes have a backup. Until then, an error stops the recorder, so that the user sees it at once.
     has_started: bool,
     /// Newest revision of the cluster when the recorder was cancelled.
     final_revision: Option<i64>,
@@ -482,6 +482,12 @@ impl Recorder {
                 }
             }
             Outcome::Backup(Err(Error::Interrupted)) => return Err(ConnectionEnd::Cancelled),
+            // After an exit, each restart of the service would store the corrupt database again.
+            Outcome::Backup(Err(error)) if error.is_damage() => {
+                self.backups.note_failure(&error, &self.notify);
+                self.progress.delay();
+                self.has_started = true;
+            }
             Outcome::Backup(Err(error)) if !self.has_started => return Err(ConnectionEnd::Failed(error)),
             Outcome::Backup(Err(error)) => self.backups.note_failure(&error, &self.notify),
             // The check was about the recording before this one.

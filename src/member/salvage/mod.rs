@@ -400,6 +400,9 @@ impl Site<'_> {
 
     /// Adds the WAL to a database, and completes its report.
     fn add_wal(&self, base: &VerifiedSnapshot, report: &Salvage) -> Result<Attempt> {
+        if !self.member.is_dir() {
+            return Ok(Err("a backup has none".to_owned()));
+        }
         let (files, way) = (MemberFiles::Dir(self.member.clone()), report.way);
         with_temp_file(&self.member, |spool, dir| {
             let run = if way == Way::Scan { Replay::run_unchecked } else { Replay::run };

@@ -145,7 +145,9 @@ impl Lineage {
     /// Returns the first revision whose changes [`Self::decide`] compares or stores.
     pub fn first_wanted(&self, live: &Live) -> i64 {
         let oldest = live.revision - MAX_READ_REVISIONS;
-        let end = self.fitting(live).map_or(oldest, |current| self.last_compared(current.name));
+        // Old changes can only show a parent. Reading them is a risk, because etcd panics at a corrupt page.
+        let for_parent = if self.entries.is_empty() { live.revision } else { oldest };
+        let end = self.fitting(live).map_or(for_parent, |current| self.last_compared(current.name));
         (if end < oldest { live.revision } else { end.min(live.revision) }) + 1 - COMPARED_REVISIONS
     }
 

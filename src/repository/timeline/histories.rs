@@ -184,7 +184,11 @@ impl Timeline {
 
     /// Returns the entries with which a writer compares the live cluster.
     pub fn last_entries(&self) -> Vec<HistoryEntry> {
-        self.landmarks().into_iter().filter_map(|backup| self.entry(backup).cloned()).collect()
+        // A corrupt member is not asked for its last changes, so only an earlier backup has hashes to compare.
+        let is_corrupt = |backup| self.manifest(backup).is_some() && self.corruption(backup).is_some();
+        let mut backups = self.landmarks();
+        backups.extend(self.positions().rfind(|backup| !is_corrupt(*backup)));
+        backups.into_iter().filter_map(|backup| self.entry(backup).cloned()).collect()
     }
 
     /// Returns the history and the files of each recording that has a stored history.

@@ -50,8 +50,7 @@ impl ReceivedDatabase {
             received.accept(valid, Verdict::Valid, path, progress)?;
         } else {
             received.check.verdict = Verdict::Corrupt;
-            // These offsets are those in the outline.
-            received.defects = checked.defects.into_iter().map(|defect| Defect { offset: None, ..defect }).collect();
+            received.defects = checked.defects;
         }
         Ok(received)
     }

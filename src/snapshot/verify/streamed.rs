@@ -35,10 +35,15 @@ impl StreamCheck {
         database_len: u64,
         progress: &dyn Progress,
     ) -> Result<CheckedDatabase<Outline>> {
-        match self.0.finish(database_len) {
-            Ok(outline) => CheckedDatabase::read(path, outline, progress),
-            Err(defect) => Ok(CheckedDatabase { opened: None, defects: vec![defect] }),
+        let mut checked = match self.0.finish(database_len) {
+            Ok(outline) => CheckedDatabase::read(path, outline, progress)?,
+            Err(defect) => CheckedDatabase { opened: None, defects: vec![defect] },
+        };
+        // Offsets in an outline are not those in the database.
+        for defect in &mut checked.defects {
+            defect.offset = None;
         }
+        Ok(checked)
     }
 }
 

@@ -355,15 +355,21 @@ pub fn verify(location: &Location, options: &VerifyOptions, progress: &dyn Progr
 /// A file that `backup` has written needs no temporary copy, which would put decrypted secrets on the disk. It is
 /// extracted only to list its defects, or to examine a gap in its revisions.
 pub fn file_report(file: &SnapshotFile, skip_hash_check: bool, progress: &dyn Progress) -> Result<VerifyReport> {
+    let mut corruption = None;
     if let Some(database) = scan_checked(file, progress)? {
         let accepted = Accepted { any_hash: skip_hash_check, any_free_list: false };
         match VerifiedSnapshot::accept(file.path(), database, accepted, progress) {
             Ok(snapshot) if snapshot.contents.last_gap().is_none() => return Ok(snapshot.report()),
-            Ok(_) | Err(Error::Corrupt { .. }) => {}
+            Ok(_) => {}
+            Err(error @ Error::Corrupt { .. }) => corruption = Some(error).filter(Error::is_damage),
             Err(error) => return Err(error),
         }
     }
-    VerifiedSnapshot::from_file(file, skip_hash_check, progress).map(|snapshot| snapshot.report())
+    match VerifiedSnapshot::from_file(file, skip_hash_check, progress) {
+        // A lack of disk space must not hide the verdict.
+        Err(error @ Error::Io { .. }) => Err(corruption.unwrap_or(error)),
+        verified => verified.map(|snapshot| snapshot.report()),
+    }
 }
 
 /// Compares the manifest of an archive with the size and the SHA-256 of the extracted database.

@@ -22,7 +22,7 @@ from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._ping import add_ping_flag, with_ping
 from dcos_etcd.cli._report import print_report
-from dcos_etcd.exceptions import ArchiveExistsError
+from dcos_etcd.exceptions import ArchiveExistsError, CorruptSnapshotError
 from dcos_etcd.models import BackupReport
 
 _SLASH_HINT = "to keep many backups in a repository, give a new name that ends with a slash, such as backups/"
@@ -103,11 +103,21 @@ def _save(flags: argparse.Namespace) -> None:
     # backup.
     with tempfile.TemporaryDirectory(prefix="dcos-etcd-") as directory:
         path = f"{directory}/backup.tar.gz.age" if options["recipients"] else f"{directory}/backup.tar.gz"
-        with redirect_stdout(sys.stderr):
-            _print_report(replace(_back_up(path, options, flags), path=Path("-")), flags)
-        with Path(path).open("rb") as archive:
-            shutil.copyfileobj(archive, sys.stdout.buffer)
-            sys.stdout.flush()
+        try:
+            with redirect_stdout(sys.stderr):
+                _print_report(replace(_back_up(path, options, flags), path=Path("-")), flags)
+        except CorruptSnapshotError as error:
+            # The archive of a corrupt member is complete too, and may be the last copy.
+            _copy_to_stdout(path)
+            error.message = error.message.replace(path, "the backup on standard output")
+            raise
+        _copy_to_stdout(path)
+
+
+def _copy_to_stdout(path: str) -> None:
+    with Path(path).open("rb") as archive:
+        shutil.copyfileobj(archive, sys.stdout.buffer)
+    sys.stdout.flush()
 
 
 def _back_up(path: str, options: dict[str, Any], flags: argparse.Namespace) -> BackupReport:
