@@ -38,7 +38,7 @@ use crate::base::progress::Progress;
 use crate::base::threads::uncancellable;
 use crate::base::timing::timed;
 use crate::client::{ClusterAccess, EndpointConnector, FailureKind, RequestFailure};
-use crate::repository::history::{HistoryEntry, HistoryId, Lineage};
+use crate::repository::history::{Decision, HistoryEntry, HistoryId, Lineage};
 use crate::repository::marks::MarkKind;
 use crate::repository::{Admission, ClusterIdentity, ManifestFile, Pin, Repository, backup_name};
 use crate::snapshot::file::{Codec, Manifest, SnapshotFileFormat, member_dir};
@@ -301,13 +301,8 @@ async fn attempt(
         }
         // The archive is complete, but a repository does not list it without its manifest.
         uncancellable(|| {
-            // The manifest has the whole history too. So the first one needs no file, and the next writer adds a lost one.
-            let later = decision.as_ref().filter(|decision| decision.entry.history.number > 1);
-            if later.is_some_and(|decision| decision.needs_file) {
-                reset.note_new_history();
-            }
-            if let Some(Err(error)) = later.map(|decision| repository.add_history(decision, started_at)) {
-                log::warn!("{error}");
+            if let Some(decision) = &decision {
+                store_history(&repository, decision, started_at, &mut reset);
             }
             publish(&repository, &report, &defects, options.pin.as_ref(), decision.as_ref().map(|one| &one.entry))
         })?;
@@ -316,6 +311,19 @@ async fn attempt(
     }
     report.warnings.extend(location.take_warnings());
     Ok(Outcome::Saved(Box::new(report), defects))
+}
+
+/// The manifest has the whole history too. So the first one needs no file, and the next writer adds a lost one.
+fn store_history(repository: &Repository, decision: &Decision, started_at: u64, reset: &mut ResetCheck) {
+    if decision.entry.history.number <= 1 {
+        return;
+    }
+    if decision.needs_file {
+        reset.note_new_history();
+    }
+    if let Err(error) = repository.add_history(decision, started_at) {
+        log::warn!("{error}");
+    }
 }
 
 /// Writes the small files next to a complete archive. The repository lists the backup from then on.

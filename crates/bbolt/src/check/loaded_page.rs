@@ -90,7 +90,7 @@ impl<'v, V: DatabaseVisitor> LoadedPageChecker<'v, V> {
                     visitor.visit_defect(page.new_defect("root-entry", 0, message));
                 }
                 (false, BucketLevel::TopLevel) if page.has_digests => {
-                    visitor.visit_entry(EntryRef::new(page, &element))
+                    visitor.visit_entry(EntryRef::new(page, &element));
                 }
                 (false, BucketLevel::TopLevel) => {
                     let range = element.data_range();
