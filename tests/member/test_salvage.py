@@ -164,9 +164,9 @@ def test_a_directory_of_zeros_gets_one_error(tmp_path):
     assert not (tmp_path / "new").exists()
 
 
-def test_only_a_data_directory_can_be_salvaged(archive):
+def test_a_directory_without_a_member_is_refused(tmp_path):
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="needs the data directory of a member"):
-        salvage(archive)
+        salvage(tmp_path)
 
 
 @pytest.mark.parametrize("line", LINES)
