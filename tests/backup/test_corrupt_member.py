@@ -150,7 +150,7 @@ def test_standard_output_gets_the_last_copy_which_verify_rejects_without_disk_sp
 
     verified = run("verify", path, preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0)))
 
-    assert (saved.returncode, b"the backup on standard output is corrupt" in saved.stderr) == (1, True)
+    assert (saved.returncode, b"was written to standard output" in saved.stderr) == (1, True)
     assert (verified.returncode, "is corrupt" in verified.stderr) == (1, True), verified.stderr
 
 

@@ -109,7 +109,7 @@ def _save(flags: argparse.Namespace) -> None:
         except CorruptSnapshotError as error:
             # The archive of a corrupt member is complete too, and may be the last copy.
             _copy_to_stdout(path)
-            error.message = error.message.replace(path, "the backup on standard output")
+            error.message += ". The file was written to standard output, so it is no longer at that path"
             raise
         _copy_to_stdout(path)
 
