@@ -67,7 +67,8 @@ def test_each_release_has_small_files():
     assert {path.parent.name for path in JOURNALS} == {"6e4d08471a", "7ecba264bf", "a3f9dc1c87", "180fde7af4"}
     assert {path.parent.name for path in HISTORIES} == {"a3f9dc1c87", "180fde7af4"}
     assert {path.parent.name for path in MARKS} == {"180fde7af4"}
-    assert sum(path.stat().st_size for path in RELEASES.rglob("*") if path.is_file()) <= 100_000 * len(FORMATS)
+    for release in RELEASES.iterdir():
+        assert sum(path.stat().st_size for path in release.rglob("*") if path.is_file()) <= 160_000, release.name
 
 
 @pytest.mark.parametrize("path", ARCHIVES, ids=name_of)
