@@ -72,9 +72,11 @@ impl<D: Digester> OutlineBuilder<D> {
     /// Returns the outline of a file with `database_len` bytes.
     ///
     /// # Errors
-    /// The defect of the first meta page, without which no page can be found; or [`OVER_LIMIT`].
+    /// A defect of the meta pages, without which no page can be found; or [`OVER_LIMIT`].
     pub fn finish(self, database_len: u64) -> Result<Outline, Defect> {
-        self.failure.map_or(Ok(Outline { database_len, ..self.outline }), Err)
+        let lacks_meta = self.next_id() < 2;
+        let too_small = || lacks_meta.then(|| Defect::new("database-too-small", "the file ends within its meta pages"));
+        self.failure.or_else(too_small).map_or(Ok(Outline { database_len, ..self.outline }), Err)
     }
 
     fn next_id(&self) -> u64 {

@@ -64,3 +64,11 @@ fn mutated_databases_get_the_same_result() {
     tested.unwrap();
     assert_eq!(verdicts.borrow().len(), 2, "{verdicts:?}");
 }
+
+#[test]
+fn a_truncated_database_is_corrupt_at_any_length() {
+    let intact = deep_database(1024);
+    for len in (0..3000).step_by(7).chain((3072..intact.len() - 1024).step_by(512)) {
+        assert!(!assert_same_result(&intact[..len]), "{len}");
+    }
+}
