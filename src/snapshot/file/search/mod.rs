@@ -244,7 +244,8 @@ impl Search<'_, '_> {
             check(len)
         };
         let (len, copy) = match self.write_copy(input, &check) {
-            Ok(copy) if is_other_database(&copy) => return Ok(()),
+            // A database outside of an archive is all that the file has, so its defects are the best explanation.
+            Ok(copy) if !place.name.is_empty() && is_other_database(&copy) => return Ok(()),
             Ok(copy) => (copy.len(), Ok(self.clone_file(copy.file())?)),
             Err(error) if is_about_entry(&error) => (place.len.unwrap_or_default(), Err(error)),
             Err(error) => return Err(error),

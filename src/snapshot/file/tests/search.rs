@@ -135,3 +135,11 @@ fn refuses_a_sparse_database_with_a_forged_length() {
         assert!(error.contains("times the size of the file"), "{error}");
     }
 }
+
+#[test]
+fn skips_the_database_of_another_program_only_within_an_archive() {
+    let containerd = build_database(4096, &BTreeMap::from([(b"v1".to_vec(), EntryMap::new())])).unwrap();
+
+    assert!(extract_bytes(&gzip(&gzip(&containerd))).unwrap().1 == containerd);
+    assert!(rejection_reason(&tar(&[("meta.db", &containerd)]).finish()).contains("none of the files"));
+}
