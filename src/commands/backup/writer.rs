@@ -19,7 +19,7 @@ use crate::base::threads::{set_cancel_flag, spawn_named};
 use crate::base::version::EtcdVersion;
 use crate::repository::{ClusterIdentity, Repository};
 use crate::snapshot::file::{ArchiveWriter, HASH_LEN, KeyRevisionCollector, Manifest, SnapshotFileFormat};
-use crate::snapshot::verify::{ReceivedDatabase, StreamCheck};
+use crate::snapshot::verify::{EntryList, ReceivedDatabase, StreamCheck};
 use crate::storage::PendingFile;
 use crate::storage::encryption::{MaybeEncrypted, Recipients};
 use crate::storage::hash::HashingWriter;
@@ -128,7 +128,8 @@ impl BackupFileWriter {
         if let Some(repository) = unchecked_repository {
             repository.check_new_backup(&ClusterIdentity::from(&report.manifest), false)?;
         }
-        let key_revisions = if format.is_indexed() { received.into_key_revisions() } else { None };
+        let entries = if format.is_indexed() { received.into_entries() } else { None };
+        let key_revisions = entries.as_ref().and_then(EntryList::key_revisions);
         let finished = writer.finish(&report.manifest, key_revisions);
         report.archive_blake3 = finished.and_then(MaybeEncrypted::finish).map_err(write_error)?.hash();
         Ok(defects)

@@ -15,6 +15,8 @@ pub(super) struct ValueFacts {
     pub(super) lease: i64,
     /// How far `mod_revision` is ahead of the revision under which a put is stored. It is 0 in a correct entry.
     pub(super) lead: i64,
+    /// The number of revisions between the creation of the key and this put.
+    pub(super) age: i64,
     pub(super) is_valid: bool,
     pub(super) has_empty_key: bool,
     pub(super) is_of_kubernetes: bool,
@@ -40,6 +42,7 @@ impl ValueFacts {
             key_hash: hash(kv.key),
             lease: kv.lease,
             lead: if has_mod_revision { kv.mod_revision.saturating_sub(at.revision.main) } else { 0 },
+            age: if has_mod_revision { at.revision.main.wrapping_sub(kv.create_revision) } else { 0 },
             is_valid: true,
             has_empty_key: kv.key.is_empty(),
             is_of_kubernetes: kv.is_of_kubernetes(),
@@ -58,7 +61,7 @@ pub(super) struct Digest {
     pub(super) len: u32,
 }
 
-const DIGEST_LEN: usize = 33;
+const DIGEST_LEN: usize = 41;
 
 impl Digest {
     /// Returns `None` if the entry has its real value.
@@ -66,25 +69,28 @@ impl Digest {
         let (key_hash, rest) = entry.is_digest.then_some(entry.value)?.split_first_chunk()?;
         let (lease, rest) = rest.split_first_chunk()?;
         let (lead, rest) = rest.split_first_chunk()?;
+        let (age, rest) = rest.split_first_chunk()?;
         let (crc, rest) = rest.split_first_chunk()?;
         let (len, rest) = rest.split_first_chunk()?;
         let flags = rest.first()?;
         let [is_valid, has_empty_key, is_of_kubernetes, is_ipam] = [8, 4, 2, 1].map(|bit| flags & bit != 0);
-        let (key_hash, [lease, lead]) = (u64::from_le_bytes(*key_hash), [*lease, *lead].map(i64::from_le_bytes));
-        let facts = ValueFacts { key_hash, lease, lead, is_valid, has_empty_key, is_of_kubernetes, is_ipam };
+        let key_hash = u64::from_le_bytes(*key_hash);
+        let [lease, lead, age] = [*lease, *lead, *age].map(i64::from_le_bytes);
+        let facts = ValueFacts { key_hash, lease, lead, age, is_valid, has_empty_key, is_of_kubernetes, is_ipam };
         Some(Self { facts, crc: u32::from_le_bytes(*crc), len: u32::from_le_bytes(*len) })
     }
 
     fn to_bytes(self) -> [u8; DIGEST_LEN] {
-        let ValueFacts { key_hash, lease, lead, is_valid, has_empty_key, is_of_kubernetes, is_ipam } = self.facts;
+        let ValueFacts { key_hash, lease, lead, age, is_valid, has_empty_key, is_of_kubernetes, is_ipam } = self.facts;
         let flags = [is_valid, has_empty_key, is_of_kubernetes, is_ipam];
         let mut bytes = [0; DIGEST_LEN];
         bytes[..8].copy_from_slice(&key_hash.to_le_bytes());
         bytes[8..16].copy_from_slice(&lease.to_le_bytes());
         bytes[16..24].copy_from_slice(&lead.to_le_bytes());
-        bytes[24..28].copy_from_slice(&self.crc.to_le_bytes());
-        bytes[28..32].copy_from_slice(&self.len.to_le_bytes());
-        bytes[32] = flags.into_iter().fold(0, |bits, flag| bits << 1 | u8::from(flag));
+        bytes[24..32].copy_from_slice(&age.to_le_bytes());
+        bytes[32..36].copy_from_slice(&self.crc.to_le_bytes());
+        bytes[36..40].copy_from_slice(&self.len.to_le_bytes());
+        bytes[40] = flags.into_iter().fold(0, |bits, flag| bits << 1 | u8::from(flag));
         bytes
     }
 

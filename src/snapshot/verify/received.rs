@@ -1,18 +1,16 @@
 //! Judges a database that a backup has received.
 
-use std::ops::ControlFlow;
 use std::path::Path;
 
 use bbolt::{Database, Defect, Outline};
 
 use super::checked::SummarizedDatabase;
-use super::digest::ValueFacts;
-use super::{NO_KEYS_WARNING, StreamCheck, free_list, loss};
+use super::{EntryList, NO_KEYS_WARNING, StreamCheck, free_list, loss};
 use crate::base::error::{OVER_LIMIT, Result};
 use crate::base::facts::Member;
 use crate::base::progress::Progress;
-use crate::snapshot::file::{DatabaseCheck, KeyRevisionCollector, Verdict, hash_key};
-use crate::snapshot::schema::{RevisionKey, StoredMember, buckets};
+use crate::snapshot::file::{DatabaseCheck, Verdict};
+use crate::snapshot::schema::{StoredMember, buckets};
 
 /// The result of a [`StreamCheck`] for a backup.
 #[derive(Debug, Default)]
@@ -71,20 +69,9 @@ impl ReceivedDatabase {
         Ok(())
     }
 
-    /// Returns the revisions of all keys. Returns `None` if a part of the database is unknown, or if it is so small that
-    /// it needs no table.
-    pub fn into_key_revisions(self) -> Option<KeyRevisionCollector> {
-        let (database, mut table) = (self.outline?, KeyRevisionCollector::default());
-        let bucket = database.bucket(buckets::KEY).ok()?.filter(|bucket| bucket.root_page().is_some())?;
-        let listed = database.for_each_entry(&bucket, &mut |entry| {
-            if let Ok(at) = RevisionKey::parse(entry.key)
-                && let Ok(facts) = ValueFacts::read(at, &entry, hash_key)
-            {
-                table.add_entry(facts.key_hash, at.revision.main);
-            }
-            ControlFlow::Continue(())
-        });
-        listed.ok().map(|()| table)
+    /// Frees the outline, and returns its entries. Returns `None` if a part of the database is unknown.
+    pub fn into_entries(self) -> Option<EntryList> {
+        EntryList::read(&self.outline?)
     }
 }
 
