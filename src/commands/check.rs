@@ -5,13 +5,15 @@ use serde::Serialize;
 use super::list::{ListOptions, survey};
 use crate::base::clock::{format_age, format_rfc3339};
 use crate::base::error::{Error, Result};
-use crate::base::option::{ACCEPT_RESET, AT, MAX_DRILL_AGE};
+use crate::base::option::{ACCEPT_RESET, AT, IDENTITY, MAX_DRILL_AGE};
 use crate::base::progress::Progress;
 use crate::repository::changes::GapReason;
 use crate::repository::foreign::TimeSource;
-use crate::repository::marks::MarkKind;
+use crate::repository::marks::{HoldReason, MarkKind};
 use crate::repository::timeline::{BackupProblem, Rivals, Timeline};
 use crate::repository::{DrillResult, Repository, StoredBackup, Survey};
+use crate::snapshot::file::SnapshotFile;
+use crate::storage::encryption::Identities;
 
 /// Seconds after which a change must be recorded. It is long, because the clocks of the machines can differ.
 const MAX_RECORDING_DELAY: u64 = 10 * 60;
@@ -71,7 +73,12 @@ pub fn check(
     now: u64,
     progress: &dyn Progress,
 ) -> Result<Check> {
-    survey(repository, options, now, progress)?.ask(|timeline| judge(timeline, max_ages, repository))
+    let mut check =
+        survey(repository, options, now, progress)?.ask(|timeline| judge(timeline, max_ages, repository))?;
+    if let Some(newest) = &check.newest {
+        check.alarms.extend(identity_alarm(newest, &options.identities)?);
+    }
+    Ok(check)
 }
 
 /// Accepts the reset before the backup `name`. This ends its alarm and its warnings, and lets `prune` delete the backups
@@ -104,7 +111,7 @@ pub fn check_reset(
     let mut survey = Survey::new(repository, &options.identities, now, progress)?;
     let resets = survey.ask(Timeline::resets)?;
     let timeline = survey.timeline();
-    let names: Vec<_> = resets.iter().map(|reset| timeline.stored(reset.after).name.as_str()).collect();
+    let names: Vec<_> = resets.iter().map(|reset| timeline.reset_name(*reset)).collect();
     let reason = if timeline.is_foreign() {
         "nothing is written next to the backups of another tool. Move the backups before the reset to another directory"
             .to_owned()
@@ -163,7 +170,13 @@ fn judge(timeline: &Timeline, max_ages: MaxAges, repository: &Repository) -> Che
         last_drill: last_drill.cloned(),
         changes_saved_until: timeline.saved_until(),
         not_checked: unchecked.into_iter().filter_map(|(name, applies)| applies.then_some(name)).collect(),
-        warnings: timeline.remarks().iter().cloned().chain(warn_about_newest(&backups)).collect(),
+        warnings: timeline
+            .remarks()
+            .iter()
+            .cloned()
+            .chain(warn_about_newest(&backups))
+            .chain(warn_about_recipients(timeline, repository))
+            .collect(),
     }
 }
 
@@ -184,6 +197,41 @@ fn warn_about_newest(backups: &[StoredBackup]) -> Vec<String> {
         ));
     }
     warnings
+}
+
+/// A wrong public key makes all later backups useless, so the warning of one backup is not enough.
+fn warn_about_recipients(timeline: &Timeline, repository: &Repository) -> Option<String> {
+    let mut held = timeline.held_for(HoldReason::RecipientDropped).into_iter().map(|backup| timeline.stored(backup));
+    let (name, repository) = (&held.find(|backup| !backup.pinned)?.name, repository.location().quoted());
+    // A backup without any recipient has its own warning.
+    timeline.stored(timeline.positions().next_back()?).encrypted.then(|| {
+        format!(
+            "the backups after {name} lack one of its recipients. Make sure with 'check {IDENTITY}' that your private key \
+             opens them. Then end this warning with: dcos-etcdctl unpin {repository} {name}"
+        )
+    })
+}
+
+/// Returns an alarm if private keys are given, and none of them opens the newest backup.
+fn identity_alarm(newest: &StoredBackup, identities: &Identities) -> Result<Option<Alarm>> {
+    if !newest.encrypted || identities.is_empty() || newest.tool.is_some() {
+        return Ok(None);
+    }
+    let name = &newest.name;
+    Ok(Some(match SnapshotFile::open(&newest.location, identities) {
+        Ok(_) => return Ok(None),
+        Err(Error::NoKey { .. }) => Alarm {
+            id: "backup-wrong-key",
+            message: format!(
+                "no key of {IDENTITY} opens the newest backup {name}: give the backup job the public key that belongs to \
+                 your private key, and take a new backup"
+            ),
+        },
+        Err(error) if error.is_damage() => {
+            Alarm { id: "backup-not-restorable", message: format!("{name} can't be restored: {error}") }
+        }
+        Err(error) => return Err(error),
+    }))
 }
 
 fn backup_alarm(timeline: &Timeline, backup: usize) -> Option<Alarm> {
@@ -328,7 +376,7 @@ fn advise_backup(timeline: &Timeline) -> &'static str {
 fn cluster_alarm(Rivals { first, second, at }: Rivals) -> Alarm {
     let message = format!(
         "two clusters used this repository at {}: {first} and {second}. Give each its own repository. This alert ends \
-         when the backups of that time are pruned, or after 16 newer ones",
+         at the latest after 16 newer backups of one cluster",
         format_rfc3339(at)
     );
     Alarm { id: "second-cluster", message }

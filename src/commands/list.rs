@@ -77,8 +77,13 @@ fn describe(timeline: &Timeline) -> Listing {
     // The files of older backups are checked only if a range begins with them.
     let rivals = timeline.newest_good().and_then(|newest| timeline.warn_about_rivals(newest));
     let hint = timeline.hint().map(|hint| format!("there is no backup at this path. {hint}"));
+    let mut snapshots = timeline.all_backups();
+    for (held, reason) in timeline.holds() {
+        let name = &timeline.stored(held).name;
+        snapshots.iter_mut().filter(|backup| backup.name == *name).for_each(|backup| backup.held = Some(reason));
+    }
     Listing {
-        snapshots: timeline.all_backups(),
+        snapshots,
         drills: timeline.drills().to_vec(),
         failed_drills: timeline.failed_drills(),
         histories: timeline.history_spans(),

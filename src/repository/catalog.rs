@@ -7,7 +7,7 @@ use serde::{Serialize, Serializer};
 
 use super::foreign::{TimeSource, Tool};
 use super::history::HistoryFile;
-use super::marks::{Mark, MarkKind};
+use super::marks::{HoldReason, Mark, MarkKind};
 use super::timeline::BackupProblem;
 use crate::base::clock::{format_rfc3339, format_stamp, parse_stamp};
 use crate::base::hex::random_hex;
@@ -67,6 +67,10 @@ pub struct StoredBackup {
     pub pin_reason: Option<String>,
     /// What the backup has found in its database, if the manifest has it and was read.
     pub check: Option<DatabaseCheck>,
+    /// The fingerprints of the public keys for which it is encrypted, if the manifest has them and was read.
+    pub recipients: Option<Vec<String>>,
+    /// Why `prune` keeps it without a rule or a pin. Only `list`, `pin` and `unpin` fill this in.
+    pub held: Option<HoldReason>,
 }
 
 impl StoredBackup {
@@ -88,6 +92,8 @@ impl StoredBackup {
             pinned: false,
             pin_reason: None,
             check: None,
+            recipients: None,
+            held: None,
         }
     }
 }
@@ -145,7 +151,7 @@ pub(super) struct Catalog {
     pub(super) orphans: Vec<ListedFile>,
     /// Archives without a manifest, oldest first. They can be good backups: an archive appears only when it is complete.
     pub(super) unlisted: Vec<StoredBackup>,
-    /// The marks of resets, and the marks that deleted backups have left.
+    /// The marks of resets and holds, and the marks that deleted backups have left.
     pub(super) marks: Vec<Mark>,
     pub(super) histories: Vec<HistoryFile>,
     /// The files with other names.
@@ -207,7 +213,7 @@ impl Catalog {
             }
             let is_deleted = archive.is_none() && manifest.is_none();
             let is_left = |mark: &Mark| is_deleted || (mark.kind == MarkKind::Pin && archive.is_none());
-            catalog.marks.extend(marks.into_iter().filter(|mark| is_left(mark) || mark.kind.outlives_backup()));
+            catalog.marks.extend(marks.into_iter().filter(|mark| is_left(mark) || !mark.kind.is_field()));
         }
         catalog
     }
@@ -260,7 +266,7 @@ mod tests {
             serde_json::to_string(&found[1]).unwrap(),
             "{\"name\":\"20261217T060000Z-r12345-4f2a9c\",\"created_at\":\"2026-12-17T06:00:00Z\",\"revision\":12345,\
              \"size\":7,\"encrypted\":false,\"problem\":null,\"read_error\":null,\"tool\":null,\"time_source\":\"name\",\
-             \"without_quorum\":false,\"pinned\":false,\"pin_reason\":null,\"check\":null}"
+             \"without_quorum\":false,\"pinned\":false,\"pin_reason\":null,\"check\":null,\"recipients\":null,\"held\":null}"
         );
     }
 

@@ -3,19 +3,16 @@
 //! `prune` and `restore` do not distinguish clusters. So if two clusters back up to one repository, for example because
 //! a cron job was copied, `prune` could delete all backups of one of them.
 //!
-//! A restored cluster has a new id, and its backups must continue without a new setting. So a new id is accepted with a
-//! warning if the old and the new cluster have a member in common.
+//! A restored cluster has a new id, and its backups must continue without a new setting. Its keys show that it is the same
+//! cluster, see [`continuity`](super::continuity). Otherwise a new id is accepted with a warning if the old and the new
+//! cluster have a member in common.
 
-use std::io;
-
-use serde::Deserialize;
-
-use super::catalog::manifest_name;
+use super::Repository;
+use super::continuity::{Past, Review};
 use super::timeline::is_future;
-use super::{Repository, StoredBackup};
 use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
-use crate::base::facts::{Member, is_loopback};
+use crate::base::facts::{Member, clusters_differ, is_loopback};
 use crate::snapshot::file::Manifest;
 
 /// Maximum number of backups whose clusters are compared with the cluster of a new backup.
@@ -28,7 +25,7 @@ const UNKNOWN_CLUSTER_ID: &str = "0";
 const DEFAULT_MEMBER_NAME: &str = "default";
 
 /// Id and members of a cluster, from the manifest of a backup or from a running server.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterIdentity {
     /// Id of the cluster in hex.
     pub cluster_id: String,
@@ -53,16 +50,39 @@ impl ClusterIdentity {
 /// What a repository says about a new backup.
 #[derive(Debug, Default)]
 pub struct Admission {
-    /// The repository has a backup that is newer than the clock of this machine, or the cluster may have been restored.
+    /// The repository has a backup that is newer than the clock of this machine, or can't be read.
     pub warnings: Vec<String>,
     /// Revision of the newest backup, or 0.
     pub last_revision: i64,
-    /// True if that backup is known to have another cluster id.
-    pub has_new_id: bool,
     /// True if a backup has a lower revision than the one before it.
     pub has_fall: bool,
     /// True if any backup is encrypted. The newest one would hide a job that has lost its key after its first run.
     pub has_encrypted: bool,
+    /// The earlier backups. `None` if they can't be listed.
+    pub past: Option<Past>,
+    allow_other_cluster: bool,
+}
+
+impl Admission {
+    /// Returns whether the newest backup is known to have another cluster id.
+    pub fn has_new_id(&self, cluster_id: &str) -> bool {
+        let newest = self.past.as_ref().and_then(|past| past.manifest(past.newest_first().next()?)?.ok());
+        newest.is_some_and(|newest| clusters_differ(&newest.cluster_id, cluster_id))
+    }
+
+    /// Returns whether the keys of a backup can still admit a cluster that [`Self::check_cluster`] refuses without them.
+    pub fn can_compare_keys(&self) -> bool {
+        self.past.as_ref().is_some_and(Past::has_sample)
+    }
+
+    /// Checks whether a backup of the cluster `new` may be added. Returns a warning if that is not certain.
+    ///
+    /// # Errors
+    /// [`Error::InvalidArgument`] if the newest backup is of another cluster, and this was not allowed.
+    pub fn check_cluster(&self, new: &ClusterIdentity, review: Option<&Review>) -> Result<Option<String>> {
+        let is_admitted = self.allow_other_cluster || review.is_some_and(|review| review.is_same_cluster);
+        self.past.as_ref().filter(|_| !is_admitted).map_or(Ok(None), |past| past.check_members(new))
+    }
 }
 
 /// Returns whether two clusters share a member name or a peer URL. Also returns true if the members of one cluster are
@@ -95,86 +115,63 @@ fn skipped_warning(error: &Error) -> String {
 }
 
 impl Repository {
-    /// Checks whether a backup of the cluster `new` may be added.
-    ///
-    /// # Errors
-    /// [`Error::InvalidArgument`] if the newest backup is of another cluster, and `allow_other_cluster` is false. If
-    /// the stored backups can't be read, there is only a warning, because this check must not prevent a backup.
-    pub fn check_new_backup(&self, new: &ClusterIdentity, allow_other_cluster: bool) -> Result<Admission> {
-        let backups = match self.trusted_backups() {
-            Ok(backups) => backups,
-            Err(_) if allow_other_cluster => return Ok(Admission::default()),
-            // The directory of a new repository does not exist yet.
-            Err(Error::Io { source, .. })
-                if source.kind() == io::ErrorKind::NotFound && source.raw_os_error().is_some() =>
-            {
-                return Ok(Admission::default());
-            }
-            Err(error) => return Ok(Admission { warnings: vec![skipped_warning(&error)], ..Admission::default() }),
+    /// Reads what decides about a new backup. If the stored backups can't be listed, there is only a warning, because this
+    /// check must not prevent a backup.
+    pub fn admission(&self, allow_other_cluster: bool) -> Admission {
+        let past = match Past::read(self, now_seconds()) {
+            Ok(past) => past,
+            Err(_) if allow_other_cluster => return Admission::default(),
+            Err(error) => return Admission { warnings: vec![skipped_warning(&error)], ..Admission::default() },
         };
-        let Some(newest) = backups.last() else { return Ok(Admission::default()) };
-        let clock_warning = is_future(newest.created_at, now_seconds()).then(|| {
+        let backups = &past.backups;
+        let clock_warning = backups.last().filter(|newest| is_future(newest.created_at, past.now)).map(|newest| {
             format!(
                 "{} is newer than this backup, so 'restore' does not use this backup, and 'prune' may delete it: \
                  correct the clock of this machine, or delete the other backup if its time is wrong",
                 newest.name
             )
         });
-        let cluster_warning = if allow_other_cluster { None } else { self.check_same_cluster(new, &backups)? };
-        let last = backups.iter().rfind(|backup| !is_future(backup.created_at, now_seconds()));
-        Ok(Admission {
-            has_new_id: cluster_warning.is_some(),
-            warnings: clock_warning.into_iter().chain(cluster_warning).collect(),
+        let last = past.newest_first().next().and_then(|position| backups.get(position));
+        Admission {
+            warnings: Vec::from_iter(clock_warning),
             last_revision: last.map_or(0, |last| last.revision),
             has_encrypted: backups.iter().any(|backup| backup.encrypted),
             has_fall: !backups.is_sorted_by_key(|backup| backup.revision),
-        })
+            past: Some(past),
+            allow_other_cluster,
+        }
     }
 
     /// Returns the ids of the clusters of the last backups, newest first, as far as they can be read.
     pub fn cluster_ids(&self) -> Vec<String> {
-        let backups = self.trusted_backups().unwrap_or_default();
-        let recent = backups.iter().rev().filter(|backup| !is_future(backup.created_at, now_seconds()));
-        let clusters = recent.take(MAX_COMPARED_BACKUPS).filter_map(|backup| self.cluster_of(backup).ok()?);
-        clusters.map(|cluster| cluster.cluster_id).collect()
+        let past = Past::read(self, now_seconds());
+        past.iter().flat_map(Past::clusters).flatten().map(|cluster| cluster.cluster_id).collect()
     }
+}
 
-    /// Lists the backups that show which cluster is alive. A member that a restore has left behind can go on sending
-    /// backups without a quorum, and these must not lock out the restored cluster.
-    fn trusted_backups(&self) -> Result<Vec<StoredBackup>> {
-        let mut backups = self.catalog()?.backups;
-        if backups.iter().any(|backup| !backup.without_quorum) {
-            backups.retain(|backup| !backup.without_quorum);
-        }
-        Ok(backups)
-    }
-
-    /// Returns `None` if `prune` has just deleted the backup.
-    fn cluster_of(&self, backup: &StoredBackup) -> Result<Option<ClusterIdentity>> {
-        let name = manifest_name(&backup.name);
-        self.snapshots
-            .read_json(&name)?
-            .transpose()
-            .map_err(|error| Error::io("reading", &self.snapshots.join(&name).to_path())(error.into()))
+impl Past {
+    /// Returns the clusters of the last backups, newest first.
+    fn clusters(&self) -> impl Iterator<Item = Result<ClusterIdentity>> {
+        let manifests = self.newest_first().take(MAX_COMPARED_BACKUPS).filter_map(|position| self.manifest(position));
+        manifests.map(|manifest| {
+            manifest.map(|read| ClusterIdentity { cluster_id: read.cluster_id.clone(), members: read.members.clone() })
+        })
     }
 
     /// Returns an error if the newest backup is of another cluster. Returns a warning if the cluster may have been
     /// restored, or if the newest manifest can't be read.
-    fn check_same_cluster(&self, new: &ClusterIdentity, backups: &[StoredBackup]) -> Result<Option<String>> {
+    fn check_members(&self, new: &ClusterIdentity) -> Result<Option<String>> {
         if new.cluster_id == UNKNOWN_CLUSTER_ID {
             return Ok(None);
         }
-        // Backups from the future are skipped. They would stay the newest ones, even after the cluster was replaced.
-        let backups = backups.iter().rev().filter(|backup| !is_future(backup.created_at, now_seconds()));
         let (mut stored, mut warning_about_manifest) = (Vec::new(), None);
-        for backup in backups.take(MAX_COMPARED_BACKUPS) {
-            match self.cluster_of(backup) {
+        for cluster in self.clusters() {
+            match cluster {
                 Err(error) => drop(warning_about_manifest.get_or_insert(skipped_warning(&error))),
-                Ok(None) => {}
-                Ok(Some(cluster)) if cluster.cluster_id == UNKNOWN_CLUSTER_ID => {}
+                Ok(cluster) if cluster.cluster_id == UNKNOWN_CLUSTER_ID => {}
                 // Older manifests are needed only if the newest one is of another cluster.
-                Ok(Some(cluster)) if stored.is_empty() && cluster.cluster_id == new.cluster_id => break,
-                Ok(Some(cluster)) => stored.push(cluster),
+                Ok(cluster) if stored.is_empty() && cluster.cluster_id == new.cluster_id => break,
+                Ok(cluster) => stored.push(cluster),
             }
         }
         let Some(newest) = stored.first() else { return Ok(warning_about_manifest) };
@@ -186,12 +183,12 @@ impl Repository {
                  don't distinguish them"
             )));
         }
-        let (repository, old_cluster) = (&self.location, newest.label());
+        let (repository, old_cluster) = (self.repository.location(), newest.label());
         Err(Error::invalid_argument(format!(
-            "{repository} contains backups of another cluster: {old_cluster}, and not {}, which you are backing up. If \
-             you have just restored the cluster, run 'dcos-etcdctl backup {} --allow-other-cluster' once, with the \
-             other flags and variables of your backup job (in Python: allow_other_cluster=True). Otherwise give each \
-             cluster its own repository, because 'prune' and 'restore' don't distinguish them",
+            "{repository} contains backups of another cluster: {old_cluster}, and not {}, which you are backing up. Give \
+             each cluster its own repository, because 'prune' and 'restore' don't distinguish them. If this cluster \
+             replaces the old one, run 'dcos-etcdctl backup {} --allow-other-cluster' once, with the other flags and \
+             variables of your backup job (in Python: allow_other_cluster=True)",
             new.label(),
             repository.quoted()
         )))
@@ -215,6 +212,11 @@ mod tests {
         ClusterIdentity { cluster_id: cluster_id.to_owned(), members: members.iter().map(make).collect() }
     }
 
+    fn warnings(path: &Path, new: &ClusterIdentity, allow_other_cluster: bool) -> Result<Vec<String>> {
+        let admission = Repository::open(&Location::local(path)).admission(allow_other_cluster);
+        Ok(admission.check_cluster(new, None)?.into_iter().chain(admission.warnings).collect())
+    }
+
     fn add_backup(snapshots: &Path, time: &str, ClusterIdentity { cluster_id, members }: &ClusterIdentity) {
         let path = snapshots.join(format!("{time}-r10-4f2a9c"));
         fs::write(path.with_extension("tar.zst"), "archive").unwrap();
@@ -230,9 +232,8 @@ mod tests {
         for (hour, cluster) in stored.iter().enumerate() {
             add_backup(&snapshots, &format!("20201217T{hour:02}0000Z"), cluster);
         }
-        let repository = Repository::open(&Location::local(dir.path()));
-        assert!(repository.check_new_backup(new, true).unwrap().warnings.is_empty());
-        repository.check_new_backup(new, false).map(|admission| admission.warnings).map_err(|error| error.to_string())
+        assert!(warnings(dir.path(), new, true).unwrap().is_empty());
+        warnings(dir.path(), new, false).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -286,7 +287,7 @@ mod tests {
         add_backup(&snapshots, "99990101T000000Z", &old);
         add_backup(&snapshots, "20201217T000000Z", &new);
 
-        let warnings = Repository::open(&Location::local(dir.path())).check_new_backup(&new, false).unwrap().warnings;
+        let warnings = warnings(dir.path(), &new, false).unwrap();
 
         assert_eq!(warnings.len(), 1, "{warnings:?}");
     }
@@ -297,7 +298,7 @@ mod tests {
         let (path, new) = (dir.path().join("repository"), cluster("a1", &[]));
         let snapshots = path.join("snapshots");
         let count_warnings = || {
-            let warnings = Repository::open(&Location::local(&path)).check_new_backup(&new, false).unwrap().warnings;
+            let warnings = warnings(&path, &new, false).unwrap();
             assert!(warnings.iter().all(|warning| warning.starts_with("can't check whether")), "{warnings:?}");
             warnings.len()
         };

@@ -2,10 +2,17 @@
 //!
 //! The mark of a reset has the name of the first backup after the reset. It stays when this backup is deleted, because
 //! the backups before and after it still show the same reset. Every other mark describes only its own backup.
+//!
+//! Two kinds also name a second backup: `AFTER.lost.BEFORE`, and `RESTORED.repaired.AFTER`.
+
+use serde::Serialize;
 
 use super::catalog::parse_backup_name;
 use super::{Repository, StoredBackup};
 use crate::base::error::Result;
+
+/// The content of a mark. An empty file would look like a failed copy.
+const CONTENT: &[u8] = b"{}\n";
 
 /// What a [`Mark`] says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,30 +25,72 @@ pub enum MarkKind {
     NoQuorum,
     /// See [`StoredBackup::pinned`].
     Pin,
+    /// The keys of this backup show that the cluster has lost the data of the linked backup.
+    Lost,
+    /// This backup has the data again that was lost before the linked backup.
+    Repaired,
+    /// Later backups may not replace this one.
+    Held(HoldReason),
+}
+
+/// Why `prune` keeps a backup that nobody has pinned.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(into = "&str")]
+pub enum HoldReason {
+    /// Many of its keys were deleted before the next backup.
+    KeysDeleted,
+    /// The cluster was restored after it, perhaps to older data.
+    BeforeRestore,
+    /// The next backup is not encrypted for one of its recipients.
+    RecipientDropped,
+    /// The next backup could not be compared with it.
+    NotCompared,
+    /// The cluster has lost its data after it. This follows from the reset, and has no mark of its own.
+    BeforeReset,
+}
+
+impl HoldReason {
+    pub(super) const MARKED: [Self; 4] =
+        [Self::NotCompared, Self::KeysDeleted, Self::BeforeRestore, Self::RecipientDropped];
+}
+
+impl From<HoldReason> for &str {
+    fn from(reason: HoldReason) -> Self {
+        match reason {
+            HoldReason::KeysDeleted => "keys-deleted",
+            HoldReason::BeforeRestore => "before-restore",
+            HoldReason::RecipientDropped => "recipient-dropped",
+            HoldReason::NotCompared => "not-compared",
+            HoldReason::BeforeReset => "before-reset",
+        }
+    }
 }
 
 impl MarkKind {
-    const ALL: [Self; 4] = [Self::Reset, Self::Accepted, Self::NoQuorum, Self::Pin];
-
     fn extension(self) -> &'static str {
         match self {
             Self::Reset => "reset",
             Self::Accepted => "accepted",
             Self::NoQuorum => "no-quorum",
             Self::Pin => "pin",
+            Self::Lost => "lost",
+            Self::Repaired => "repaired",
+            Self::Held(reason) => reason.into(),
         }
     }
 
     fn from_extension(extension: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.extension() == extension)
+        let kinds = [Self::Reset, Self::Accepted, Self::NoQuorum, Self::Pin, Self::Lost, Self::Repaired];
+        kinds.into_iter().chain(HoldReason::MARKED.map(Self::Held)).find(|kind| kind.extension() == extension)
     }
 
     pub(super) fn file_name(self, backup_name: &str) -> String {
         format!("{backup_name}.{}", self.extension())
     }
 
-    pub(super) fn outlives_backup(self) -> bool {
-        matches!(self, Self::Reset | Self::Accepted)
+    /// Returns whether a [`StoredBackup`] has a field for this mark.
+    pub(super) fn is_field(self) -> bool {
+        matches!(self, Self::NoQuorum | Self::Pin)
     }
 }
 
@@ -53,14 +102,65 @@ pub struct Mark {
     /// The time and the revision of its backup, by which backups are sorted.
     pub place: (u64, i64),
     pub(super) file_name: String,
+    /// The name of the second backup.
+    linked: Option<String>,
 }
 
 impl Mark {
     /// Returns `None` for the names of other files.
     pub(super) fn parse(file_name: &str) -> Option<Self> {
         let (name, extension) = file_name.split_once('.')?;
-        let kind = MarkKind::from_extension(extension)?;
-        Some(Self { kind, place: parse_backup_name(name)?, file_name: file_name.to_owned() })
+        let (extension, linked) =
+            extension.split_once('.').map_or((extension, None), |(kind, rest)| (kind, Some(rest)));
+        let (kind, place) = (MarkKind::from_extension(extension)?, parse_backup_name(name)?);
+        let is_valid = match kind {
+            MarkKind::Lost | MarkKind::Repaired => linked.and_then(parse_backup_name).is_some(),
+            _ => linked.is_none(),
+        };
+        is_valid.then(|| Self { kind, place, file_name: file_name.to_owned(), linked: linked.map(str::to_owned) })
+    }
+
+    pub(super) fn backup_name(&self) -> &str {
+        self.file_name.split('.').next().unwrap_or_default()
+    }
+
+    /// Returns whether this mark says that the reset before the backup `name` was repaired.
+    pub(super) fn repairs(&self, name: &str) -> bool {
+        self.kind == MarkKind::Repaired && self.linked.as_deref() == Some(name)
+    }
+}
+
+/// A reset that `backup` has found by comparing keys.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Loss {
+    /// The name of the first backup after it, which may have been deleted.
+    pub(super) name: String,
+    /// The name of the last backup before it.
+    pub(super) before: String,
+    pub(super) is_accepted: bool,
+    pub(super) is_repaired: bool,
+}
+
+impl Loss {
+    /// Returns the losses that marks describe, in the order of these marks.
+    pub(super) fn find_all(marks: &[Mark]) -> Vec<Self> {
+        let describe = |lost: &Mark| {
+            let name = lost.backup_name();
+            Some(Self {
+                name: name.to_owned(),
+                before: lost.linked.clone()?,
+                is_accepted: marks.iter().any(|mark| mark.kind == MarkKind::Accepted && mark.backup_name() == name),
+                is_repaired: marks.iter().any(|mark| mark.repairs(name)),
+            })
+        };
+        let mut losses: Vec<_> = marks.iter().filter(|mark| mark.kind == MarkKind::Lost).filter_map(describe).collect();
+        // Machines that back up at once all find the same loss.
+        losses.dedup_by(|later, first| later.before == first.before);
+        losses
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        !self.is_accepted && !self.is_repaired
     }
 }
 
@@ -74,8 +174,12 @@ impl StoredBackup {
 impl Repository {
     /// Marks the backup with this name.
     pub fn add_mark(&self, backup_name: &str, kind: MarkKind) -> Result<()> {
-        // An empty file looks like a failed copy.
-        self.snapshots.write(&kind.file_name(backup_name), b"{}\n")
+        self.snapshots.write(&kind.file_name(backup_name), CONTENT)
+    }
+
+    /// Adds a mark that names a second backup.
+    pub fn link_mark(&self, backup_name: &str, kind: MarkKind, linked: &str) -> Result<()> {
+        self.snapshots.write(&format!("{}.{linked}", kind.file_name(backup_name)), CONTENT)
     }
 
     /// Deletes a mark.

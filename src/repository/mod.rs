@@ -27,6 +27,7 @@ mod catalog;
 pub mod changes;
 mod choose;
 mod cluster_check;
+pub mod continuity;
 mod drill;
 mod earlier;
 mod expected;
@@ -57,6 +58,7 @@ pub use self::catalog::{StoredBackup, backup_name};
 use self::changes::ChangeLog;
 pub use self::choose::{Chosen, Peers, Policy, Request, SeenRevision, choose, open_reader, read};
 pub use self::cluster_check::{Admission, ClusterIdentity};
+use self::continuity::Continuity;
 pub use self::drill::DrillResult;
 pub use self::earlier::{Earlier, open_earlier};
 pub use self::expected::Expected;
@@ -102,6 +104,11 @@ pub struct ManifestFile<'a> {
     /// The history of the cluster, if it is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<&'a HistoryEntry>,
+    /// The fingerprints of the public keys for which the archive is encrypted.
+    pub recipients: &'a [String],
+    /// What has happened to the data since the previous backup, if the keys were compared.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub continuity: Option<&'a Continuity>,
 }
 
 impl Repository {

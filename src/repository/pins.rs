@@ -29,6 +29,11 @@ impl Pin {
         }
         Ok(Self { reason })
     }
+
+    /// Returns why the backup is kept.
+    pub fn reason(&self) -> &str {
+        &self.reason
+    }
 }
 
 impl Repository {

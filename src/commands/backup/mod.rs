@@ -10,6 +10,7 @@ mod candidates;
 mod corrupt;
 pub(super) mod history;
 mod plan;
+mod publish;
 mod reset;
 mod sender;
 mod transfer;
@@ -20,29 +21,29 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bbolt::Defect;
 use futures::FutureExt;
 use serde::Serialize;
 use tokio::time::Instant;
 
 pub use self::plan::{BackupPlan, plan};
+use self::publish::{Publisher, Saved};
 use self::reset::ResetCheck;
 use self::sender::{SenderChoice, StartedDownload, open_download};
 use self::transfer::{CancelBackupOnDrop, SharedBackupState, transfer};
 use self::writer::BackupFileWriter;
-use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::facts::known_cluster;
-use crate::base::option::{MAX_RATE, PIN, RECIPIENT, STALL_TIMEOUT};
+use crate::base::option::{MAX_RATE, PIN, STALL_TIMEOUT};
 use crate::base::progress::Progress;
 use crate::base::threads::uncancellable;
 use crate::base::timing::timed;
 use crate::client::{ClusterAccess, EndpointConnector, FailureKind, RequestFailure};
-use crate::repository::history::{Decision, HistoryEntry, HistoryId, Lineage};
-use crate::repository::marks::MarkKind;
-use crate::repository::{Admission, ClusterIdentity, ManifestFile, Pin, Repository, backup_name};
+use crate::repository::continuity::Observation;
+use crate::repository::history::{HistoryId, Lineage};
+use crate::repository::marks::HoldReason;
+use crate::repository::{Pin, Repository};
 use crate::snapshot::file::{Codec, Manifest, SnapshotFileFormat, member_dir};
-use crate::storage::encryption::{self, Recipients, check_name, strip_age};
+use crate::storage::encryption::{Recipients, check_name, strip_age};
 use crate::storage::{Location, PendingFile};
 
 /// Options of a backup.
@@ -76,19 +77,6 @@ impl BackupOptions {
             return Err(Error::invalid_argument(format!("{MAX_RATE} must be greater than 0")));
         }
         Ok(())
-    }
-
-    /// Checks whether a repository takes the backup with this manifest.
-    fn admit(&self, repository: &Repository, manifest: &Manifest) -> Result<Admission> {
-        let mut admission = repository.check_new_backup(&ClusterIdentity::from(manifest), self.allow_other_cluster)?;
-        if admission.has_encrypted && self.recipients.is_empty() {
-            admission.warnings.push(format!(
-                "this backup is not encrypted, but others in {} are: anybody who can read it gets all secrets of the \
-                 cluster. Unless you mean that, back up again with {RECIPIENT}, and delete this backup",
-                repository.location()
-            ));
-        }
-        Ok(admission)
     }
 
     /// Returns the warnings for a destination that is a single file.
@@ -137,6 +125,10 @@ pub struct BackupReport {
     /// The history that a repository has stored with the backup.
     #[serde(skip)]
     pub history: Option<HistoryId>,
+    /// The reason for which the backup is pinned.
+    pub pin: Option<String>,
+    /// The names of the older backups that `prune` keeps from now on, because this one may not replace them.
+    pub held: Vec<(String, HoldReason)>,
     /// Duration of the backup in seconds, including the sync of the archive to disk.
     pub duration_seconds: f64,
     /// Warnings about the cluster or the snapshot. The backup is valid in spite of the warnings.
@@ -168,8 +160,11 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
                 warnings.push(warning);
                 continue;
             }
-            Ok(Outcome::Saved(report, defects)) if !defects.is_empty() => return Err(corrupt::error(&report, defects)),
-            Ok(Outcome::Saved(mut report, _)) => {
+            Ok(Outcome::Saved(saved)) if !saved.defects.is_empty() => {
+                return Err(corrupt::error(&saved.report, saved.defects));
+            }
+            Ok(Outcome::Saved(saved)) => {
+                let mut report = saved.report;
                 report.warnings.extend(warnings);
                 report.warnings.extend(
                     last_break
@@ -177,7 +172,7 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
                 );
                 report.duration_seconds = started.elapsed().as_secs_f64();
                 log::info!("saved {} in {:.3} s", report.path.display(), report.duration_seconds);
-                return Ok(*report);
+                return Ok(report);
             }
             Err(error @ Error::Unavailable { .. }) => return Err(last_break.unwrap_or(error)),
             Err(error) => error,
@@ -200,7 +195,7 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
 /// What has become of a snapshot that arrived whole.
 enum Outcome {
     /// It is saved. It has defects only if no other member was left.
-    Saved(Box<BackupReport>, Vec<Defect>),
+    Saved(Box<Saved>),
     /// It is corrupt, as this warning says, and the next member must be tried.
     Rejected(String),
 }
@@ -225,28 +220,25 @@ async fn attempt(
         (&sender.connection, sender.without_quorum, corrupt::name_sender(&manifest));
     let is_known_corrupt = choice.is_last_resort(&manifest.endpoint);
     choice.cluster_id = known_cluster(&manifest.cluster_id).map(str::to_owned);
-    let (mut reset, started_at) = (ResetCheck::default(), now_seconds());
-    let (archive_path, new_file, repository) = match destination {
+    let mut reset = ResetCheck::default();
+    let (archive_path, new_file, publisher) = match destination {
         BackupDestination::File(new_file) => {
             warnings.extend(options.warn_about_file(location, format));
             (location.to_path(), new_file, None)
         }
         BackupDestination::Repository(repository) => {
-            let admission = options.admit(&repository, &manifest)?;
+            let publisher = Publisher::new(repository, options, &manifest)?;
             if !without_quorum && !is_known_corrupt {
-                reset = ResetCheck::new(&admission, manifest.revision, connection).await;
+                reset = ResetCheck::new(&publisher.admission, &manifest, connection).await;
             }
-            warnings.extend(admission.warnings);
-            let suffix = if encrypted { format!(".{}", encryption::EXTENSION) } else { String::new() };
-            let extension = format!("{}{suffix}", format.extension());
-            let archive = repository.prepare_archive(started_at, manifest.revision, &extension)?;
-            let new_file = PendingFile::create(&archive)?;
-            (archive.to_path(), new_file, Some(Arc::new(repository)))
+            warnings.extend_from_slice(&publisher.admission.warnings);
+            let archive = publisher.prepare_archive(format, manifest.revision)?;
+            (archive.to_path(), PendingFile::create(&archive)?, Some(Arc::new(publisher)))
         }
     };
     let lineage =
-        repository.as_ref().filter(|_| sender.unhealthy_reason.is_none() && !is_known_corrupt).and_then(|repository| {
-            Lineage::read(repository, &manifest.cluster_id, Some(manifest.revision), None)
+        publisher.as_ref().filter(|_| sender.unhealthy_reason.is_none() && !is_known_corrupt).and_then(|publisher| {
+            Lineage::read(&publisher.repository, &manifest.cluster_id, Some(manifest.revision), None)
                 .inspect_err(|error| note_unknown_history(error))
                 .ok()
         });
@@ -262,16 +254,16 @@ async fn attempt(
         manifest,
         without_quorum,
         history: None,
+        pin: None,
+        held: Vec::new(),
         duration_seconds: 0.0,
         warnings,
     };
-    let unchecked_repository =
-        repository.clone().filter(|_| report.manifest.members.is_empty() && !options.allow_other_cluster);
     let writer = BackupFileWriter {
         format,
         recipients,
         report,
-        unchecked_repository,
+        publisher: publisher.clone(),
         keeps_corrupt: is_last,
         state: Arc::clone(&state),
     };
@@ -281,78 +273,30 @@ async fn attempt(
             counters = history::read_counters(connection).await.inspect_err(|error| note_unknown_history(error)).ok();
         }
     };
-    let (mut report, defects) =
-        match Box::pin(transfer(stream, writer, new_file, options.max_rate, read_counters)).await {
-            Err(Error::Corrupt { path, defects }) if path == archive_path => {
-                let history = lineage.zip(counters).map(|(lineage, (_, live))| lineage.decide(&live, encrypted));
-                return Ok(Outcome::Rejected(corrupt::reject(choice, sender, history, &member, &defects)));
-            }
-            transferred => transferred?,
-        };
-    if let Some(repository) = repository {
+    let mut saved = match Box::pin(transfer(stream, writer, new_file, options.max_rate, read_counters)).await {
+        Err(Error::Corrupt { path, defects }) if path == archive_path => {
+            let history = lineage.zip(counters).map(|(lineage, (_, live))| lineage.decide(&live, encrypted));
+            return Ok(Outcome::Rejected(corrupt::reject(choice, sender, history, &member, &defects)));
+        }
+        transferred => transferred?,
+    };
+    if let Some(publisher) = publisher {
         let mut decision = choice.last_resort_history.take().filter(|_| is_known_corrupt);
-        if let Some((lineage, (connection, mut live))) = lineage.zip(counters) {
-            if defects.is_empty() {
+        let mut observation = None;
+        if let Some((lineage, (connection, live))) = lineage.as_ref().zip(counters.as_mut()) {
+            if saved.defects.is_empty() {
                 // The archive exists, so a cancellation only ends this wait.
-                let _ =
-                    Box::pin(state.with_progress(history::add_changes(&connection, &lineage, &mut live).map(Ok))).await;
+                let _ = Box::pin(state.with_progress(history::add_changes(connection, lineage, live).map(Ok))).await;
             }
-            decision = Some(uncancellable(|| lineage.decide(&live, encrypted)));
+            decision = Some(uncancellable(|| lineage.decide(live, encrypted)));
+            observation = decision.as_ref().map(|decision| Observation { lineage, live, entry: &decision.entry });
         }
         // The archive is complete, but a repository does not list it without its manifest.
-        uncancellable(|| {
-            if let Some(decision) = &decision {
-                store_history(&repository, decision, started_at, &mut reset);
-            }
-            publish(&repository, &report, &defects, options.pin.as_ref(), decision.as_ref().map(|one| &one.entry))
-        })?;
-        report.history = decision.map(|decision| decision.entry.history.name);
-        report.warnings.extend(reset.finish(&repository, &report.path));
+        uncancellable(|| publisher.publish(&mut saved, decision.as_ref(), observation, &mut reset))?;
+        saved.report.warnings.extend(reset.finish(&publisher.repository, &saved.report.path));
     }
-    report.warnings.extend(location.take_warnings());
-    Ok(Outcome::Saved(Box::new(report), defects))
-}
-
-/// The manifest has the whole history too. So the first one needs no file, and the next writer adds a lost one.
-fn store_history(repository: &Repository, decision: &Decision, started_at: u64, reset: &mut ResetCheck) {
-    if decision.entry.history.number <= 1 {
-        return;
-    }
-    if decision.needs_file {
-        reset.note_new_history();
-    }
-    if let Err(error) = repository.add_history(decision, started_at) {
-        log::warn!("{error}");
-    }
-}
-
-/// Writes the small files next to a complete archive. The repository lists the backup from then on.
-fn publish(
-    repository: &Repository,
-    report: &BackupReport,
-    defects: &[Defect],
-    pin: Option<&Pin>,
-    history: Option<&HistoryEntry>,
-) -> Result<()> {
-    // Marks come before the manifest, so that no other command sees the backup without them.
-    let name = backup_name(&report.path);
-    if !defects.is_empty() {
-        corrupt::mark(repository, report, defects);
-    }
-    if report.without_quorum {
-        repository.add_mark(&name, MarkKind::NoQuorum)?;
-    }
-    if let Some(pin) = pin {
-        repository.write_pin(&name, pin)?;
-    }
-    let manifest = ManifestFile {
-        archive_size: report.archive_size,
-        archive_blake3: &report.archive_blake3,
-        without_quorum: report.without_quorum,
-        manifest: &report.manifest,
-        history,
-    };
-    repository.add_manifest(&report.path, &manifest)
+    saved.report.warnings.extend(location.take_warnings());
+    Ok(Outcome::Saved(Box::new(saved)))
 }
 
 pub(super) fn note_unknown_history(cause: &dyn Display) {

@@ -4,10 +4,13 @@ use std::path::Path;
 
 use serde::Serialize;
 
+use super::publish::Publisher;
 use super::sender::{SenderChoice, StartedDownload, open_download};
 use super::{BackupOptions, SkippedEndpoint, choose_destination};
 use crate::base::error::{Error, Result};
-use crate::client::EndpointConnector;
+use crate::base::progress::NoProgress;
+use crate::client::{EndpointConnector, SnapshotStream};
+use crate::snapshot::verify::{EntryList, ReceivedDatabase, StreamCheck};
 use crate::storage::disk::check_writable;
 use crate::storage::encryption::Recipients;
 use crate::storage::{Location, PendingFile};
@@ -30,7 +33,8 @@ pub struct BackupPlan {
 }
 
 /// Makes the checks with which [`backup`](super::backup) begins. The download is opened and dropped, because only this
-/// shows whether the user may take a snapshot. The right to write to an object store is not checked.
+/// shows whether the user may take a snapshot. It is read only if its keys decide whether the repository takes it. The
+/// right to write to an object store is not checked.
 ///
 /// # Errors
 /// Those of a backup before its download.
@@ -44,16 +48,33 @@ pub async fn plan(location: &Location, options: &BackupOptions) -> Result<Backup
         (Some(path), Some(_)) => check_repository(path)?,
         (None, Some(_)) => {}
     }
-    let StartedDownload { manifest, skipped, mut warnings, .. } =
+    let StartedDownload { stream, mut manifest, skipped, mut warnings, .. } =
         Box::pin(open_download(&connector, options, repository.as_ref(), &SenderChoice::default())).await?;
     if let Some(repository) = repository {
-        warnings.extend(options.admit(&repository, &manifest)?.warnings);
+        let publisher = Publisher::new(repository, options, &manifest)?;
+        let mut keys = None;
+        if publisher.admit(&manifest, None).is_err() {
+            let received = check_snapshot(stream, location).await?;
+            manifest.check = Some(received.check);
+            keys = received.into_entries().as_ref().map(EntryList::live_keys);
+        }
+        warnings.extend(publisher.admit(&manifest, keys.as_deref())?);
+        warnings.extend(publisher.review(&manifest, None, None).warnings);
+        warnings.extend(publisher.admission.warnings);
     } else {
         warnings.extend(options.warn_about_file(location, format));
     }
     warnings.extend(location.take_warnings());
     let (endpoint, revision, size) = (manifest.endpoint, manifest.revision, manifest.size);
     Ok(BackupPlan { kind: format.extension(), endpoint, skipped, revision, size, warnings })
+}
+
+async fn check_snapshot(mut stream: SnapshotStream, location: &Location) -> Result<ReceivedDatabase> {
+    let mut check = StreamCheck::default();
+    while let Some(chunk) = stream.next_chunk().await? {
+        check.feed(&chunk);
+    }
+    ReceivedDatabase::new(check, &location.to_path(), stream.database_len(), &NoProgress)
 }
 
 /// Checks the nearest directory that exists, because a backup creates the missing ones.

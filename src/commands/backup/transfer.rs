@@ -5,12 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use std::{io, mem};
 
-use bbolt::Defect;
 use futures::FutureExt;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
-use super::BackupReport;
+use super::publish::Saved;
 use super::writer::{BackupFileWriter, SnapshotChunks, WriterChannels};
 use crate::base::error::{Error, Result};
 use crate::base::progress::{Progress, ProgressStage};
@@ -45,7 +44,7 @@ pub(super) async fn transfer(
     new_file: PendingFile,
     max_rate: Option<u64>,
     meanwhile: impl Future<Output = ()>,
-) -> Result<(BackupReport, Vec<Defect>)> {
+) -> Result<Saved> {
     let (state, write_error) = (Arc::clone(&writer.state), Error::io("writing", &writer.report.path));
     state.total_bytes.store(stream.expected_len(), Ordering::Relaxed);
     let WriterChannels { snapshot_sender, mut result } = writer.start_thread(new_file)?;

@@ -9,6 +9,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use bbolt::Defect;
 use tokio::sync::mpsc;
 
+use super::publish::{Publisher, Saved};
 use super::{BackupReport, SharedBackupState};
 use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
@@ -17,9 +18,8 @@ use crate::base::hex::hex;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::threads::{set_cancel_flag, spawn_named};
 use crate::base::version::EtcdVersion;
-use crate::repository::{ClusterIdentity, Repository};
 use crate::snapshot::file::{ArchiveWriter, HASH_LEN, KeyRevisionCollector, Manifest, SnapshotFileFormat};
-use crate::snapshot::verify::{EntryList, ReceivedDatabase, StreamCheck};
+use crate::snapshot::verify::{EntryList, HashedEntry, ReceivedDatabase, StreamCheck};
 use crate::storage::PendingFile;
 use crate::storage::encryption::{MaybeEncrypted, Recipients};
 use crate::storage::hash::HashingWriter;
@@ -35,8 +35,8 @@ const MAX_QUEUED_MESSAGES: usize = 8;
 pub(super) struct WriterChannels {
     /// Sends the snapshot to the thread. The snapshot ends when this sender is dropped.
     pub(super) snapshot_sender: mpsc::Sender<SnapshotChunks>,
-    /// Receives the report of the saved backup with the defects of its database, or the error.
-    pub(super) result: mpsc::Receiver<Result<(BackupReport, Vec<Defect>)>>,
+    /// Receives the saved backup, or the error.
+    pub(super) result: mpsc::Receiver<Result<Saved>>,
 }
 
 /// Writes the received snapshot to a backup file.
@@ -45,8 +45,8 @@ pub(super) struct BackupFileWriter {
     pub(super) recipients: Recipients,
     /// Report of the backup. The writer adds the values that are known only at the end.
     pub(super) report: BackupReport,
-    /// Repository that may contain backups of another cluster. Only the members in the snapshot can show this.
-    pub(super) unchecked_repository: Option<Arc<Repository>>,
+    /// `None` for a single file.
+    pub(super) publisher: Option<Arc<Publisher>>,
     /// If false, a corrupt database is not saved, and gives [`Error::Corrupt`].
     pub(super) keeps_corrupt: bool,
     pub(super) state: Arc<SharedBackupState>,
@@ -70,24 +70,25 @@ impl BackupFileWriter {
     }
 
     /// Writes the snapshot to a new file while it is hashed and encrypted, and gives the file its name.
-    fn run(
-        mut self,
-        new_file: PendingFile,
-        messages: mpsc::Receiver<SnapshotChunks>,
-    ) -> Result<(BackupReport, Vec<Defect>)> {
-        let (state, path, mut defects) = (Arc::clone(&self.state), self.report.path.clone(), Vec::new());
+    fn run(mut self, new_file: PendingFile, messages: mpsc::Receiver<SnapshotChunks>) -> Result<Saved> {
+        let (state, path) = (Arc::clone(&self.state), self.report.path.clone());
+        let (mut defects, mut keys) = (Vec::new(), None);
         self.report.archive_size = new_file.write(
             &path,
-            |out| self.receive(out, messages).map(|found| defects = found),
+            |out| self.receive(out, messages).map(|found| (defects, keys) = found),
             || state.begin_commit(),
         )?;
-        Ok((self.report, defects))
+        Ok(Saved { report: self.report, defects, keys })
     }
 
     /// Writes the received snapshot to `out`, and compares its SHA-256 with the one from etcd. Completes the manifest
-    /// in the report, and returns the defects of the database.
-    fn receive(&mut self, out: impl Write, mut messages: mpsc::Receiver<SnapshotChunks>) -> Result<Vec<Defect>> {
-        let Self { format, recipients, report, unchecked_repository, keeps_corrupt, state } = self;
+    /// in the report, and returns the defects and the [keys](Saved::keys) of the database.
+    fn receive(
+        &mut self,
+        out: impl Write,
+        mut messages: mpsc::Receiver<SnapshotChunks>,
+    ) -> Result<(Vec<Defect>, Option<Vec<HashedEntry>>)> {
+        let Self { format, recipients, report, publisher, keeps_corrupt, state } = self;
         let write_error = |error: io::Error| Error::io("writing", &report.path)(error);
         let database_bytes = report.manifest.size;
         let out = MaybeEncrypted::new(HashingWriter::new(out), recipients).map_err(write_error)?;
@@ -125,14 +126,14 @@ impl BackupFileWriter {
         }
         report.warnings.extend(complete_manifest(&mut report.manifest, &received));
         report.warnings.append(&mut received.warnings);
-        if let Some(repository) = unchecked_repository {
-            repository.check_new_backup(&ClusterIdentity::from(&report.manifest), false)?;
-        }
         let entries = if format.is_indexed() { received.into_entries() } else { None };
         let key_revisions = entries.as_ref().and_then(EntryList::key_revisions);
         let finished = writer.finish(&report.manifest, key_revisions);
         report.archive_blake3 = finished.and_then(MaybeEncrypted::finish).map_err(write_error)?.hash();
-        Ok(defects)
+        let Some(publisher) = publisher else { return Ok((defects, None)) };
+        let keys = entries.as_ref().map(EntryList::live_keys);
+        report.warnings.extend(publisher.admit(&report.manifest, keys.as_deref())?);
+        Ok((defects, keys))
     }
 }
 

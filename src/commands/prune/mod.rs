@@ -150,9 +150,9 @@ fn check_newest(survey: &mut Survey<'_>, rules: &KeepRules) -> Result<Findings> 
         backups.retain(|backup| !survey.timeline().stored(*backup).without_quorum);
         check_group(survey, &backups, rules, &mut findings)?;
     }
-    // No backup after a reset replaces those before it.
-    for reset in survey.ask(Timeline::resets)? {
-        let earlier: Vec<_> = (0..=reset.before).collect();
+    // No later backup replaces a held one, or those before it.
+    for held in survey.ask(Timeline::holds)?.into_keys() {
+        let earlier: Vec<_> = (0..=held).collect();
         check_group(survey, &earlier, rules, &mut findings)?;
     }
     Ok(findings)
@@ -220,12 +220,11 @@ fn decide(timeline: &Timeline, rules: &KeepRules) -> Result<Vec<PruneDecision>> 
         .for_each(|backup| add(backup, "newest-history"));
     timeline.newest_of_rivals().into_iter().for_each(|backup| add(backup, "second-cluster"));
     timeline.last_of_stale_clusters().into_iter().for_each(|backup| add(backup, "second-cluster"));
-    for reset in timeline.resets() {
-        timeline.last_before(reset).into_iter().for_each(|backup| add(backup, "before-reset"));
-        // Only these two show the reset, because other backups can have any revision.
-        add(reset.before, "before-reset");
-        add(reset.after, "after-reset");
+    for (held, reason) in timeline.holds() {
+        timeline.last_good(held).into_iter().chain([held]).for_each(|backup| add(backup, reason.into()));
     }
+    // Its manifest shows what has happened.
+    timeline.open_resets().into_iter().for_each(|reset| add(reset.after, "after-reset"));
     // Another program may still copy an incomplete archive.
     for (backup, _) in backups.iter().enumerate().filter(|(_, one)| one.problem == Some(BackupProblem::Incomplete)) {
         add(backup, "incomplete");

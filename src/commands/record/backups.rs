@@ -1,5 +1,6 @@
 //! Runs the jobs of the [`BackupSchedule`] on separate threads, so that the recorder never waits for a slow repository.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -53,6 +54,8 @@ pub(super) struct Backups {
     /// Unix time from which on no other cluster should write to the repository. `None` until a cluster is admitted.
     alone_since: Option<u64>,
     reported_rival: Option<String>,
+    /// The ids of the clusters whose backups the repository has refused. Each reconnection would download them again.
+    refused_clusters: BTreeSet<String>,
     /// Error of the last backup, if it has failed.
     pub(super) failure: Option<String>,
 }
@@ -69,6 +72,7 @@ impl Backups {
             known: Vec::new(),
             alone_since: None,
             reported_rival: None,
+            refused_clusters: BTreeSet::new(),
             failure: None,
         }
     }
@@ -266,21 +270,23 @@ impl Backups {
     }
 
     async fn check_members(&mut self, cluster_id: &str, list: MemberList) -> RecordingResult<()> {
-        let is_proxy = list.is_from_proxy();
         let cluster = ClusterIdentity { cluster_id: cluster_id.to_owned(), members: list.members };
         let check =
             run_on_thread(self.repository.clone(), move |repository| lookup::check_members(repository, &cluster));
         let checked = timeout(MAX_CLUSTER_CHECK_TIME, check).await.unwrap_or(Ok(()));
-        if checked.is_ok() || !is_proxy {
+        if checked.is_ok() || self.refused_clusters.contains(cluster_id) {
             return checked.map_err(ConnectionEnd::OtherCluster);
         }
-        // A proxy hides the members, which show whether the cluster was only restored. A backup finds them in the
-        // snapshot.
+        // A backup compares the keys, which show whether the cluster was only restored. It also finds the members that a
+        // proxy hides.
         match back_up(self.repository.clone(), self.options.clone(), Arc::new(NoProgress)).await {
             Ok(_) => Ok(()),
-            // The repository has accepted the members of this snapshot too. Each reconnection would save it again.
+            // The repository has accepted this snapshot too. Each reconnection would save it again.
             Err(error) if error.is_damage() => Ok(()),
-            Err(error @ Error::InvalidArgument { .. }) => Err(ConnectionEnd::OtherCluster(error)),
+            Err(error @ Error::InvalidArgument { .. }) => {
+                self.refused_clusters.insert(cluster_id.to_owned());
+                Err(ConnectionEnd::OtherCluster(error))
+            }
             Err(error) => Err(ConnectionEnd::Reconnect(error.to_string())),
         }
     }

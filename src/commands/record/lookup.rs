@@ -140,7 +140,7 @@ fn is_superseded(survey: &mut Survey<'_>, history: Option<HistoryId>, cluster_id
 
 /// Returns an error if the repository contains backups of a cluster with other members.
 pub(super) fn check_members(repository: &Repository, cluster: &ClusterIdentity) -> Result<()> {
-    repository.check_new_backup(cluster, false).map(drop)
+    repository.admission(false).check_cluster(cluster, None).map(drop)
 }
 
 /// Returns the time from which on a file of another cluster shows that this cluster is still alive. A restored cluster

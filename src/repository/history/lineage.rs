@@ -50,6 +50,15 @@ impl Live {
         self.changes.insert(revision, crc32c(encoded));
         self.counters.extend(hash_counters(revision, encoded).map(|hash| (revision, hash)));
     }
+
+    /// Returns false if one of the last changes of an entry is another one in the cluster.
+    pub fn agrees_with(&self, entry: &HistoryEntry) -> bool {
+        agree(&entry.changes, &self.changes) && agree(&entry.counters, &self.counters)
+    }
+}
+
+fn agree(stored: &ChangeHashes, found: &ChangeHashes) -> bool {
+    stored.iter().all(|(revision, hash)| found.get(revision).is_none_or(|found| found == hash))
 }
 
 fn hash_counters(revision: i64, encoded: &[u8]) -> Option<u32> {
@@ -182,17 +191,18 @@ impl Lineage {
     /// `None` if no recording names its history, as with a recorder before release 0.3.0.
     pub fn last_saved(&self, live: &Live) -> Option<i64> {
         let last = self.continued(live).and_then(|current| {
-            let files = self.recordings_of(current.name).filter_map(|files| files.last());
-            self.entries_of(current.name).map(|entry| entry.revision).chain(files.map(|file| file.last_revision)).max()
+            self.entries_of(current.name).map(|entry| entry.revision).chain(self.last_recorded(current.name)).max()
         });
         (!self.recordings.is_empty()).then_some(last.unwrap_or(0))
     }
 
+    /// Returns the last revision in the change files of a history.
+    pub fn last_recorded(&self, id: HistoryId) -> Option<i64> {
+        self.recordings_of(id).filter_map(|files| files.last()).map(|file| file.last_revision).max()
+    }
+
     /// Returns the current history, if the cluster continues it.
     fn continued(&self, live: &Live) -> Option<&History> {
-        let agree = |stored: &ChangeHashes, found: &ChangeHashes| {
-            stored.iter().all(|(revision, hash)| found.get(revision).is_none_or(|found| found == hash))
-        };
         let is_same = |current: &&History| {
             self.hashes_of(current.name, live.revision).iter().all(|hashes| agree(hashes, &live.changes))
                 && self.entries_of(current.name).all(|entry| agree(&entry.counters, &live.counters))

@@ -122,10 +122,9 @@ fn refuses_a_newest_backup_from_the_future() {
     let (dir, changes) = (tempfile::tempdir().unwrap(), make_changes("value", 10));
     add_backup(dir.path(), START, 10, &changes);
     add_backup(dir.path(), 100 * START, 10, &changes);
-    let cluster = ClusterIdentity { cluster_id: "a1".to_owned(), members: Vec::new() };
 
     let error = find(dir.path(), None, None).unwrap_err().to_string();
-    let warnings = Repository::open(&Location::local(dir.path())).check_new_backup(&cluster, false).unwrap().warnings;
+    let warnings = Repository::open(&Location::local(dir.path())).admission(false).warnings;
 
     assert!(error.contains("is from the future"), "{error}");
     assert!(warnings.iter().any(|warning| warning.contains("correct the clock of this machine")), "{warnings:?}");

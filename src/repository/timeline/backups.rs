@@ -13,6 +13,7 @@ use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
 use crate::base::facts::{Member, known_cluster};
 use crate::base::option::AT;
+use crate::repository::continuity::Continuity;
 use crate::repository::expected::{Expected, Hashes};
 use crate::repository::history::HistoryEntry;
 use crate::repository::marks::MarkKind;
@@ -59,6 +60,8 @@ pub struct ManifestFile {
     pub(super) members: Vec<Member>,
     #[serde(default)]
     pub(super) history: Option<Box<HistoryEntry>>,
+    pub(super) recipients: Option<Vec<String>>,
+    continuity: Option<Box<Continuity>>,
 }
 
 /// The result of reading the manifest next to an archive.
@@ -88,6 +91,11 @@ impl Timeline {
     /// Returns the position of the backup with this archive.
     pub fn find_archive(&self, file_name: &str) -> Option<usize> {
         self.positions().find(|backup| self.stored(*backup).location.file_name() == Some(file_name))
+    }
+
+    /// Returns the position of the backup with this name.
+    pub fn find_backup(&self, name: &str) -> Option<usize> {
+        self.positions().rfind(|backup| self.stored(*backup).name == name)
     }
 
     /// Returns a backup with the problem that is known so far.
@@ -149,6 +157,10 @@ impl Timeline {
         known_cluster(&self.manifest_file(backup)?.cluster_id)
     }
 
+    pub(super) fn continuity(&self, backup: usize) -> Option<&Continuity> {
+        self.manifest_file(backup)?.continuity.as_deref()
+    }
+
     pub(super) fn raft_index(&self, backup: usize) -> Option<u64> {
         Some(self.manifest_file(backup)?.raft_index).filter(|index| *index > 0)
     }
@@ -206,6 +218,7 @@ impl Timeline {
             }
             self.backups[backup].stored.without_quorum |= manifest.without_quorum;
             self.backups[backup].stored.check = manifest.check;
+            self.backups[backup].stored.recipients.clone_from(&manifest.recipients);
             if manifest.check.is_some_and(|check| check.verdict == Verdict::Corrupt) {
                 let defects = vec![Defect::new("member-corrupt", "the member has sent a corrupt database")];
                 self.backups[backup].flaw =
@@ -274,7 +287,10 @@ impl Timeline {
     /// Returns a message for each pinned backup whose archive is gone.
     pub fn lost_pins(&self) -> impl Iterator<Item = String> {
         self.marks.iter().filter(|mark| mark.kind == MarkKind::Pin).map(|mark| {
-            format!("the archive of a pinned backup is missing: copy it again, or delete its pin {}", mark.file_name)
+            format!(
+                "the archive of a pinned backup is missing: copy it again, or delete its pin {} with: dcos-etcdctl unpin {} {}",
+                mark.file_name, self.repository.quoted(), mark.backup_name()
+            )
         })
     }
 

@@ -9,7 +9,7 @@ use super::{Plan, Timeline, differ};
 use crate::base::clock::format_rfc3339;
 
 /// Number of the newest backups whose clusters are compared. Older data is ignored, so that the alarm ends.
-const COMPARED_BACKUPS: usize = 16;
+pub(in crate::repository) const COMPARED_BACKUPS: usize = 16;
 
 /// Seconds for which an old and a restored cluster may seem to overlap.
 const MAX_OVERLAP: u64 = 1;
@@ -20,7 +20,7 @@ const MAX_WAIT: u64 = 24 * 60 * 60;
 /// Two clusters in one repository.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rivals {
-    /// Id of the cluster that was there first.
+    /// Id of one cluster.
     pub first: String,
     /// Id of the other cluster.
     pub second: String,
@@ -97,7 +97,7 @@ impl Timeline {
     /// Returns two clusters that were recently recorded or backed up at the same time.
     ///
     /// If a restore brings back an earlier cluster id and is then undone, the two ids look like clusters that ran at
-    /// the same time. `backup` and `record` can then need `--allow-other-cluster`.
+    /// the same time.
     pub fn rivals(&self) -> Option<Rivals> {
         let oldest = self.backups.len().saturating_sub(COMPARED_BACKUPS);
         let since = if oldest == 0 { 0 } else { self.stored(oldest).created_at };
@@ -117,6 +117,13 @@ impl Timeline {
             if let Some((_, _, first)) = recordings.iter().find(is_running) {
                 return Some(rivals(first, cluster, at));
             }
+        }
+        // `prune` may have deleted the backups that show the turns.
+        if let Some(newest) = self.positions().rfind(|backup| !self.stored(*backup).without_quorum)
+            && let Some(twin) = self.continuity(newest).and_then(|continuity| continuity.twin.as_ref())
+            && let Some(own) = self.backup_cluster(newest)
+        {
+            return Some(rivals(&twin.cluster_id, own, twin.at));
         }
         let mut turns = backups;
         turns.dedup_by_key(|(_, cluster)| *cluster);

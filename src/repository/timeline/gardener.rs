@@ -127,7 +127,7 @@ impl Timeline {
         let resets: Vec<_> = self.falls(at).filter(is_reset).collect();
         let (after, fall) = *resets.iter().max_by_key(|(_, fall)| fall.highest)?;
         let mut older = self.newest_first(Some(fall.full.written_at)).into_iter().filter(|one| *one < after);
-        let reset = Reset { before: after.saturating_sub(1), after, revision: fall.highest };
+        let reset = Reset { before: after.saturating_sub(1), after, revision: fall.highest, loss: None };
         let message = self.describe_reset(reset, older.find(|one| self.problem(*one).is_none()), resets.len(), "pass");
         let newest = self.positions().rfind(|one| self.full_name(*one).is_some()).unwrap_or(after);
         let way_on = if fall.repeats {

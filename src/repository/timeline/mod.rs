@@ -20,6 +20,8 @@
 //! | `clocks` | Do the times of the files contradict each other? |
 //! | `clusters` | Do two clusters share the repository? |
 //! | `resets` | Has the cluster lost its data, and which backup is the last one before that? |
+//! | `reset_guesses` | The same question, for backups whose keys were not compared |
+//! | `holds` | Which backups stay, because later ones may not replace them? |
 //! | `ancestry` | Which older data has led to that of a backup? |
 //! | `foreign` | Which revisions and times do the backups of other tools have? |
 //! | `series` | Are they of one cluster? |
@@ -41,6 +43,7 @@ mod foreign;
 mod gardener;
 mod guess;
 mod histories;
+mod holds;
 mod incrs;
 mod latest;
 mod needed;
@@ -48,6 +51,7 @@ mod quorum;
 mod ranges;
 mod recorder;
 mod recording;
+mod reset_guesses;
 mod resets;
 mod revision;
 mod series;
@@ -61,6 +65,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[cfg(test)]
 pub use self::backups::ManifestFile;
 pub use self::backups::{BackupProblem, ManifestFacts};
+pub(super) use self::clusters::COMPARED_BACKUPS;
 pub use self::clusters::{Origin, Rivals};
 pub use self::histories::HistorySpan;
 pub use self::ranges::{DamagedFile, Gap, Range, Span};
@@ -73,7 +78,7 @@ use super::changes::gardener::Order;
 use super::changes::{ChangeFileId, ChangeFileList, ChangeFileName, ListedChangeFile, RecordingStatus};
 use super::foreign::Contents;
 use super::history::{HistoryFile, HistoryId};
-use super::marks::Mark;
+use super::marks::{Loss, Mark};
 use super::tail::Tail;
 use super::{Budget, DrillResult, StoredBackup};
 use crate::base::error::{Error, Result};
@@ -102,6 +107,7 @@ pub struct Timeline {
     /// The archives without a manifest, oldest first.
     unlisted: Vec<StoredBackup>,
     marks: Vec<Mark>,
+    losses: Vec<Loss>,
     /// Oldest first.
     history_files: Vec<HistoryFile>,
     /// The number of each history in these files, and in the manifests that were read.
@@ -270,6 +276,7 @@ impl Timeline {
             lost_backup: None,
             unlisted: Vec::new(),
             marks: Vec::new(),
+            losses: Vec::new(),
             history_files: Vec::new(),
             numbers: BTreeMap::new(),
             remarks: Vec::new(),

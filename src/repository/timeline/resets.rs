@@ -1,31 +1,15 @@
-//! Finds resets: a cluster has gone back to a lower revision, for example because it has started without its data.
+//! Reports resets: a cluster has lost its data, because it was wiped, emptied, replaced or rolled back.
 //!
-//! The backups after a reset are newer, but begin a new history that may be worthless. So a reset is reported, and the
-//! last backup before it is kept, until an operator accepts it.
-//!
-//! The backups of several machines can be out of order. So a fall by less than half within ten minutes counts only if
-//! `backup`, a recorder or the raft index has confirmed it. `verify` reads no recorded changes for this.
-//!
-//! A cluster with few writes can pass its old revision before the next backup. Then only its new history shows the reset.
+//! The backups after a reset are newer, but may be worthless. So a reset is reported, and the last backup before it is kept,
+//! until the data is back or an operator accepts the reset.
 
-use super::bases::Fit;
-use super::histories::Same;
-use super::recording::Recording;
-use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, differ};
+use super::{Plan, Timeline, differ};
 use crate::base::clock::format_rfc3339;
 use crate::repository::catalog::parse_backup_name;
-use crate::repository::changes::GapReason;
-use crate::repository::cluster_check::may_overlap;
-use crate::repository::foreign::{TimeSource, Tool};
-use crate::repository::marks::{Mark, MarkKind};
+use crate::repository::continuity::Course;
+use crate::repository::marks::{Loss, Mark, MarkKind};
 
-/// Number of earlier backups among which the id of a cluster is searched.
-const MAX_EARLIER: usize = 16;
-
-/// Factor by which a file of another tool must be smaller than the one before it, so that their revisions are read.
-const MIN_SHRINKING: u64 = 4;
-
-/// A fall of the revision.
+/// A loss of data between two backups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reset {
     /// Position of the last backup before it.
@@ -34,58 +18,57 @@ pub struct Reset {
     pub after: usize,
     /// The highest revision that the cluster is known to have had.
     pub revision: i64,
+    /// Its position among the stored losses. `None` if it is a guess.
+    pub(super) loss: Option<usize>,
 }
 
 impl Timeline {
     /// Adds the marks of the repository.
     pub fn add_marks(&mut self, marks: Vec<Mark>) {
-        self.marks = marks;
-    }
-
-    /// Returns the marks of resets that have no backup before them, and the marks that deleted backups have left.
-    pub fn unneeded_marks(&self) -> impl Iterator<Item = &Mark> {
-        let is_first = |mark: &Mark| self.backups.first().is_some_and(|oldest| mark.place < oldest.stored.place());
-        self.marks.iter().filter(move |mark| match mark.kind {
-            MarkKind::Reset | MarkKind::Accepted => is_first(mark),
-            MarkKind::NoQuorum => true,
-            // It is the only trace of a backup that had to stay.
-            MarkKind::Pin => false,
-        })
+        (self.losses, self.marks) = (Loss::find_all(&marks), marks);
     }
 
     /// Returns whether the reset before the backup with this name was accepted.
     pub fn is_accepted(&self, name: &str) -> bool {
-        self.marks.iter().any(|mark| mark.kind == MarkKind::Accepted && Some(mark.place) == parse_backup_name(name))
+        self.marks.iter().any(|mark| mark.kind == MarkKind::Accepted && mark.backup_name() == name)
     }
 
     /// Returns the resets that were not accepted, oldest first.
     pub fn resets(&self) -> Vec<Reset> {
-        if self.is_foreign() {
-            return self.foreign_resets();
-        }
-        let is_dated = |backup: &usize| self.stored(*backup).revision > 0 && !self.is_future(self.time(*backup));
-        let dated = self.positions().filter(is_dated);
-        // A low revision proves nothing without a quorum, because the member may only be behind. A high revision does:
-        // a member applies only writes that the cluster has committed.
-        let current: Vec<_> = dated.clone().filter(|backup| !self.stored(*backup).without_quorum).collect();
-        let next = |before: usize| current.get(current.partition_point(|backup| *backup <= before)).copied();
-        let recorded = self.recordings.iter().filter_map(|recording| self.reset_after(recording, &current));
-        let between = dated.filter_map(|before| self.reset_between(before, next(before)?));
-        let mut resets: Vec<_> = between.chain(recorded).collect();
-        resets.sort_by_key(|reset| (reset.after, -reset.revision));
-        resets.dedup_by_key(|reset| reset.after);
+        let mut resets: Vec<_> = (0..self.losses.len()).filter_map(|loss| self.stored_reset(loss)).collect();
+        let is_stored = |guess: &Reset| self.losses.iter().any(|loss| loss.name == self.stored(guess.after).name);
+        resets.extend(self.guess_resets().into_iter().filter(|guess| !is_stored(guess)));
+        resets.sort_by_key(|reset| reset.after);
         resets
     }
 
-    /// Returns the last good backup before a reset.
-    pub fn last_before(&self, reset: Reset) -> Option<usize> {
-        let is_own = |backup: &usize| !differ(self.backup_cluster(*backup), self.backup_cluster(reset.before));
-        (0..=reset.before).rev().filter(is_own).find(|backup| self.problem(*backup).is_none())
+    /// Returns the resets whose backups must stay. A guess of a repair is not enough to delete them.
+    pub fn open_resets(&self) -> Vec<Reset> {
+        self.resets().into_iter().filter(|reset| reset.loss.is_none_or(|loss| self.losses[loss].is_open())).collect()
+    }
+
+    /// Returns the name by which a reset is accepted.
+    pub fn reset_name(&self, reset: Reset) -> &str {
+        reset.loss.map_or(&self.stored(reset.after).name, |loss| &self.losses[loss].name)
+    }
+
+    /// Returns the names of the guessed resets that a backup seems to repair, and that have no such mark yet. Without the
+    /// mark, their alerts would come back when `prune` deletes this backup.
+    pub fn unmarked_repairs(&self, backup: usize) -> Vec<String> {
+        let is_new = |reset: &Reset| !self.has_repair_mark(*reset, backup) && self.is_repaired(*reset, backup);
+        let earlier = self.resets().into_iter().filter(|reset| reset.after <= backup);
+        earlier.filter(is_new).map(|reset| self.reset_name(reset).to_owned()).collect()
+    }
+
+    /// Returns the last good backup of the same cluster, up to `last`.
+    pub fn last_good(&self, last: usize) -> Option<usize> {
+        let is_own = |backup: &usize| !differ(self.backup_cluster(*backup), self.backup_cluster(last));
+        (0..=last).rev().filter(is_own).find(|backup| self.problem(*backup).is_none())
     }
 
     /// Returns a message if the newest data follows a reset.
     pub fn reset_alarm(&self) -> Option<String> {
-        let newest = self.positions().rfind(|backup| !self.is_future(self.time(*backup)))?;
+        let newest = self.positions().rfind(|backup| !self.is_future(self.stored(*backup).created_at))?;
         self.explain_gardener_reset(None).or_else(|| self.explain_resets(newest, "pass"))
     }
 
@@ -95,170 +78,30 @@ impl Timeline {
         (!self.names_repository).then(|| self.explain_resets(plan.backup, verb))?
     }
 
-    fn time(&self, backup: usize) -> u64 {
-        self.stored(backup).created_at
+    /// Returns what `backup` has decided about the data since the backup before.
+    pub(super) fn course(&self, backup: usize) -> Option<Course> {
+        Some(self.continuity(backup)?.course).filter(|course| *course != Course::Unknown)
     }
 
-    fn has_mark(&self, kind: MarkKind, reset: Reset) -> bool {
-        let (start, end) = (self.stored(reset.before).place(), self.stored(reset.after).place());
-        self.marks.iter().any(|mark| mark.kind == kind && start < mark.place && mark.place <= end)
+    /// If one of the two backups of a loss was deleted, its neighbour stands in.
+    fn stored_reset(&self, loss: usize) -> Option<Reset> {
+        let Loss { name, before, .. } = Some(&self.losses[loss]).filter(|loss| !loss.is_accepted)?;
+        let place = |backup: &usize| Some(self.stored(*backup).place());
+        let older = || self.positions().rfind(|backup| place(backup) < parse_backup_name(before));
+        let newer = || self.positions().find(|backup| place(backup) > parse_backup_name(name));
+        let (before, after) = (self.find_backup(before).or_else(older)?, self.find_backup(name).or_else(newer)?);
+        let decided = self.continuity(after).filter(|continuity| continuity.course.is_loss());
+        let revision = decided.map_or(self.stored(before).revision, |continuity| continuity.earlier_revision);
+        Some(Reset { before, after, revision, loss: Some(loss) })
     }
 
-    fn reset_between(&self, before: usize, after: usize) -> Option<Reset> {
-        let reset = Reset { before, after, revision: self.stored(before).revision };
-        if self.has_mark(MarkKind::Accepted, reset) {
-            return None;
-        }
-        if self.stored(after).revision >= reset.revision {
-            return self.has_diverged(before, after).then_some(reset);
-        }
-        // Both are wanted at once.
-        self.manifest(before).zip(self.manifest(after))?;
-        // Only a wrong clock puts such backups in this order.
-        let is_later = self.entry(before).zip(self.entry(after)).is_some_and(|(a, b)| a.revision > b.revision);
-        if self.is_newer(before, after).unwrap_or(is_later && self.same_history(before, after) == Same::Yes) {
-            return None;
-        }
-        // A manifest that can't be read may have the same id.
-        let has_no_id = |backup| self.manifest_file(backup).is_some() && self.backup_cluster(backup).is_none();
-        let is_reset = if has_no_id(after) || differ(self.backup_cluster(before), self.backup_cluster(after)) {
-            self.has_started_empty(reset)
-        } else {
-            self.is_certain(reset, self.time(before))
-                || (self.is_restored(after) && self.raft_index(after) < self.raft_index(before).map(|index| index / 2))
-        };
-        is_reset.then_some(reset)
-    }
-
-    /// Returns whether the cluster has begun a history that lacks the last changes of `before`, without a restore.
-    fn has_diverged(&self, before: usize, after: usize) -> bool {
-        // Only a backup from the start of a history counts. Later, the raft index of a restored cluster can have caught
-        // up with its revision. This also saves reading the other manifests.
-        let start = self.time(before).max(self.time(after).saturating_sub(MAX_CLOCK_DIFFERENCE))..=self.time(after);
-        if !self.history_files.iter().any(|file| file.number > 1 && start.contains(&file.place.0)) {
-            return false;
-        }
-        let Some((old, new)) = self.entry(before).zip(self.entry(after)) else { return false };
-        // Each history begins with the empty revision 1.
-        let last_shared = new.history.parent.map_or(1, |parent| parent.revision);
-        last_shared < old.revision
-            && old.history.cluster_id == new.history.cluster_id
-            && self.is_newer(after, before) == Some(true)
-            && !self.is_restored_since(before, after)
-    }
-
-    /// Finds a reset that only recorded changes show, because the last backup before it has a low revision.
-    fn reset_after(&self, recording: &Recording, backups: &[usize]) -> Option<Reset> {
-        let (end, revision) = (recording.last.last_arrival, recording.last.last_revision);
-        let count = backups.partition_point(|backup| self.time(*backup) < end);
-        // A backup in the last second of the recording can be on either side.
-        let later = backups.get(count..)?.iter().copied();
-        let mut later = later.enumerate().take_while(|(number, one)| *number == 0 || self.time(one - 1) <= end);
-        let is_own = |backup: usize| self.fit(backup, recording) >= Fit::Equal;
-        let (_, after) = later.find(|(_, backup)| self.stored(*backup).revision < revision && !is_own(*backup))?;
-        if self.manifest(after).is_none()
-            || self.awaits_cluster(recording)
-            || differ(self.backup_cluster(after), self.cluster(recording))
-            || self.same_history(after, recording) == Same::Yes
-            || self.is_newer(recording, after) == Some(true)
-        {
-            return None;
-        }
-        let before = self.backups_within(recording).into_iter().rfind(|one| *one < after && is_own(*one))?;
-        // A backup without a quorum has no place in a history, so the order must come from the recording.
-        let follows_recording = self.is_newer(after, recording) == Some(true);
-        let reset = Reset { before, after, revision };
-        let is_witness = |next: &Recording| {
-            next.reason == GapReason::ClusterRestored
-                && next.first.first_arrival >= end
-                && self.fit(after, next) == Fit::Timely
-        };
-        (!self.has_mark(MarkKind::Accepted, reset)
-            && (follows_recording || self.is_certain(reset, end) || self.recordings.iter().any(is_witness)))
-        .then_some(reset)
-    }
-
-    /// Returns whether a fall from a revision of the time `since` is more than the disorder of several machines that
-    /// back up at once, with clocks that differ a little.
-    fn is_certain(&self, reset: Reset, since: u64) -> bool {
-        self.time(reset.after) > since + MAX_CLOCK_DIFFERENCE
-            || self.stored(reset.after).revision < reset.revision / 2
-            || self.has_mark(MarkKind::Reset, reset)
-            || self.is_newer(reset.after, reset.before) == Some(true)
-    }
-
-    /// Returns whether a cluster has inherited revisions. Each revision of its own needs an entry in its raft log.
-    fn is_restored(&self, backup: usize) -> bool {
-        self.raft_index(backup).is_some_and(|index| index < self.stored(backup).revision.unsigned_abs())
-    }
-
-    /// Returns whether a cluster with a new id is the old one without its data. A restore changes the id, and a start
-    /// without data changes it back to the one that the settings give.
-    fn has_started_empty(&self, Reset { before, after, revision: highest }: Reset) -> bool {
-        let (revision, members) = (self.stored(after).revision, |one| Some(&self.manifest_file(one)?.members));
-        let has_no_source = || (0..after).all(|other| revision < self.stored(other).revision);
-        let has_old_id = || {
-            let mut earlier = (0..before).rev().take(MAX_EARLIER);
-            let last = earlier.find(|other| self.backup_cluster(*other) == self.backup_cluster(after));
-            last.is_some_and(|last| revision < self.stored(last).revision)
-        };
-        revision < highest / 2
-            && self.raft_index(after).is_some()
-            && !self.is_restored(after)
-            && members(before).zip(members(after)).is_some_and(|(a, b)| may_overlap(a, b))
-            && (has_no_source() || has_old_id())
-    }
-
-    /// Finds resets among the backups of other tools. Their revisions must be unpacked, so only the last file that is
-    /// much smaller than the one before it is read for this.
-    fn foreign_resets(&self) -> Vec<Reset> {
-        let is_dated = |backup: &usize| {
-            let stored = self.stored(*backup);
-            stored.tool != Some(Tool::Gardener)
-                && stored.time_source != TimeSource::Modified
-                && self.backups[*backup].flaw.is_none()
-        };
-        let with_previous = |after: usize| {
-            let is_same_job = |other: &usize| self.stored(*other).series == self.stored(after).series;
-            Some(((0..after).rev().filter(is_dated).find(is_same_job)?, after))
-        };
-        let pairs: Vec<_> = self.positions().filter(is_dated).filter_map(with_previous).collect();
-        if let Some((before, after)) =
-            pairs.iter().rfind(|(a, b)| self.stored(*b).size < self.stored(*a).size / MIN_SHRINKING)
-        {
-            let _wanted = (self.contents(*before), self.contents(*after));
-        }
-        let find = |(before, after): (usize, usize)| {
-            let [old, new] = [before, after].map(|one| self.backups[one].contents.as_ref()?.as_ref().ok());
-            let (old, new) = old.zip(new)?;
-            // A restore with another token gives the members new ids.
-            let is_same = old.members.iter().any(|a| new.members.iter().any(|b| a.id == b.id));
-            let reset = Reset { before, after, revision: old.revision };
-            (is_same && new.revision < old.revision && self.is_certain(reset, self.time(before))).then_some(reset)
-        };
-        pairs.into_iter().filter_map(find).collect()
-    }
-
-    /// Returns whether the cluster of `backup` was restored after a reset, with at least the old revision.
+    /// Returns whether a backup after a reset has the old data again.
     fn is_repaired(&self, reset: Reset, backup: usize) -> bool {
-        let has_reached = |one: &usize| self.stored(*one).revision >= self.stored(reset.before).revision;
-        let is_replaced = |one| differ(self.backup_cluster(one), self.backup_cluster(reset.after));
-        // The reset itself can be a restore, to a point in time after the last backup.
-        let since = |first: usize| if first == reset.after { reset.before } else { reset.after };
-        let shows_restore = |first: usize| self.is_restored_since(since(first), first);
-        (reset.after..=backup).find(has_reached).is_some_and(shows_restore)
-            || (has_reached(&backup) && (is_replaced(backup) || shows_restore(backup)))
+        self.has_repair_mark(reset, backup) || (reset.loss.is_none() && self.seems_repaired(reset, backup))
     }
 
-    /// Returns whether the cluster was restored between two backups.
-    ///
-    /// After `--bump-revision`, [`Self::is_restored`] stays true for years. Taking that for a new restore would hide
-    /// each later rollback of a disk or a virtual machine. A rollback keeps the raft log, and a restore begins a new one.
-    fn is_restored_since(&self, earlier: usize, later: usize) -> bool {
-        let added = self.stored(later).revision.abs_diff(self.stored(earlier).revision);
-        // A rollback can lose a few entries without losing a revision, so only a much shorter log is a new one.
-        let has_new_log = || self.raft_index(later) < self.raft_index(earlier).map(|index| added.max(index / 2));
-        self.is_restored(later) && (!self.is_restored(earlier) || has_new_log())
+    fn has_repair_mark(&self, reset: Reset, backup: usize) -> bool {
+        self.marks.iter().any(|mark| mark.repairs(self.reset_name(reset)) && mark.place <= self.stored(backup).place())
     }
 
     /// Returns whether the cluster after a reset continues a history beyond the revision at which the backup before the
@@ -268,21 +111,28 @@ impl Timeline {
         before.zip(after).is_some_and(|(before, after)| before.name == after.name && before.revision < after.revision)
     }
 
-    /// Describes the reset before a backup that has lost the highest revision.
-    fn explain_resets(&self, backup: usize, verb: &str) -> Option<String> {
+    /// Describes the worst reset that a backup follows.
+    pub fn explain_resets(&self, backup: usize, verb: &str) -> Option<String> {
         let mut resets = self.resets();
         resets.retain(|reset| reset.after <= backup && !self.is_repaired(*reset, backup));
-        let reset = *resets.iter().max_by_key(|reset| reset.revision)?;
-        Some(self.describe_reset(reset, self.last_before(reset), resets.len(), verb))
+        // After the first stored loss, the cluster has had only what was left, however high its revision is.
+        let first = resets.first().filter(|reset| reset.loss.is_some());
+        let reset = *first.or(resets.iter().max_by_key(|reset| reset.revision))?;
+        Some(self.describe_reset(reset, self.last_good(reset.before), resets.len(), verb))
     }
 
     /// Describes one of `count` resets. `last` is the last good backup before it.
     pub(super) fn describe_reset(&self, reset: Reset, last: Option<usize>, count: usize, verb: &str) -> String {
         let after = self.stored(reset.after);
+        let course = reset.loss.and_then(|_| self.course(reset.after));
         let way_back = last.map_or_else(
             || "There is no good backup from before that".to_owned(),
             |last| {
-                let (name, advice) = (&self.stored(last).name, self.advise_fixed(&self.plan_end(last), verb));
+                // The changes after that backup include the deletion, unless the cluster has begun a new timeline.
+                let has_deletion = reset.loss.is_some() && !self.are_apart(last, reset.after);
+                let whole = Plan { backup: last, revision: None, changes: None, warnings: Vec::new() };
+                let plan = if has_deletion { whole } else { self.plan_end(last) };
+                let (name, advice) = (&self.stored(last).name, self.advise_fixed(&plan, verb));
                 if self.is_bypassed(reset) {
                     return format!(
                         "But it continues an earlier timeline, which the backup {name} had left. So that backup may be \
@@ -296,11 +146,15 @@ impl Timeline {
             "move the older backups to another directory".to_owned()
         } else {
             let repository = self.repository.quoted();
-            format!("run: dcos-etcdctl check {repository} --accept-reset {}", after.name)
+            format!("run: dcos-etcdctl check {repository} --accept-reset {}", self.reset_name(reset))
         };
         let more = if count > 1 { format!(" This has happened {count} times.") } else { String::new() };
         let sign = if after.revision < reset.revision {
             format!("it has gone back from revision {} to {}", reset.revision, after.revision)
+        } else if course == Some(Course::Emptied) {
+            "all or nearly all of its keys were deleted".to_owned()
+        } else if course == Some(Course::Replaced) {
+            format!("it had reached revision {}, and has started a new timeline without its old keys", reset.revision)
         } else {
             format!(
                 "it had reached revision {}, and has started a new timeline with no sign of a restore",

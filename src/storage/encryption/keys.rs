@@ -9,9 +9,11 @@ use std::{fmt, io, panic};
 use age::secrecy::zeroize::Zeroizing;
 use age::ssh::{ParseRecipientKeyError, UnsupportedKey};
 use age::{EncryptError, Encryptor, pq, ssh, x25519};
+use aws_lc_rs::digest::{SHA256, digest};
 
 use super::{MAGIC, MAX_HEADER_LEN, armor};
 use crate::base::error::{Error, Result};
+use crate::base::hex::hex;
 use crate::base::option::{IDENTITY, RECIPIENT, RECIPIENTS_FILE, either};
 use crate::base::text;
 use crate::storage::disk::read_key_file;
@@ -25,7 +27,15 @@ const FILLER_LEN: usize = 1 << 10;
 const PLUGIN_PREFIX: &str = "AGE-PLUGIN-";
 const PEM_START: &str = "-----BEGIN";
 
-type Recipient = Arc<dyn age::Recipient + Send + Sync>;
+/// Number of bytes of a SHA-256 that make a fingerprint.
+const FINGERPRINT_LEN: usize = 8;
+
+/// A public key. Its text is the same however the user has written it, and has no comment.
+trait PublicKey: age::Recipient + fmt::Display + Send + Sync {}
+
+impl<T: age::Recipient + fmt::Display + Send + Sync> PublicKey for T {}
+
+type Recipient = Arc<dyn PublicKey>;
 type Identity = Arc<dyn age::Identity + Send + Sync>;
 
 /// Public keys for which a file is encrypted. Without public keys, the file is not encrypted.
@@ -42,6 +52,12 @@ impl Recipients {
     /// Returns whether there is no public key, so that files are not encrypted.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Returns the start of the SHA-256 of each public key, in hex.
+    pub fn fingerprints(&self) -> Vec<String> {
+        let hashes = self.0.iter().map(|key| digest(&SHA256, key.to_string().as_bytes()));
+        hashes.map(|hash| hex(hash.as_ref().get(..FINGERPRINT_LEN).unwrap_or_default())).collect()
     }
 
     /// Returns the texts of the public keys in a file that has one in each line, and warnings.
@@ -143,6 +159,13 @@ fn parse_recipient(text: &str) -> std::result::Result<Recipient, String> {
     // The parser for SSH keys would ignore all keys after the first.
     if text.contains(['\n', '\r']) {
         return Err(format!("the text has several lines; give each key separately, or use {RECIPIENTS_FILE}"));
+    }
+    if text.starts_with("age1") && text.contains('#') {
+        return Err(
+            "a comment follows the public key. In an environment file, the text after # is part of the value: move the \
+             comment to a line of its own"
+                .to_owned(),
+        );
     }
     let reason = match text.parse::<ssh::Recipient>() {
         Ok(key) => return Ok(Arc::new(key)),

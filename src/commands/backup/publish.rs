@@ -1,0 +1,145 @@
+//! Adds a backup to a repository: checks that it belongs there, and writes the small files next to its archive.
+
+use std::collections::BTreeMap;
+
+use bbolt::Defect;
+
+use super::reset::ResetCheck;
+use super::{BackupOptions, BackupReport, corrupt};
+use crate::base::clock::now_seconds;
+use crate::base::error::Result;
+use crate::base::option::RECIPIENT;
+use crate::repository::continuity::{NewBackup, Observation, Review};
+use crate::repository::history::Decision;
+use crate::repository::marks::MarkKind;
+use crate::repository::{Admission, ClusterIdentity, ManifestFile, Pin, Repository, backup_name};
+use crate::snapshot::file::{Manifest, SnapshotFileFormat};
+use crate::snapshot::verify::HashedEntry;
+use crate::storage::Location;
+use crate::storage::encryption::{self, Recipients};
+
+/// A complete archive.
+pub(super) struct Saved {
+    pub(super) report: BackupReport,
+    pub(super) defects: Vec<Defect>,
+    /// The live keys. `None` if they are unknown, or the archive is a single file.
+    pub(super) keys: Option<Vec<HashedEntry>>,
+}
+
+/// A repository that is about to get a backup.
+pub(super) struct Publisher {
+    pub(super) repository: Repository,
+    pub(super) admission: Admission,
+    fingerprints: Vec<String>,
+    pin: Option<Pin>,
+    started_at: u64,
+}
+
+impl Publisher {
+    /// Reads the repository before the download.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if it belongs to another cluster, whatever the keys of this one are.
+    pub(super) fn new(repository: Repository, options: &BackupOptions, manifest: &Manifest) -> Result<Self> {
+        let started_at = now_seconds();
+        let mut admission = repository.admission(options.allow_other_cluster);
+        if !admission.can_compare_keys() {
+            admission.check_cluster(&ClusterIdentity::from(manifest), None)?;
+        }
+        if admission.has_encrypted && options.recipients.is_empty() {
+            admission.warnings.push(format!(
+                "this backup is not encrypted, but others in {} are: anybody who can read it gets all secrets of the \
+                 cluster. Unless you mean that, back up again with {RECIPIENT}, and delete this backup",
+                repository.location()
+            ));
+        }
+        let fingerprints = Recipients::parse(&options.recipients)?.fingerprints();
+        Ok(Self { repository, admission, fingerprints, pin: options.pin.clone(), started_at })
+    }
+
+    /// Returns a new path for the archive, and creates its directory.
+    pub(super) fn prepare_archive(&self, format: SnapshotFileFormat, revision: i64) -> Result<Location> {
+        let suffix = if self.fingerprints.is_empty() { String::new() } else { format!(".{}", encryption::EXTENSION) };
+        self.repository.prepare_archive(self.started_at, revision, &format!("{}{suffix}", format.extension()))
+    }
+
+    /// Checks that a snapshot is of the repository's cluster. Returns a warning if that is not certain.
+    pub(super) fn admit(&self, manifest: &Manifest, keys: Option<&[HashedEntry]>) -> Result<Option<String>> {
+        let review = self.admission.has_new_id(&manifest.cluster_id).then(|| self.review(manifest, keys, None));
+        let warning = self.admission.check_cluster(&ClusterIdentity::from(manifest), review.as_ref())?;
+        // That warning calls a new id normal, and a loss has its own.
+        Ok(warning.filter(|_| review.is_none_or(|review| !review.follows_loss)))
+    }
+
+    pub(super) fn review(
+        &self,
+        manifest: &Manifest,
+        keys: Option<&[HashedEntry]>,
+        observation: Option<Observation<'_>>,
+    ) -> Review {
+        let revision = manifest.check.and_then(|check| check.revision);
+        let new = keys.zip(revision).map(|(keys, revision)| NewBackup { manifest, revision, keys, observation });
+        self.admission.past.as_ref().map(|past| past.review(new, &self.fingerprints)).unwrap_or_default()
+    }
+
+    /// Writes the marks and the manifest of an archive. The repository lists the backup from then on.
+    pub(super) fn publish(
+        &self,
+        Saved { report, defects, keys }: &mut Saved,
+        decision: Option<&Decision>,
+        observation: Option<Observation<'_>>,
+        reset: &mut ResetCheck,
+    ) -> Result<()> {
+        let (repository, name) = (&self.repository, backup_name(&report.path));
+        if let Some(decision) = decision {
+            self.store_history(decision, reset);
+        }
+        // A member without a quorum may only be behind.
+        let mut review = self.review(&report.manifest, keys.as_deref().filter(|_| !report.without_quorum), observation);
+        report.warnings.append(&mut review.warnings);
+        // Marks come before the manifest, so that no other command sees the backup without them.
+        if let Err(error) = review.protect(repository, &name) {
+            report.warnings.push(format!("an older backup has data that this one lacks, but can't be marked: {error}"));
+            // Without a decision, the next backup is compared with the older one too, which `prune` keeps until then.
+            review = Review::default();
+        }
+        if !defects.is_empty() {
+            corrupt::mark(repository, report, defects);
+        }
+        if report.without_quorum {
+            repository.add_mark(&name, MarkKind::NoQuorum)?;
+        }
+        if let Some(pin) = &self.pin {
+            repository.write_pin(&name, pin)?;
+            report.pin = Some(pin.reason().to_owned());
+        }
+        let manifest = ManifestFile {
+            archive_size: report.archive_size,
+            archive_blake3: &report.archive_blake3,
+            without_quorum: report.without_quorum,
+            manifest: &report.manifest,
+            history: decision.map(|decision| &decision.entry),
+            recipients: &self.fingerprints,
+            continuity: review.continuity.as_ref(),
+        };
+        repository.add_manifest(&report.path, &manifest)?;
+        if let Err(error) = review.release(repository, &name) {
+            report.warnings.push(format!("the lost data is back, but the end of its alert was not stored: {error}"));
+        }
+        reset.may_follow_reset |= review.follows_loss;
+        report.held = BTreeMap::from_iter(review.holds).into_iter().collect();
+        report.history = decision.map(|decision| decision.entry.history.name);
+        Ok(())
+    }
+
+    /// The manifest has the whole history too. So the first one needs no file, and the next writer adds a lost one.
+    fn store_history(&self, decision: &Decision, reset: &mut ResetCheck) {
+        if decision.entry.history.number <= 1 {
+            return;
+        }
+        reset.has_new_history |= decision.needs_file;
+        if let Err(error) = self.repository.add_history(decision, self.started_at) {
+            log::warn!("{error}");
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! Works out what has happened to the data between an earlier backup and a new one.
+
+use super::past::Sampled;
+use super::sample::Comparison;
+use super::{Course, Past};
+use crate::base::facts::{Member, clusters_differ};
+use crate::repository::history::{HistoryEntry, Lineage, Live};
+use crate::snapshot::file::Manifest;
+use crate::snapshot::verify::HashedEntry;
+
+/// Seconds for which a cluster counts as a mere queue after new keys have replaced its oldest ones.
+const QUEUE_TIME: u64 = 7 * 24 * 3600;
+
+/// If the oldest keys are gone and less than one in this many keys is left, the cluster counts as emptied.
+const EMPTIED_RATIO: u64 = 50;
+
+/// If the number of keys falls by one in this many, and by at least [`FEW_KEYS`], the earlier backup is kept.
+const THINNED_RATIO: u64 = 10;
+
+/// A number of keys from which no conclusion can be drawn.
+const FEW_KEYS: u64 = 10;
+
+/// A backup that is not stored yet.
+#[derive(Debug, Clone, Copy)]
+pub struct NewBackup<'a> {
+    /// Its manifest.
+    pub manifest: &'a Manifest,
+    /// The exact revision of its database.
+    pub revision: i64,
+    /// Its live keys, in the order of their last writes.
+    pub keys: &'a [HashedEntry],
+    /// `None` if the cluster was not asked for its history.
+    pub observation: Option<Observation<'a>>,
+}
+
+/// What a cluster has answered after the repository was listed.
+#[derive(Debug, Clone, Copy)]
+pub struct Observation<'a> {
+    /// The stored histories.
+    pub lineage: &'a Lineage,
+    /// The answers.
+    pub live: &'a Live,
+    /// The history that follows from both.
+    pub entry: &'a HistoryEntry,
+}
+
+/// An earlier backup and a new one.
+pub(super) struct Step<'a> {
+    past: &'a Past,
+    pub(super) old: Sampled<'a>,
+    new: NewBackup<'a>,
+    pub(super) keys: Comparison,
+}
+
+impl<'a> Step<'a> {
+    pub(super) fn new(past: &'a Past, old: Sampled<'a>, new: NewBackup<'a>) -> Self {
+        Self { past, old, new, keys: old.continuity.sample.compare(new.keys) }
+    }
+
+    pub(super) fn course(&self) -> Course {
+        if !self.is_broken() {
+            return self.judge_deletions();
+        }
+        let has_other_keys = self.old_count() > 0 && !self.is_related();
+        if has_other_keys && (self.has_gone_back() || !self.is_queue()) {
+            return Course::Replaced;
+        }
+        if self.has_gone_back() {
+            return if self.is_intended() { Course::Restored } else { Course::RolledBack };
+        }
+        // The cluster has all data of the earlier backup. Only recorded changes can be missing.
+        let is_restored = (self.has_new_id() || self.has_new_log()) && (self.is_inherited() || self.keys.has_any());
+        match self.judge_deletions() {
+            Course::Emptied => Course::Emptied,
+            _ if self.lacks_recorded() && !is_restored => Course::RolledBack,
+            // An application can also fill an empty cluster with the same keys in the same order.
+            _ if self.lacks_recorded() || (self.old_count() > 0 && !self.is_inherited()) => Course::Restored,
+            course => course,
+        }
+    }
+
+    /// Returns whether anything but writes and deletions has happened to the cluster.
+    pub(super) fn is_broken(&self) -> bool {
+        let has_lower_term = (1..self.old.manifest.raft_term).contains(&self.new.manifest.raft_term);
+        self.has_new_id() || self.has_new_history() || has_lower_term || self.has_gone_back()
+    }
+
+    /// Returns whether the new backup has the old keys, or those of an earlier time.
+    pub(super) fn is_related(&self) -> bool {
+        self.continues()
+            || self.keys.is_earlier_state()
+            || (self.old_count() == 0 && self.is_inherited() && !self.has_gone_back())
+            || self.ancestors().any(|step| step.continues() || step.is_return())
+    }
+
+    /// Returns whether the new data has grown out of the old data.
+    pub(super) fn continues(&self) -> bool {
+        self.keys.has_any() && !self.has_gone_back()
+    }
+
+    /// Returns whether new keys have taken the place of the oldest ones.
+    pub(super) fn has_turned_over(&self) -> bool {
+        let added_revisions = self.new.revision.abs_diff(self.old.continuity.sample.revision);
+        // A queue can also happen to be empty. Then many more keys have passed through it than the backup had.
+        let is_drained = self.old.continuity.long_lived == 0 && added_revisions > 2 * self.old_count();
+        !self.old.continuity.sample.is_kubernetes
+            && self.keys.has_lost_oldest()
+            && !self.keys.has_same_names
+            && !self.is_broken()
+            && (!self.is_halved() || is_drained)
+    }
+
+    /// Returns the last revision that was saved before the cluster has left the history of the old backup.
+    pub(super) fn earlier_revision(&self) -> i64 {
+        let ended = self.histories().filter(|_| self.has_new_history());
+        let recorded = ended.and_then(|(old, new)| new.lineage.last_recorded(old.history.name));
+        self.old.continuity.sample.revision.max(recorded.unwrap_or_default())
+    }
+
+    pub(super) fn has_new_id(&self) -> bool {
+        clusters_differ(&self.old.manifest.cluster_id, &self.new.manifest.cluster_id)
+    }
+
+    fn judge_deletions(&self) -> Course {
+        let (old_count, long_lived) = (self.old_count(), u64::from(self.old.continuity.long_lived));
+        let Comparison { survivors, lasting, has_same_names, .. } = self.keys;
+        // The deletion of a namespace can take nearly all keys too, but it leaves those with which the cluster began.
+        let is_all_gone = survivors * EMPTIED_RATIO < old_count && !self.keys.has_any_oldest();
+        let is_usual = self.is_queue() || (long_lived == 0 && self.has_turned_over());
+        let has_shrunk = old_count.saturating_sub(lasting) >= (old_count / THINNED_RATIO).max(FEW_KEYS);
+        if is_all_gone && !is_usual && !has_same_names && !self.is_lagging() {
+            Course::Emptied
+        } else if is_all_gone || has_shrunk || self.is_halved() || survivors * 2 < long_lived {
+            Course::Thinned
+        } else {
+            Course::Continued
+        }
+    }
+
+    fn old_count(&self) -> u64 {
+        self.old.continuity.sample.lasting.into()
+    }
+
+    fn is_halved(&self) -> bool {
+        self.keys.lasting * 2 < self.old_count()
+    }
+
+    fn is_queue(&self) -> bool {
+        self.old.continuity.turned_over_at.is_some_and(|time| self.past.now < time.saturating_add(QUEUE_TIME))
+    }
+
+    /// Returns whether the cluster lacks writes of the old backup.
+    fn has_gone_back(&self) -> bool {
+        let has_other_changes = self.histories().is_some_and(|(old, new)| !new.live.agrees_with(old));
+        (self.is_behind() || self.keys.is_contradicted || has_other_changes) && !self.is_lagging()
+    }
+
+    fn is_behind(&self) -> bool {
+        self.new.revision < self.old.continuity.sample.revision
+    }
+
+    /// Returns whether only the snapshot is behind, and not its cluster. This happens if two machines back up at once.
+    fn is_lagging(&self) -> bool {
+        let has_caught_up = |new: Observation<'_>| new.live.revision >= self.old.continuity.sample.revision;
+        self.is_behind()
+            && self.new.observation.is_some_and(has_caught_up)
+            && !self.has_new_id()
+            && !self.has_new_history()
+    }
+
+    /// Returns whether somebody has taken the cluster back to older data on purpose.
+    ///
+    /// A restore that keeps the cluster id and lowers the revision does not count. A start script does that by itself if it
+    /// finds an old snapshot, and clients can't tell the new revisions from the old ones.
+    fn is_intended(&self) -> bool {
+        if !self.has_new_id() {
+            return !self.is_behind() && self.is_inherited() && self.has_new_log();
+        }
+        // The log of a tiny cluster soon outgrows its inherited revisions.
+        let is_tiny = (1..FEW_KEYS).contains(&self.old_count());
+        self.is_inherited() || is_tiny || self.ancestors().any(|step| step.is_return())
+    }
+
+    /// Returns whether the cluster is still the one of the old backup, as after the undo of a recovery.
+    fn is_return(&self) -> bool {
+        !self.is_broken() && (self.keys.has_any() || self.old.continuity.sample.revision > 1 && self.old_count() == 0)
+    }
+
+    fn ancestors(&self) -> impl Iterator<Item = Step<'a>> {
+        self.past.ancestors(self.old).map(|ancestor| Step::new(self.past, ancestor, self.new))
+    }
+
+    /// Returns whether the new cluster has revisions from a snapshot.
+    fn is_inherited(&self) -> bool {
+        let Manifest { revision, raft_index, members, .. } = self.new.manifest;
+        is_inherited(*revision, *raft_index, members)
+    }
+
+    /// Returns whether the raft log has begun again, as after a restore. The rollback of a disk keeps the log.
+    fn has_new_log(&self) -> bool {
+        let (old, new) = (self.old.manifest, self.new.manifest);
+        let added = new.revision.abs_diff(old.revision);
+        if !self.has_gone_back() {
+            return (1..old.raft_index.saturating_add(added)).contains(&new.raft_index);
+        }
+        // After `--bump-revision`, a cluster has inherited revisions for years. A rollback shortens its log a little.
+        !is_inherited(old.revision, old.raft_index, &old.members) || new.raft_index < added.max(old.raft_index / 2)
+    }
+
+    fn histories(&self) -> Option<(&'a HistoryEntry, Observation<'a>)> {
+        self.old.manifest.history.as_ref().zip(self.new.observation)
+    }
+
+    /// Two writers that begin at once give one history two names with the same number.
+    fn has_new_history(&self) -> bool {
+        self.histories().is_some_and(|(old, new)| {
+            old.history.name != new.entry.history.name && old.history.number < new.entry.history.number
+        })
+    }
+
+    fn lacks_recorded(&self) -> bool {
+        self.has_new_history()
+            && self.new.observation.is_some_and(|new| new.entry.history.first_revision < self.earlier_revision())
+    }
+}
+
+/// Returns whether a raft log is too short for a revision. A cluster begins at revision 1, with an entry for the election,
+/// one for its version, one that adds each member, and one with which each member announces its client URLs.
+fn is_inherited(revision: i64, raft_index: u64, members: &[Member]) -> bool {
+    let started = members.iter().filter(|member| !member.client_urls.is_empty()).count();
+    (1..=revision.unsigned_abs() + (members.len() + started) as u64).contains(&raft_index)
+}

@@ -1,0 +1,86 @@
+//! Decides whether the data of a new backup continues that of the previous one.
+//!
+//! Only `backup` sees the keys before they are encrypted. So it decides once, and all other commands read the decision.
+//! The manifest stores it as a [`Continuity`], and [marks](super::marks) show its consequences in a listing.
+//!
+//! `sample` compares keys, and `judge` weighs that evidence. `past` reads the earlier backups, and `review` works out what
+//! a new backup means for them.
+
+mod judge;
+mod past;
+mod review;
+mod sample;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::judge::{NewBackup, Observation};
+pub use self::past::Past;
+pub use self::review::Review;
+use self::sample::KeySample;
+use super::history::HistoryId;
+
+/// What has happened to the data between two backups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Course {
+    /// The cluster has gone on with its data.
+    Continued,
+    /// Many keys were deleted, which can be intended.
+    Thinned,
+    /// The cluster seems to have been restored on purpose, and may lack some writes.
+    Restored,
+    /// All or nearly all keys were deleted.
+    Emptied,
+    /// The cluster has other keys, or has started without data.
+    Replaced,
+    /// The cluster has gone back to an earlier state, and nothing shows that this was intended.
+    RolledBack,
+    /// The earlier backup has no sample, or a later release has stored a course that this one lacks.
+    #[serde(other)]
+    Unknown,
+}
+
+impl Course {
+    /// Returns whether the course raises an alert.
+    pub fn is_loss(self) -> bool {
+        matches!(self, Self::Emptied | Self::Replaced | Self::RolledBack)
+    }
+}
+
+/// The key `continuity` in the manifest next to an archive.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Continuity {
+    /// What has happened since the previous backup.
+    pub course: Course,
+    /// The highest revision that was saved before that.
+    pub earlier_revision: i64,
+    /// The number of lasting keys that the previous backup had too. Only these are known to be long-lived.
+    long_lived: u32,
+    /// The last Unix time at which new keys had replaced the oldest ones, as in a cluster that holds only a queue.
+    turned_over_at: Option<u64>,
+    /// The last clusters that had this data, oldest first. The last one is that of this backup.
+    turns: Vec<Turn>,
+    /// A copy of the cluster that uses the repository too.
+    pub twin: Option<Twin>,
+    sample: KeySample,
+}
+
+/// Consecutive backups of one cluster id.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Turn {
+    cluster_id: String,
+    /// The raft term in the last of these backups.
+    raft_term: u64,
+    history: Option<HistoryId>,
+}
+
+/// A cluster with the same keys that has taken turns with this one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Twin {
+    /// Its id in hex.
+    pub cluster_id: String,
+    /// The Unix time of the last change of turns.
+    pub at: u64,
+    /// The number of backups since then.
+    backups_since: usize,
+}

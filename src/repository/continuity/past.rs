@@ -1,0 +1,138 @@
+//! Reads what the manifests of a repository say about the backups before a new one.
+
+use std::sync::OnceLock;
+
+use serde::Deserialize;
+
+use super::Continuity;
+use crate::base::error::{Error, Result};
+use crate::base::facts::Member;
+use crate::repository::catalog::manifest_name;
+use crate::repository::history::HistoryEntry;
+use crate::repository::marks::Loss;
+use crate::repository::timeline::is_future;
+use crate::repository::{Repository, StoredBackup};
+use crate::snapshot::file::{DatabaseCheck, Verdict};
+
+/// Number of backups among which one with a sample, or the source of a restore, is searched. Each needs a request.
+const MAX_SEARCHED: usize = 100;
+
+/// The backups that a repository had when a new one began. Each manifest is read at most once.
+#[derive(Debug)]
+pub struct Past {
+    pub(in crate::repository) repository: Repository,
+    pub(in crate::repository) now: u64,
+    /// The backups that show which cluster is alive, oldest first. A member that a restore has left behind can go on
+    /// sending backups without a quorum, and these must not lock out the restored cluster.
+    pub(in crate::repository) backups: Vec<StoredBackup>,
+    manifests: Vec<OnceLock<Result<Option<StoredManifest>>>>,
+    /// The losses that were neither accepted nor repaired, oldest first.
+    pub(super) open_losses: Vec<Loss>,
+}
+
+/// The fields of a stored manifest with which a new backup is compared.
+#[derive(Debug, Deserialize)]
+pub(in crate::repository) struct StoredManifest {
+    pub(in crate::repository) cluster_id: String,
+    pub(in crate::repository) members: Vec<Member>,
+    #[serde(default)]
+    pub(super) revision: i64,
+    #[serde(default)]
+    pub(super) raft_index: u64,
+    #[serde(default)]
+    pub(super) raft_term: u64,
+    pub(super) history: Option<HistoryEntry>,
+    check: Option<DatabaseCheck>,
+    /// `None` for releases up to 0.4.0.
+    pub(super) recipients: Option<Vec<String>>,
+    continuity: Option<Continuity>,
+}
+
+/// An earlier backup that has a sample.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Sampled<'a> {
+    position: usize,
+    pub(super) name: &'a str,
+    pub(super) manifest: &'a StoredManifest,
+    pub(super) continuity: &'a Continuity,
+}
+
+impl Past {
+    /// Lists a repository. `now` is a Unix time in seconds.
+    pub fn read(repository: &Repository, now: u64) -> Result<Self> {
+        let catalog = if repository.is_missing() { None } else { Some(repository.catalog()?) }.unwrap_or_default();
+        let mut backups = catalog.backups;
+        if backups.iter().any(|backup| !backup.without_quorum) {
+            backups.retain(|backup| !backup.without_quorum);
+        }
+        let manifests = backups.iter().map(|_| OnceLock::new()).collect();
+        let open_losses = Loss::find_all(&catalog.marks).into_iter().filter(Loss::is_open).collect();
+        Ok(Self { repository: repository.clone(), now, backups, manifests, open_losses })
+    }
+
+    /// Returns the positions of the backups, newest first. Those from the future would stay the newest ones, even after the
+    /// cluster was replaced, so they are left out.
+    pub(in crate::repository) fn newest_first(&self) -> impl Iterator<Item = usize> {
+        (0..self.backups.partition_point(|backup| !is_future(backup.created_at, self.now))).rev()
+    }
+
+    /// Returns `None` if `prune` has just deleted the backup.
+    pub(in crate::repository) fn manifest(&self, position: usize) -> Option<Result<&StoredManifest>> {
+        let (dir, name) = (&self.repository.snapshots, manifest_name(&self.backups.get(position)?.name));
+        let read = || {
+            let parsed = dir.read_json(&name)?.transpose();
+            parsed.map_err(|error| Error::io("reading", &dir.join(&name).to_path())(error.into()))
+        };
+        self.manifests
+            .get(position)?
+            .get_or_init(read)
+            .as_ref()
+            .map(Option::as_ref)
+            .map_err(Error::duplicate)
+            .transpose()
+    }
+
+    /// Returns the newest backup whose database was not corrupt.
+    pub(super) fn last_intact(&self) -> Option<(&StoredBackup, &StoredManifest)> {
+        self.newest_first().take(MAX_SEARCHED).find_map(|position| {
+            let manifest = self.manifest(position)?.ok()?;
+            let is_intact = manifest.check.is_none_or(|check| check.verdict != Verdict::Corrupt);
+            is_intact.then_some((self.backups.get(position)?, manifest))
+        })
+    }
+
+    /// Returns the backup with which a new one is compared. A backup that could not be judged is skipped, so that it hides
+    /// no loss. The search ends at a backup of a release without samples.
+    pub(super) fn previous(&self) -> Option<Sampled<'_>> {
+        let is_old = |position| matches!(self.manifest(position), Some(Ok(StoredManifest { recipients: None, .. })));
+        let mut recent = self.newest_first().take(MAX_SEARCHED).take_while(|position| !is_old(*position));
+        recent.find_map(|position| self.sampled(position))
+    }
+
+    /// Returns whether the keys of a new backup can show that it is of the same cluster.
+    pub(in crate::repository) fn has_sample(&self) -> bool {
+        self.previous().is_some()
+    }
+
+    /// Returns the backups before `later` that are of a cluster from which its data comes, newest first.
+    pub(super) fn ancestors<'a>(&'a self, later: Sampled<'a>) -> impl Iterator<Item = Sampled<'a>> {
+        let older = (0..later.position).rev().take(MAX_SEARCHED).filter_map(|position| self.sampled(position));
+        older.filter(move |older| later.has_turn(&older.manifest.cluster_id))
+    }
+
+    pub(super) fn find(&self, name: &str) -> Option<Sampled<'_>> {
+        self.sampled(self.backups.iter().position(|backup| backup.name == name)?)
+    }
+
+    fn sampled(&self, position: usize) -> Option<Sampled<'_>> {
+        let (name, manifest) = (&self.backups.get(position)?.name, self.manifest(position)?.ok()?);
+        Some(Sampled { position, name, manifest, continuity: manifest.continuity.as_ref()? })
+    }
+}
+
+impl Sampled<'_> {
+    /// Returns whether the cluster with this id has had the data of this backup, or data from which it comes.
+    pub(super) fn has_turn(&self, cluster_id: &str) -> bool {
+        self.continuity.turns.iter().any(|turn| turn.cluster_id == cluster_id)
+    }
+}

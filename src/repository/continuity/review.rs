@@ -1,0 +1,182 @@
+//! Works out what a new backup means for the earlier ones: which of them must stay, and which losses begin or end.
+
+use super::judge::Step;
+use super::sample::KeySample;
+use super::{Continuity, Course, NewBackup, Past, Turn, Twin};
+use crate::base::error::Result;
+use crate::base::option::RECIPIENT;
+use crate::repository::Repository;
+use crate::repository::marks::{HoldReason, Loss, MarkKind};
+use crate::repository::timeline::COMPARED_BACKUPS;
+
+/// Number of cluster ids that a manifest remembers.
+const MAX_TURNS: usize = 8;
+
+/// Number of the oldest open losses, and of the newest ones, with which a new backup is compared.
+const MAX_COMPARED_LOSSES: usize = 8;
+
+/// The consequences of a new backup.
+#[derive(Debug, Default)]
+pub struct Review {
+    /// What its manifest stores. `None` if its keys are unknown.
+    pub continuity: Option<Continuity>,
+    /// The names of earlier backups that `prune` must keep.
+    pub holds: Vec<(String, HoldReason)>,
+    /// True if the backup follows a loss that was neither accepted nor repaired.
+    pub follows_loss: bool,
+    /// True if its keys show that it is of the same cluster as the previous backup, whatever its id is.
+    pub is_same_cluster: bool,
+    /// Dropped recipients.
+    pub warnings: Vec<String>,
+    /// The name of the last backup before a new loss.
+    lost: Option<String>,
+    /// The names of the losses that end.
+    repaired: Vec<String>,
+}
+
+impl Past {
+    /// Reviews a new backup. `new` is `None` if its keys are unknown or may be stale. `recipients` are fingerprints.
+    pub fn review(&self, new: Option<NewBackup<'_>>, recipients: &[String]) -> Review {
+        let mut review = Review { follows_loss: !self.open_losses.is_empty(), ..Review::default() };
+        self.review_recipients(recipients, &mut review);
+        let Some(new) = new else { return review };
+        let mut continuity = Continuity {
+            course: Course::Unknown,
+            earlier_revision: 0,
+            long_lived: 0,
+            turned_over_at: None,
+            turns: vec![Turn {
+                cluster_id: new.manifest.cluster_id.clone(),
+                raft_term: new.manifest.raft_term,
+                history: new.observation.map(|seen| seen.entry.history.name),
+            }],
+            twin: None,
+            sample: KeySample::take(new.keys, new.revision),
+        };
+        if let Some(previous) = self.previous() {
+            self.review_keys(&Step::new(self, previous, new), new, &mut continuity, &mut review);
+        } else if let Some(newest) = self.newest_first().next().filter(|_| self.last_intact().is_none()) {
+            // No manifest could be read, so nothing else would protect the old data.
+            let is_unread = matches!(self.manifest(newest), Some(Err(_)));
+            let name = self.backups.get(newest).filter(|_| is_unread).map(|backup| backup.name.clone());
+            review.holds.extend(name.map(|name| (name, HoldReason::NotCompared)));
+        }
+        Review { continuity: Some(continuity), ..review }
+    }
+
+    fn review_keys(&self, step: &Step<'_>, new: NewBackup<'_>, continuity: &mut Continuity, review: &mut Review) {
+        let repair = self.find_repair(step, new);
+        let course = match step.course() {
+            // The data that is lost now is only what the cluster has had in the meantime.
+            course if course.is_loss() && repair.is_some() => Course::Restored,
+            course => course,
+        };
+        (continuity.course, continuity.earlier_revision) = (course, step.earlier_revision());
+        review.hold(step.old.name, course);
+        let is_reported = self.open_losses.iter().any(|loss| loss.before == step.old.name);
+        review.lost = (course.is_loss() && !is_reported).then(|| step.old.name.to_owned());
+        review.follows_loss |= course.is_loss();
+        review.is_same_cluster = step.old.has_turn(&new.manifest.cluster_id) || step.is_related();
+        if review.is_same_cluster {
+            self.pass_turn(step.old.continuity, continuity);
+        }
+        if let Some((losses, repair)) = &repair {
+            review.is_same_cluster |= repair.has_new_id();
+            review.hold(repair.old.name, repair.course());
+            losses.iter().skip(1).for_each(|later| review.hold(&later.before, Course::Restored));
+            review.repaired = losses.iter().map(|loss| loss.name.clone()).collect();
+        }
+        if !course.is_loss() {
+            let origin = repair.as_ref().map_or(step, |(_, repair)| repair);
+            continuity.long_lived = origin.keys.survivors.try_into().unwrap_or(u32::MAX);
+            continuity.turned_over_at =
+                origin.has_turned_over().then_some(self.now).or(origin.old.continuity.turned_over_at);
+        }
+    }
+
+    /// Finds the oldest open loss whose data is back. Returns it with all later losses, which end with it.
+    fn find_repair<'a>(&'a self, last: &Step<'_>, new: NewBackup<'a>) -> Option<(&'a [Loss], Step<'a>)> {
+        let count = self.open_losses.len();
+        let is_compared = |index: &usize| *index < MAX_COMPARED_LOSSES || index + MAX_COMPARED_LOSSES >= count;
+        (0..count).filter(is_compared).find_map(|index| {
+            let losses = self.open_losses.get(index..)?;
+            let Loss { name, before, .. } = losses.first()?;
+            let step = Step::new(self, self.find(before)?, new);
+            // Later writes can wipe out the traces of a loss. So its end needs a sign that something was done about it.
+            let is_back = match self.find(name).map(|after| after.continuity.course) {
+                Some(Course::Emptied) => {
+                    step.keys.has_same_names
+                        || step.keys.has_any_oldest()
+                        || (last.is_broken() && step.course() == Course::Restored)
+                }
+                Some(Course::Replaced) if !last.is_broken() => step.continues() && step.keys.has_same_names,
+                Some(_) => last.is_broken() && step.is_related(),
+                None => step.continues(),
+            };
+            (is_back && !step.course().is_loss()).then_some((losses, step))
+        })
+    }
+
+    /// Adds the earlier turns to a new backup, and notes a copy of the cluster that is still running.
+    fn pass_turn(&self, old: &Continuity, new: &mut Continuity) {
+        let is_own = |turn: &Turn| new.turns.iter().any(|own| own.cluster_id == turn.cluster_id);
+        let mut turns = old.turns.clone();
+        let has_changed = turns.pop_if(|last| is_own(last)).is_none();
+        turns.drain(..turns.len().saturating_sub(MAX_TURNS - 1));
+        turns.append(&mut new.turns);
+        // The undo of a recovery also brings an id back, but only once, and its restart raises the raft term.
+        let other = match turns.as_slice() {
+            [.., a, other, b] if a == b && !new.course.is_loss() => Some(other),
+            [.., a, b, other, d] if a.cluster_id == other.cluster_id && b.cluster_id == d.cluster_id => Some(other),
+            _ => None,
+        };
+        let found = other.filter(|_| has_changed).map(|other| other.cluster_id.clone());
+        let known = old.twin.clone().filter(|twin| twin.backups_since < COMPARED_BACKUPS - 1);
+        new.twin = found
+            .map(|cluster_id| Twin { cluster_id, at: self.now, backups_since: 0 })
+            .or(known.map(|twin| Twin { backups_since: twin.backups_since + 1, ..twin }));
+        new.turns = turns;
+    }
+
+    fn review_recipients(&self, recipients: &[String], review: &mut Review) {
+        let Some((backup, manifest)) = self.last_intact() else { return };
+        let mut dropped = manifest.recipients.clone().unwrap_or_default();
+        dropped.retain(|fingerprint| !recipients.contains(fingerprint));
+        if dropped.is_empty() {
+            return;
+        }
+        review.holds.push((backup.name.clone(), HoldReason::RecipientDropped));
+        // A backup without any recipient has a stronger warning.
+        review.warnings.extend((!recipients.is_empty()).then(|| {
+            format!(
+                "the recipients have changed: this backup is encrypted for {}, and no longer for {}. {} is kept, because \
+                 it is the last backup for the old key. Unless you have replaced that key, correct {RECIPIENT}",
+                recipients.join(", "),
+                dropped.join(", "),
+                backup.name
+            )
+        }));
+    }
+}
+
+impl Review {
+    fn hold(&mut self, name: &str, course: Course) {
+        let reason = match course {
+            Course::Thinned => HoldReason::KeysDeleted,
+            Course::Restored => HoldReason::BeforeRestore,
+            _ => return,
+        };
+        self.holds.push((name.to_owned(), reason));
+    }
+
+    /// Writes the marks that protect older backups. They must exist before the backup `name` is listed.
+    pub fn protect(&self, repository: &Repository, name: &str) -> Result<()> {
+        self.lost.iter().try_for_each(|before| repository.link_mark(name, MarkKind::Lost, before))?;
+        self.holds.iter().try_for_each(|(held, reason)| repository.add_mark(held, MarkKind::Held(*reason)))
+    }
+
+    /// Ends the losses that the backup `name` repairs. It must be listed first, because it replaces the old data.
+    pub fn release(&self, repository: &Repository, name: &str) -> Result<()> {
+        self.repaired.iter().try_for_each(|loss| repository.link_mark(name, MarkKind::Repaired, loss))
+    }
+}

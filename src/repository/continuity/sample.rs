@@ -1,0 +1,250 @@
+//! Describes the keys of a backup without their names and values, and compares later data with that description.
+//!
+//! etcd never changes its past. A later state of the same data can lack keys and have newer versions. But each of its
+//! versions up to the sampled revision was already there. Any other version *contradicts* the sample, and proves that the
+//! cluster has taken another course. Deletions and writes can't cause a contradiction, however many there are.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::snapshot::verify::HashedEntry;
+
+/// Number of the oldest keys in a sample. They are the most likely to stay.
+const OLDEST: usize = 16;
+
+/// Number of the last written keys in a sample. They show a short rollback.
+const NEWEST: usize = 16;
+
+/// Number of further keys, which are spread evenly.
+const SPREAD: usize = 32;
+
+/// A sample of the keys of a backup.
+///
+/// A key is *lasting* if it has no lease. If the cluster has objects of Kubernetes, only these count: the bookkeeping of the
+/// API server and of k3s stays when all objects are deleted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct KeySample {
+    /// The exact revision of the backup.
+    pub(super) revision: i64,
+    pub(super) is_kubernetes: bool,
+    /// The number of all lasting keys.
+    pub(super) lasting: u32,
+    /// The sum of their tags. It stays the same if the keys are deleted and written again.
+    tag_sum: u64,
+    /// Each key that was created before this revision is in the sample.
+    complete_below: i64,
+    /// In the order of their last writes. The last written key of the backup is always among them.
+    keys: Vec<SampledKey>,
+}
+
+/// A key in a sample. A manifest has its fields as one line of numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+struct SampledKey {
+    id: KeyId,
+    /// The revision of its last write, and the position in that transaction.
+    written: (i64, u32),
+    /// The number of keys whose last write is between that of the previous sampled key and that of this one.
+    skipped: usize,
+    is_lasting: bool,
+}
+
+/// Identifies a key for as long as it exists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct KeyId {
+    created: i64,
+    /// One byte of the hash of the name. One in 256 names has the same tag, so it can't confirm a guess.
+    tag: u8,
+}
+
+impl KeyId {
+    fn of(key: &HashedEntry) -> Self {
+        let [tag, ..] = key.key_hash.to_be_bytes();
+        Self { created: key.created, tag }
+    }
+}
+
+/// What has become of the lasting keys of a sample.
+#[derive(Debug)]
+pub(super) struct Comparison {
+    pub(super) is_contradicted: bool,
+    /// The number of lasting keys now.
+    pub(super) lasting: u64,
+    /// How many of them were created up to the revision of the sample.
+    pub(super) survivors: u64,
+    /// True if the lasting keys seem to have the same names as before.
+    pub(super) has_same_names: bool,
+    /// Whether each sampled key still exists, oldest first.
+    found: Vec<bool>,
+    /// The number of sampled keys that are not younger than the youngest survivor.
+    reached: usize,
+}
+
+impl Comparison {
+    /// Returns whether any sampled key still exists.
+    pub(super) fn has_any(&self) -> bool {
+        self.found.contains(&true)
+    }
+
+    /// Returns whether any of the oldest keys still exists.
+    pub(super) fn has_any_oldest(&self) -> bool {
+        self.count_found(OLDEST) > 0
+    }
+
+    /// Returns whether the very oldest key is gone, and most of the next ones are too.
+    pub(super) fn has_lost_oldest(&self) -> bool {
+        self.found.first() == Some(&false) && self.count_found(OLDEST) * 2 < self.found.len().min(OLDEST)
+    }
+
+    /// Returns whether the data can be an earlier state of the sampled data: up to its youngest survivor, it has three
+    /// quarters of the keys. Two Kubernetes clusters can share half of theirs, because both begin with the same defaults.
+    pub(super) fn is_earlier_state(&self) -> bool {
+        self.has_any() && self.count_found(self.reached) * 4 >= self.reached * 3
+    }
+
+    fn count_found(&self, oldest: usize) -> usize {
+        self.found.iter().take(oldest).filter(|is_found| **is_found).count()
+    }
+}
+
+impl KeySample {
+    /// Samples the live keys of a backup, which are in the order of their last writes.
+    pub(super) fn take(live: &[HashedEntry], revision: i64) -> Self {
+        let is_kubernetes = live.iter().any(|key| is_lasting(key, true));
+        let lasting = || live.iter().enumerate().filter(|(_, key)| is_lasting(key, is_kubernetes));
+        let count = lasting().count();
+        let mut chosen = BTreeMap::from_iter(live.iter().enumerate().next_back());
+        chosen.extend(oldest(live.iter().enumerate()).chain(oldest(lasting())));
+        chosen.extend(lasting().rev().take(NEWEST));
+        chosen.extend(lasting().step_by(count.div_ceil(SPREAD).max(1)));
+        let others = live.iter().enumerate().filter(|(index, _)| !chosen.contains_key(index));
+        let complete_below = others.map(|(_, key)| key.created).min().unwrap_or(revision.saturating_add(1));
+        let (mut keys, mut next_index) = (Vec::new(), 0);
+        for (index, key) in chosen {
+            let (id, written, is_lasting) = (KeyId::of(key), (key.modified, key.sub), is_lasting(key, is_kubernetes));
+            keys.push(SampledKey { id, written, skipped: index - next_index, is_lasting });
+            next_index = index + 1;
+        }
+        let tag_sum = sum_tags(lasting().map(|(_, key)| key));
+        Self { revision, is_kubernetes, lasting: count.try_into().unwrap_or(u32::MAX), tag_sum, complete_below, keys }
+    }
+
+    /// Compares the live keys of a later backup with this sample.
+    pub(super) fn compare(&self, live: &[HashedEntry]) -> Comparison {
+        let ids: BTreeSet<_> = self.keys.iter().map(|key| key.id).collect();
+        let existing: BTreeSet<_> = live.iter().map(KeyId::of).filter(|id| ids.contains(id)).collect();
+        let has_unknown_key =
+            live.iter().any(|key| key.created < self.complete_below && !ids.contains(&KeyId::of(key)));
+        let lasting = || live.iter().filter(|key| is_lasting(key, self.is_kubernetes));
+        let survivors = || lasting().map(|key| key.created).filter(|created| *created <= self.revision);
+        let sampled: BTreeSet<_> = self.keys.iter().filter(|key| key.is_lasting).map(|key| key.id).collect();
+        let (count, youngest) = (lasting().count() as u64, survivors().max());
+        Comparison {
+            is_contradicted: has_unknown_key || self.has_unknown_write(live),
+            lasting: count,
+            survivors: survivors().count() as u64,
+            has_same_names: count > 0 && count == u64::from(self.lasting) && sum_tags(lasting()) == self.tag_sum,
+            found: sampled.iter().map(|id| existing.contains(id)).collect(),
+            reached: sampled.iter().filter(|id| Some(id.created) <= youngest).count(),
+        }
+    }
+
+    /// Returns whether a key was last written at a revision at which the sampled data has no such write.
+    fn has_unknown_write(&self, mut live: &[HashedEntry]) -> bool {
+        for sampled in &self.keys {
+            let (skipped, rest) = live.split_at(live.partition_point(|key| (key.modified, key.sub) < sampled.written));
+            let (same, rest) = rest.split_at(rest.partition_point(|key| (key.modified, key.sub) == sampled.written));
+            if skipped.len() > sampled.skipped || same.iter().any(|key| KeyId::of(key) != sampled.id) {
+                return true;
+            }
+            live = rest;
+        }
+        live.first().is_some_and(|key| key.modified <= self.revision)
+    }
+}
+
+fn is_lasting(key: &HashedEntry, is_kubernetes: bool) -> bool {
+    !key.is_leased && (key.is_of_kubernetes || !is_kubernetes)
+}
+
+fn sum_tags<'a>(keys: impl Iterator<Item = &'a HashedEntry>) -> u64 {
+    keys.map(|key| u64::from(KeyId::of(key).tag)).sum()
+}
+
+/// Returns the numbered keys that were created first.
+fn oldest<'a>(keys: impl Iterator<Item = (usize, &'a HashedEntry)>) -> impl Iterator<Item = (usize, &'a HashedEntry)> {
+    let mut found: Vec<(usize, &HashedEntry)> = Vec::new();
+    for (index, key) in keys {
+        found.insert(found.partition_point(|(_, other)| other.created <= key.created), (index, key));
+        found.truncate(OLDEST);
+    }
+    found.into_iter()
+}
+
+impl From<SampledKey> for String {
+    fn from(SampledKey { id, written: (modified, sub), skipped, is_lasting }: SampledKey) -> Self {
+        format!("{} {} {modified} {sub} {skipped} {}", id.created, id.tag, u8::from(is_lasting))
+    }
+}
+
+impl TryFrom<String> for SampledKey {
+    type Error = std::num::ParseIntError;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let mut numbers = text.split(' ');
+        let mut next = || numbers.next().unwrap_or_default();
+        Ok(Self {
+            id: KeyId { created: next().parse()?, tag: next().parse()? },
+            written: (next().parse()?, next().parse()?),
+            skipped: next().parse()?,
+            is_lasting: next().parse::<u8>()? != 0,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::snapshot::file::hash_key;
+
+    /// Returns the live keys after writes of a name and a kind: 0 deletes, and 1 adds a lease. Each revision has two writes.
+    fn apply(writes: &[(u8, u8)]) -> Vec<HashedEntry> {
+        let mut live: Vec<HashedEntry> = Vec::new();
+        for (number, (name, kind)) in (4_u32..).zip(writes) {
+            let (key_hash, modified, sub) = (hash_key(&[*name]), i64::from(number / 2), number % 2);
+            let old = live.iter().position(|key| key.key_hash == key_hash).map(|index| live.remove(index));
+            let (created, is_leased) = (old.map_or(modified, |old| old.created), *kind == 1);
+            let is_put = *kind != 0;
+            let entry = HashedEntry { key_hash, created, modified, sub, is_put, is_leased, is_of_kubernetes: false };
+            live.extend(is_put.then_some(entry));
+        }
+        live
+    }
+
+    proptest! {
+        #[test]
+        fn later_writes_never_contradict_a_stored_sample(
+            writes in prop::collection::vec((any::<u8>(), 0..5_u8), 400..600),
+            revisions in 0..200_u8,
+        ) {
+            let sample = KeySample::take(&apply(&writes[..usize::from(revisions) * 2]), 1 + i64::from(revisions));
+            let stored: KeySample = serde_json::from_str(&serde_json::to_string(&sample).unwrap()).unwrap();
+
+            prop_assert_eq!(&stored, &sample);
+            prop_assert!(!stored.compare(&apply(&writes)).is_contradicted);
+        }
+    }
+
+    #[test]
+    fn one_old_version_of_any_key_contradicts() {
+        let created: Vec<_> = (0..200).map(|name| (name, 2)).collect();
+        for name in 0..200 {
+            let sample = KeySample::take(&apply(&[&created[..], &[(name, 2); 2]].concat()), 102);
+
+            assert!(sample.compare(&apply(&created)).is_contradicted, "{name}");
+        }
+    }
+}

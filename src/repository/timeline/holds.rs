@@ -1,0 +1,70 @@
+//! Decides which backups stay although no rule of `prune` keeps them, because later backups may not replace them.
+
+use std::collections::BTreeMap;
+
+use super::Timeline;
+use crate::repository::marks::{HoldReason, Mark, MarkKind};
+
+/// Number of the newest holds that count for each reason. The oldest and the largest backup stay too, so that a series of
+/// harmless deletions can't push out the backup before a large one.
+const NEWEST_HOLDS: usize = 3;
+
+/// Number of backups among which the last one with a sample is searched.
+const MAX_UNSAMPLED: usize = 32;
+
+impl Timeline {
+    /// Returns the held backups with their reasons.
+    pub fn holds(&self) -> BTreeMap<usize, HoldReason> {
+        let marked = HoldReason::MARKED.into_iter();
+        let marked = marked.flat_map(|reason| self.held_for(reason).into_iter().map(move |backup| (backup, reason)));
+        let before_resets = self.open_resets().into_iter().map(|reset| (reset.before, HoldReason::BeforeReset));
+        let last_sampled = self.last_sampled().map(|backup| (backup, HoldReason::NotCompared));
+        last_sampled.into_iter().chain(marked).chain(before_resets).collect()
+    }
+
+    /// Returns the backups whose marks for a reason still count, oldest first.
+    pub fn held_for(&self, reason: HoldReason) -> Vec<usize> {
+        let marks = self.marks.iter().filter(|mark| mark.kind == MarkKind::Held(reason));
+        let mut held: Vec<_> = marks.filter_map(|mark| self.find_backup(mark.backup_name())).collect();
+        if reason == HoldReason::RecipientDropped && !held.is_empty() {
+            let staying: Vec<_> = held.iter().copied().chain(self.newest_with_quorum()).collect();
+            held.retain(|old| !staying.iter().any(|later| later > old && self.has_recipients_of(*later, *old)));
+        }
+        let largest = held.iter().max_by_key(|backup| self.stored(**backup).size);
+        let counts = |backup: &&usize| {
+            held.iter().rev().take(NEWEST_HOLDS).chain(held.first()).chain(largest).any(|kept| kept == *backup)
+        };
+        held.iter().filter(counts).copied().collect()
+    }
+
+    /// Returns the marks that deleted backups have left, and those of resets that have no backup before them.
+    pub fn unneeded_marks(&self) -> impl Iterator<Item = &Mark> {
+        let is_first = |mark: &Mark| self.backups.first().is_some_and(|oldest| mark.place < oldest.stored.place());
+        // With a wrong clock, the backup before a loss can be the later one.
+        let has_loss = self.losses.iter().any(|loss| self.find_backup(&loss.before).is_some());
+        self.marks.iter().filter(move |mark| match mark.kind {
+            MarkKind::Reset | MarkKind::Accepted | MarkKind::Lost | MarkKind::Repaired => is_first(mark) && !has_loss,
+            MarkKind::Held(_) => self.find_backup(mark.backup_name()).is_none(),
+            MarkKind::NoQuorum => true,
+            // It is the only trace of a backup that had to stay.
+            MarkKind::Pin => false,
+        })
+    }
+
+    /// Returns the backup with which the next one will be compared, if later backups could not be compared with it.
+    fn last_sampled(&self) -> Option<usize> {
+        let has_quorum = |backup: &usize| !self.stored(*backup).without_quorum;
+        let recent = self.positions().rev().filter(has_quorum).take(MAX_UNSAMPLED);
+        // Releases without samples stored no recipients either.
+        let could_sample = |backup: &usize| self.manifest_file(*backup).is_some_and(|file| file.recipients.is_some());
+        let last = recent.clone().take_while(could_sample).find(|backup| self.continuity(*backup).is_some())?;
+        recent.take_while(|later| *later > last).any(|later| self.problem(later).is_none()).then_some(last)
+    }
+
+    /// Returns whether each private key for the backup `old` also opens the good backup `later`.
+    fn has_recipients_of(&self, later: usize, old: usize) -> bool {
+        let [wanted, found] = [old, later].map(|backup| self.manifest_file(backup)?.recipients.as_ref());
+        wanted.zip(found).is_some_and(|(wanted, found)| wanted.iter().all(|key| found.contains(key)))
+            && self.problem(later).is_none()
+    }
+}
