@@ -1,6 +1,8 @@
 //! A set of page ids, stored as a bitmap.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+
+use hashbrown::HashMap;
 
 const WORD_BITS: u64 = 64;
 /// The number of 64-bit words in a chunk of the bitmap. Small chunks save memory if the page ids are far apart, as in a
@@ -12,7 +14,7 @@ const CHUNK_BITS: u64 = WORD_BITS * CHUNK_WORDS as u64;
 /// claim any number of pages.
 #[derive(Debug, Default)]
 pub(crate) struct PageSet {
-    chunks: BTreeMap<u64, Box<[u64]>>,
+    chunks: HashMap<u64, Box<[u64]>>,
     len: u64,
 }
 

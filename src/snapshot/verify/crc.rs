@@ -7,8 +7,6 @@
 use std::sync::LazyLock;
 use std::{array, mem};
 
-/// The Castagnoli polynomial with reversed bits. Its highest term is omitted.
-const POLYNOMIAL: u32 = 0x82F6_3B78;
 /// The polynomial 1 with reversed bits.
 const ONE: u32 = 1 << 31;
 /// The polynomial `x` to the power of 8, with reversed bits. This factor appends one zero byte to a CRC.
@@ -38,14 +36,20 @@ pub(super) fn combine_crcs(first_crc: u32, second_crc: u32, second_len: usize) -
     crc ^ second_crc
 }
 
-fn multiply(left: u32, mut right: u32) -> u32 {
+/// Multiplies two polynomials, and returns the remainder.
+fn multiply(left: u32, right: u32) -> u32 {
+    // An integer product is that of the polynomials, if only every fourth bit is used: the carries end in the other three.
+    const EVERY_FOURTH: u64 = 0x1111_1111_1111_1111;
     let mut product = 0;
-    // Masks replace branches, which the processor could not predict.
-    for bit in (0..32).rev() {
-        product ^= right & (left >> bit & 1).wrapping_neg();
-        right = right >> 1 ^ POLYNOMIAL & (right & 1).wrapping_neg();
+    for a in 0..4 {
+        for b in 0..4 {
+            let part = (u64::from(left) & EVERY_FOURTH << a) * (u64::from(right) & EVERY_FOURTH << b);
+            product ^= part & EVERY_FOURTH << ((a + b) % 4);
+        }
     }
-    product
+    // With reversed bits, the low half has the terms that must be reduced. A CRC without its two inversions does that.
+    let [high_terms @ .., a, b, c, d] = (product << 1).to_le_bytes();
+    u32::from_le_bytes([a, b, c, d]) ^ !crc32c::crc32c_append(u32::MAX, &high_terms)
 }
 
 #[cfg(test)]
