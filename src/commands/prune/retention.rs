@@ -23,7 +23,8 @@ pub struct KeepRules {
     pub monthly: usize,
     /// Number of years for which the newest backup of the year is kept. Years without a backup are not counted.
     pub yearly: usize,
-    /// Age in seconds up to which all backups are kept. The age is measured from the newest good backup.
+    /// Age in seconds up to which all backups are kept. The age is measured from the newest good backup. The
+    /// last backup before that window is kept too.
     pub within_seconds: u64,
 }
 
@@ -72,10 +73,15 @@ impl KeepRules {
             });
             newest_of_each_period.iter().take(count).for_each(|(number, _)| keep(*number, rule));
         }
-        let is_within = |backup: &StoredBackup| newest_time - backup.created_at <= self.within_seconds;
-        good.iter()
-            .filter(|(_, backup)| self.within_seconds > 0 && is_within(backup))
-            .for_each(|(number, _)| keep(*number, "within"));
+        if self.within_seconds > 0 {
+            // The data at the start of the window comes from the last backup up to that time.
+            let start = newest_time.saturating_sub(self.within_seconds);
+            let base = good.iter().find(|(_, backup)| backup.created_at <= start);
+            let within = good.iter().filter(|(_, backup)| backup.created_at >= start);
+            within
+                .chain(base.filter(|(_, base)| base.created_at < start))
+                .for_each(|(number, _)| keep(*number, "within"));
+        }
         backups.iter().enumerate().filter(|(_, backup)| backup.pinned).for_each(|(number, _)| keep(number, "pinned"));
         rules
     }
@@ -114,6 +120,7 @@ mod tests {
             (KeepRules { weekly: 2, ..none }, vec![MONDAY - HOUR, newest]),
             (KeepRules { monthly: 9, ..none }, vec![MONDAY - 40 * DAY, newest]),
             (KeepRules { within_seconds: HOUR + 60, ..none }, vec![MONDAY, MONDAY + HOUR, newest]),
+            (KeepRules { within_seconds: 61, ..none }, vec![MONDAY, MONDAY + HOUR, newest]),
         ] {
             let found = rules.reasons(&make_backups(times));
             let found: Vec<u64> =
@@ -162,6 +169,7 @@ mod tests {
                 all.iter().map(|backup| backup.created_at).filter(|time| time >= newest).collect();
             expected.extend(good.iter().rev().take(last + 1));
             expected.extend(good.iter().filter(|time| within_seconds > 0 && *newest - *time <= within_seconds));
+            expected.extend(good.iter().rfind(|time| within_seconds > 0 && *newest - *time >= within_seconds));
             let formats = ["%Y%m%d%H", "%Y%m%d", "%G%V", "%Y%m", "%Y"];
             for (format, count) in formats.into_iter().zip([hourly, daily, weekly, monthly, yearly]) {
                 let mut newest_in_period = BTreeMap::new();
