@@ -5,9 +5,14 @@ use std::path::Path;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::catalog::parse_backup_name;
 use super::marks::MarkKind;
-use super::{Repository, StoredBackup, backup_name, is_refusal};
+use super::timeline::{BackupProblem, Timeline};
+use super::{Repository, StoredBackup, Survey, backup_name, is_refusal};
+use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
+use crate::base::progress::NoProgress;
+use crate::storage::encryption::Identities;
 
 /// Maximum number of characters in a reason. `list` shows it in a table.
 const MAX_REASON_LEN: usize = 200;
@@ -51,10 +56,11 @@ impl Repository {
         }
     }
 
-    /// Pins a stored backup, or removes its pin if `pin` is `None`. `name` can also be the path of its archive.
+    /// Pins a stored backup, or removes its pin and its holds if `pin` is `None`. `name` can also be the path of its
+    /// archive. Returns the backup as `list` then shows it.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] if there is no such backup.
+    /// [`Error::InvalidArgument`] if there is no such backup, and no pin of it to remove.
     pub fn set_pin(&self, name: &str, pin: Option<&Pin>, dry_run: bool) -> Result<StoredBackup> {
         let unknown = || {
             let repository = self.location.quoted();
@@ -62,16 +68,41 @@ impl Repository {
                 "{repository} has no backup {name} of dcos-etcdctl; for the names, run: dcos-etcdctl list {repository}"
             ))
         };
-        let backup = self.find(&backup_name(Path::new(name)))?.ok_or_else(unknown)?;
+        let (name, identities) = (&backup_name(Path::new(name)), Identities::default());
+        let mut survey = Survey::of_catalog(self, &identities, now_seconds(), &NoProgress)?;
+        let listed = survey.ask(|timeline| describe(timeline, name))?;
+        let marks: Vec<_> = survey.timeline().marks_of(name).collect();
+        let is_left = pin.is_none() && marks.iter().any(|mark| mark.kind == MarkKind::Pin);
+        let unlisted = survey.timeline().unlisted().iter().any(|it| it.name == *name && it.pinned && pin.is_none());
+        let backup = listed.or_else(|| self.describe_lost(name).filter(|_| is_left || unlisted)).ok_or_else(unknown)?;
+        let mut holds = marks.iter().filter(|mark| matches!(mark.kind, MarkKind::Held(_)));
         match pin {
             _ if dry_run => {}
             Some(pin) => {
-                self.write_pin(&backup.name, pin)?;
+                self.write_pin(name, pin)?;
                 // A `prune` that was already running has not seen the pin.
-                self.find(&backup.name)?.ok_or_else(unknown)?;
+                self.find(name)?.ok_or_else(unknown)?;
             }
-            None => self.snapshots.delete(&MarkKind::Pin.file_name(&backup.name))?,
+            None => {
+                self.snapshots.delete(&MarkKind::Pin.file_name(name))?;
+                holds.try_for_each(|mark| self.delete_mark(mark))?;
+            }
         }
-        Ok(StoredBackup { pinned: pin.is_some(), pin_reason: pin.map(|pin| pin.reason.clone()), ..backup })
+        let is_released = |reason| pin.is_none() && marks.iter().any(|mark| mark.kind == MarkKind::Held(reason));
+        let held = backup.held.filter(|reason| !is_released(*reason));
+        Ok(StoredBackup { pinned: pin.is_some(), pin_reason: pin.map(|pin| pin.reason.clone()), held, ..backup })
     }
+
+    /// Describes a backup whose archive or manifest is gone.
+    fn describe_lost(&self, name: &str) -> Option<StoredBackup> {
+        let (created_at, revision) = parse_backup_name(name)?;
+        let backup = StoredBackup::new(name.to_owned(), self.snapshots.join(name), created_at, revision, 0, false);
+        Some(StoredBackup { problem: Some(BackupProblem::Incomplete), ..backup })
+    }
+}
+
+fn describe(timeline: &Timeline, name: &str) -> Option<StoredBackup> {
+    let backup = timeline.find_backup(name)?;
+    let _wanted = timeline.is_good(backup);
+    Some(StoredBackup { held: timeline.holds().remove(&backup), ..timeline.described(backup) })
 }

@@ -15,7 +15,15 @@ from dcos_etcd._calls.arguments import (
     read_identities,
     to_seconds,
 )
-from dcos_etcd._calls.tasks import FollowedTask, StartableTask, Task, hide_frames, make_blocking, model_task
+from dcos_etcd._calls.tasks import (
+    FollowedTask,
+    StartableTask,
+    Task,
+    hide_frames,
+    issue_warnings,
+    make_blocking,
+    model_task,
+)
 from dcos_etcd._commands import read
 from dcos_etcd._commands.backup import backup
 from dcos_etcd._commands.drill.api import drill
@@ -24,6 +32,7 @@ from dcos_etcd._commands.record import BACKGROUND_DOC, as_context, record_change
 from dcos_etcd._commands.restore import restore
 from dcos_etcd.models import BackupList, PruneReport, RepositoryCheck, RepositoryVerification, StoredBackup
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models.repository import NOTES_BY_PROBLEM
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -32,7 +41,7 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import Duration, IdentityFiles, ProgressArgument, StrPath
 
     P = ParamSpec("P")
-    from dcos_etcd._core_types import Listing
+    from dcos_etcd._core_types import Data, Listing
 
 
 R = TypeVar("R")
@@ -246,16 +255,35 @@ def pin_backup(  # noqa: D417 - the method of `Repository` has no path
         name: The name of the backup, as `list` shows it, or the path of its archive.
         reason: Why it is kept, in up to 200 characters. It is not encrypted, and replaces an earlier reason.
         dry_run: Only check that the backup exists.
+
+    Warns:
+        SnapshotWarning: The backup is known to be bad. It is pinned anyway.
     """
     check_text("name", os.fspath(name))
     check_text("reason", reason)
     # The core takes `None` for the removal of the pin.
-    return model_task(StoredBackup, _core.set_pin(core_path(path), os.fspath(name), reason or "", dry_run=dry_run))
+    return StartableTask(_core.set_pin(core_path(path), os.fspath(name), reason or "", dry_run=dry_run), _build_pinned)
+
+
+def _build_pinned(found: Data[StoredBackup]) -> StoredBackup:
+    backup = build_model(StoredBackup, found)
+    issue_warnings(warn_about_pinned(backup))
+    return backup
+
+
+def warn_about_pinned(backup: StoredBackup) -> list[str]:
+    """A bad backup can be pinned, because it may be the last copy. But nobody must rely on it."""
+    if backup.problem is None:
+        return []
+    return [f"{backup.name} is a bad backup ({NOTES_BY_PROBLEM[backup.problem]}): pin a good one too"]
 
 
 @make_blocking
 def unpin_backup(path: StrPath, name: StrPath, *, dry_run: bool = False) -> StartableTask[StoredBackup]:
-    """Remove the pin of a backup, so that the rules of `prune` decide again. The arguments are those of `pin`."""
+    """Remove the pin of a backup, so that the rules of `prune` decide again. The arguments are those of `pin`.
+
+    This also releases a backup that is `held`, unless it is the last one before an open reset.
+    """
     check_text("name", os.fspath(name))
     return model_task(StoredBackup, _core.set_pin(core_path(path), os.fspath(name), None, dry_run=dry_run))
 

@@ -48,6 +48,8 @@ def print_backup(flags: argparse.Namespace, plan: dict[str, Any], *, is_recordin
     """Print the result of `plan_backup`."""
     source = f"{plan['endpoint']} (revision {plan['revision']}, {format_size(plan['size'])})"
     form = f"{plan['kind']}, {'encrypted' if plan['encrypted'] else 'not encrypted'}"
+    if getattr(flags, "pin", None) and is_repository(flags.path):
+        form += ", pinned"
     if is_recording:
         action = f"record the changes and regular backups of {source} in the repository {flags.path}"
     elif flags.path == "-":

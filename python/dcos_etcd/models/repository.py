@@ -15,7 +15,7 @@ from dcos_etcd._base.output.formats import (
 from dcos_etcd._base.output.options import either, option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportBlock, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay, TabularReport
-from dcos_etcd.models.snapshot import DatabaseCheck
+from dcos_etcd.models.snapshot import HOLD_DESCRIPTIONS, DatabaseCheck
 
 _GAP_DESCRIPTIONS = {
     "recorder-started": "'record' was started again",
@@ -51,7 +51,7 @@ _TIME_SOURCES = {
     "day": "name, only the day",
     "modified": "modification time",
 }
-_NOTES_BY_PROBLEM = {
+NOTES_BY_PROBLEM = {
     "from-future": "from the future",
     "not-restorable": "can't be restored",
     "incomplete": "incomplete",
@@ -95,6 +95,12 @@ class StoredBackup:
         pin_reason: The reason for the pin. Only `Repository.list` and `Repository.pin` fill it in.
         check: What the backup has found in its database when it was taken. `None` for releases up to 0.4.0, and if the
             manifest was not read. `Repository.list` reads the newest 100, or all with `read_all`.
+        recipients: The fingerprints of the public keys for which the backup is encrypted: the first 16 digits of the
+            SHA-256 of each key. `None` in the same cases as `check`.
+        held: Why `Repository.prune` keeps the backup without a rule or a pin. `before-reset`: the cluster has lost its
+            data after it. `keys-deleted`: many keys were deleted after it. `before-restore`: the cluster was restored
+            after it. `recipient-dropped`: later backups lack one of its recipients. `not-compared`: later backups could
+            not be compared with it. Only `Repository.list`, `pin` and `unpin` fill it in.
     """
 
     name: str
@@ -111,6 +117,8 @@ class StoredBackup:
     pinned: bool = False
     pin_reason: str | None = None
     check: DatabaseCheck | None = None
+    recipients: tuple[str, ...] | None = None
+    held: str | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -315,6 +323,7 @@ class BackupList(TabularReport):
             return PrintableReport("Backups", (FieldList((), "no complete backup"),), self.warnings)
         now = datetime.now(timezone.utc)
         last_drills = {drill.backup: drill for drill in self.drills}
+        key_sets = {frozenset(backup.recipients) for backup in self.snapshots if backup.recipients}
         # The table has no columns for the time and the revision, because the name of a backup contains both.
         columns = ("NAME", "AGE", "SIZE", "NOTES")
 
@@ -326,7 +335,7 @@ class BackupList(TabularReport):
                 *time,
                 age,
                 format_size(backup.size),
-                _backup_notes(backup, last_drills.get(backup.name)),
+                _backup_notes(backup, last_drills.get(backup.name), names_keys=len(key_sets) > 1),
             )
 
         rows = (describe(backup) for backup in self.snapshots if not backup.tool)
@@ -451,7 +460,8 @@ class PruneDecision:
             because another program may still copy it. `changes` keeps the only backup to which the newest changes can
             be added. `second-cluster` keeps the newest backup of each cluster, if two share the repository.
             `newest-history` keeps the last backup after a restore, if a wrong clock makes it look old.
-            `before-reset` and `after-reset` keep the backups on both sides of a reset that was not accepted.
+            `before-reset` and `after-reset` keep the backups on both sides of an open reset. The other values of
+            `StoredBackup.held` keep a backup that later ones may not replace.
             `pinned` keeps a backup until `Repository.unpin` is called. `last-checked` keeps the newest backup that
             could be checked, if a newer one could not.
     """
@@ -515,22 +525,25 @@ def _describe_gap(gap: RecordingGap, texts: dict[str, str]) -> str:
     return _fill(texts[gap.reason]) + (f" ({revisions})" if revisions else "")
 
 
-def _backup_notes(backup: StoredBackup, last_drill: DrillResult | None) -> str:
+def _backup_notes(backup: StoredBackup, last_drill: DrillResult | None, *, names_keys: bool) -> str:
     """Return the notes about a backup, for example `encrypted, can be restored`."""
     notes = [backup.tool] if backup.tool and backup.tool != "unknown" else []
     # A later problem of the file outweighs a good verdict.
     if backup.check and (backup.problem is None or backup.check.verdict == "corrupt"):
         notes.append(str(backup.check))
     if backup.encrypted:
-        notes.append("encrypted")
+        keys = " and ".join(backup.recipients or ()) if names_keys else ""
+        notes.append(f"encrypted for {keys}" if keys else "encrypted")
     if backup.without_quorum:
         notes.append("taken without a quorum")
     if backup.problem:
-        notes.append(_NOTES_BY_PROBLEM[backup.problem])
+        notes.append(NOTES_BY_PROBLEM[backup.problem])
     elif last_drill is not None and last_drill.ok:
         notes.append("can be restored")
     if backup.pinned:
         notes.append(f"pinned: {backup.pin_reason}" if backup.pin_reason else "pinned")
+    if backup.held:
+        notes.append(f"kept because {HOLD_DESCRIPTIONS[backup.held]}")
     return ", ".join(notes)
 
 

@@ -15,6 +15,13 @@ from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportT
 from dcos_etcd._base.output.report import ReportDisplay, TabularReport
 from dcos_etcd.models.cluster import Member
 
+HOLD_DESCRIPTIONS = {
+    "before-reset": "the cluster has lost its data after it",
+    "keys-deleted": "many keys were deleted after it",
+    "before-restore": "the cluster was restored after it",
+    "recipient-dropped": "later backups lack one of its recipients",
+    "not-compared": "later backups could not be compared with it",
+}
 _FORMAT_DESCRIPTIONS = {
     "tar.gz": "tar archive, compressed with gzip",
     "tar.zst": "tar archive, compressed with zstd",
@@ -147,6 +154,9 @@ class BackupReport(TabularReport):
             the cluster. A repository stores this with the backup.
         archive_blake3: The BLAKE3 hash of the file in hexadecimal, as `b3sum` prints it. `backup` always sets it.
         encrypted: True if the file is encrypted.
+        pin: The reason for which the backup is pinned in its repository, or `None`.
+        held: The older backups that `Repository.prune` keeps from now on, because this one may not replace them. Each
+            has its name, and a value of `StoredBackup.held`.
     """
 
     path: Path
@@ -161,6 +171,12 @@ class BackupReport(TabularReport):
     without_quorum: bool = False
     archive_blake3: str | None = None
     encrypted: bool = False
+    pin: str | None = None
+    held: tuple[tuple[str, str], ...] = ()
+
+    def _describe_kept(self) -> list[tuple[str, str]]:
+        held = [("kept", f"{name}, because {HOLD_DESCRIPTIONS[reason]}") for name, reason in self.held]
+        return [("pinned", self.pin), *held] if self.pin else held
 
     def _printable(self) -> PrintableReport:
         manifest = self.manifest
@@ -178,6 +194,7 @@ class BackupReport(TabularReport):
             ("members", len(manifest.members)),
             ("revision", f"{manifest.revision} (when the backup started)"),
             *([("database", str(manifest.check))] if manifest.check else []),
+            *self._describe_kept(),
             ("duration", f"{self.duration_seconds:.1f} s"),
         ]
         return PrintableReport("Backup", (FieldList(pairs),), self.warnings)

@@ -28,9 +28,14 @@ impl Timeline {
         (self.losses, self.marks) = (Loss::find_all(&marks), marks);
     }
 
+    /// Returns the marks of the backup with this name, except those for which a listed backup has a field.
+    pub fn marks_of(&self, name: &str) -> impl Iterator<Item = &Mark> {
+        self.marks.iter().filter(move |mark| mark.backup_name() == name)
+    }
+
     /// Returns whether the reset before the backup with this name was accepted.
     pub fn is_accepted(&self, name: &str) -> bool {
-        self.marks.iter().any(|mark| mark.kind == MarkKind::Accepted && mark.backup_name() == name)
+        self.marks_of(name).any(|mark| mark.kind == MarkKind::Accepted)
     }
 
     /// Returns the resets that were not accepted, oldest first.

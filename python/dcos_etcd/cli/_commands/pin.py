@@ -3,11 +3,13 @@
 import argparse
 
 from dcos_etcd._base.output.formats import escape_line
-from dcos_etcd._commands.repository import Repository
-from dcos_etcd.cli._output import DONE, print_json, would
+from dcos_etcd._commands.repository import Repository, warn_about_pinned
+from dcos_etcd.cli._output import DONE, print_json, print_warnings, would
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._report import hide_warnings
 from dcos_etcd.models import StoredBackup
+from dcos_etcd.models.snapshot import HOLD_DESCRIPTIONS
 
 DRY_RUN = "only check that the backup exists"
 
@@ -26,8 +28,17 @@ def print_pin(backup: StoredBackup, flags: argparse.Namespace) -> None:
     if flags.write_out == "json":
         print_json({"backup": backup, "dry_run": flags.dry_run})
     elif not (flags.quiet or flags.dry_run):
-        state = f"pinned: {backup.pin_reason}" if backup.pinned else "not pinned, so the next 'prune' may delete it"
-        print(escape_line(f"{backup.name} is {state}"))
+        print(escape_line(f"{backup.name} is {_describe_state(backup)}"))
+
+
+def _describe_state(backup: StoredBackup) -> str:
+    if backup.pinned:
+        return f"pinned: {backup.pin_reason}"
+    if backup.held:
+        return f"not pinned, but 'prune' keeps it, because {HOLD_DESCRIPTIONS[backup.held]}"
+    if backup.problem == "incomplete":
+        return "not pinned, and its files are incomplete or gone"
+    return "not pinned, so the next 'prune' may delete it"
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -36,7 +47,10 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(flags: argparse.Namespace) -> int:
-    print_pin(Repository(flags.path).pin(flags.name, flags.reason, dry_run=flags.dry_run), flags)
+    with hide_warnings():
+        backup = Repository(flags.path).pin(flags.name, flags.reason, dry_run=flags.dry_run)
+    print_warnings(warn_about_pinned(backup))
+    print_pin(backup, flags)
     return DONE
 
 
