@@ -1,11 +1,12 @@
 //! A directory for backups: local, or in an object store.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
+use rustix::process::geteuid;
 use serde::de::DeserializeOwned;
 
 use super::location::{Location, Place};
@@ -44,6 +45,9 @@ impl FileSink for Vec<ListedFile> {
 ///
 /// All functions take names relative to the directory. If the process runs as the user root, it follows a symbolic link
 /// in a local directory only if that user owns the link.
+///
+/// What root creates here gets the owner of the directory above it. Otherwise one `sudo` would stop the backup job of a
+/// repository that belongs to another user.
 #[derive(Debug, Clone)]
 pub struct Dir(Location);
 
@@ -63,11 +67,18 @@ impl Dir {
         self.0.join(name)
     }
 
-    /// Creates the local directory and its missing parents, so that only this user can read them. Object stores have no
-    /// directories.
+    /// Creates the local directory and its missing parents, so that only their owner can read them. Object stores have
+    /// no directories.
     pub fn ensure(&self) -> Result<()> {
         match self.0.place() {
-            Place::Local(path) => create_all(path),
+            Place::Local(path) => {
+                let is_new = !path.exists();
+                create_all(path)?;
+                if is_new && let Ok(created) = PinnedDir::open(path) {
+                    hand_over(created.file(), path);
+                }
+                Ok(())
+            }
             #[cfg(feature = "client")]
             Place::Remote(..) => Ok(()),
         }
@@ -186,6 +197,7 @@ impl Dir {
                 self.ensure()?;
                 let path = path.join(unique_name);
                 let file = NewFile::create(&path)?;
+                hand_over(file.file(), &path);
                 file.file().write_all(content).map_err(Error::io("writing", &path))?;
                 file.commit()
             }
@@ -200,7 +212,9 @@ impl Dir {
         match self.0.place() {
             Place::Local(path) => {
                 self.ensure()?;
-                replace_file(&path.join(name), content, 0o600, None)
+                let path = path.join(name);
+                let replace = |owner| replace_file(&path, content, 0o600, owner);
+                foreign_owner(&path).and_then(|owner| replace(Some(owner)).ok()).map_or_else(|| replace(None), Ok)
             }
             #[cfg(feature = "client")]
             Place::Remote(dir) => dir.join(name).write(content),
@@ -236,6 +250,22 @@ impl Dir {
             #[cfg(feature = "client")]
             Place::Remote(dir) => dir.delete(name),
         }
+    }
+}
+
+/// Returns the owner of the directory above `path`, if this process runs as root, and that owner is another user.
+fn foreign_owner(path: &Path) -> Option<(u32, u32)> {
+    let parent = PinnedDir::open(path.parent().filter(|_| geteuid().is_root())?).ok()?.file().metadata().ok()?;
+    (parent.uid() != 0).then(|| (parent.uid(), parent.gid()))
+}
+
+/// Gives the new `file` at `path` the [`foreign_owner`]. In a container or on NFS, even root may lack that right, and a
+/// backup with the wrong owner is better than none.
+pub(super) fn hand_over(file: &File, path: &Path) {
+    if let Some((user, group)) = foreign_owner(path)
+        && let Err(error) = fchown(file, Some(user), Some(group))
+    {
+        log::warn!("{} does not get the owner of its directory: {error}", path.display());
     }
 }
 

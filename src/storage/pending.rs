@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::Location;
 use super::cloud::ObjectUpload;
+use super::dir::hand_over;
 use super::disk::{NewFile, WritebackWriter, check_writable};
 use crate::base::error::{Error, Result};
 
@@ -27,6 +28,15 @@ impl PendingFile {
             Some(object) => Self::InObjectStore(Box::new(ObjectUpload::start_upload(object)?)),
             None => Self::Local(NewFile::create(&location.to_path())?),
         })
+    }
+
+    /// Does the same as [`Self::create`], and chooses the owner as a [`Dir`](super::Dir) does.
+    pub fn create_in_repository(location: &Location) -> Result<Self> {
+        let pending = Self::create(location)?;
+        if let Self::Local(file) = &pending {
+            hand_over(file.file(), &location.to_path());
+        }
+        Ok(pending)
     }
 
     /// Returns the errors of [`Self::create`], and writes nothing. The right to write to a store is not checked.

@@ -233,7 +233,7 @@ async fn attempt(
             }
             warnings.extend_from_slice(&publisher.admission.warnings);
             let archive = publisher.prepare_archive(format, manifest.revision)?;
-            (archive.to_path(), PendingFile::create(&archive)?, Some(Arc::new(publisher)))
+            (archive.to_path(), PendingFile::create_in_repository(&archive)?, Some(Arc::new(publisher)))
         }
     };
     let lineage =
