@@ -134,13 +134,29 @@ fn search<'a, T>(
                 let looked = looked.unwrap_or_else(|| search.look_for_other_data());
                 let verb = if let Policy::Member { verb, .. } = request.policy { verb } else { "pass" };
                 warnings.extend(search.warnings(&looked, revision, verb).into_iter().chain(unlisted));
-                let planned = search.planned().filter(|_| matches!(request.policy, Policy::Cluster));
-                let reset_warning = planned.and_then(|(survey, plan)| survey.timeline().warn_about_reset(plan, verb));
+                let is_cluster = matches!(request.policy, Policy::Cluster);
+                let reset_warning = is_cluster.then(|| explain_reset(&mut search, request, progress)).flatten();
                 return Ok(Chosen { value, warnings, reset_warning, time, data_time });
             }
             Err(error) => search.reject(error)?,
         }
     }
+}
+
+/// Returns the reset that the chosen backup follows, even if the user has passed its path: that may only be the newest file.
+fn explain_reset(search: &mut Search<'_>, request: Request<'_>, progress: &dyn Progress) -> Option<String> {
+    let explain = |survey: &mut Survey<'_>, backup| {
+        // After a failed read, the names of the files still show a reset.
+        let asked = survey.ask(|timeline| timeline.explain_resets(backup, "pass"));
+        asked.unwrap_or_else(|_| survey.timeline().explain_resets(backup, "pass"))
+    };
+    if let Some((survey, plan)) = search.planned() {
+        return explain(survey, plan.backup);
+    }
+    let (repository, file_name) = Repository::containing(request.location)?;
+    let mut survey = Survey::of_own(&repository, request.identities, now_seconds(), progress).ok()?;
+    let backup = survey.timeline().find_archive(&file_name)?;
+    explain(&mut survey, backup)
 }
 
 /// Opens the wanted data for reading. Also returns the revision at which it must be read, or `None` for its newest one.

@@ -100,15 +100,17 @@ impl Timeline {
                 (", from another cluster or from before a restore", "To use them instead")
             } else if time < created_at {
                 (", before this backup", "Unless the cluster was restored in between")
+            } else if at.is_none() {
+                ("", &*format!("These newer writes are left out without {}. To add them", self.choice.at.text("now")))
             } else {
                 ("", "These newer writes are left out. To add them")
             };
             let named = self.are_apart(recording, backup).then(|| self.address_history(way, last)).flatten();
+            let advice = named.unwrap_or_else(|| self.address(way, last)).advice_with(verb);
             format!(
                 "this backup ends at revision {revision}, but changes were recorded up to revision {last} ({}){order}. \
-                 {condition}, {}",
+                 {condition}, {advice}",
                 format_rfc3339(time),
-                named.unwrap_or_else(|| self.address(way, last)).advice_with(verb)
             )
         }));
         let reached = newer.map_or(revision, |(recording, _)| recording.last.last_revision);

@@ -43,7 +43,7 @@ class Export:
         last_write_index: The raft index of the last write in the WAL of an exported member.
         wal_writes: The number of writes that were taken from this WAL.
         cluster_id: The id of the old cluster, if the source has it.
-        reset_warning: The one of the `warnings` which says that the cluster had lost its data before.
+        reset_warning: The warning that the cluster had lost its data before this backup.
         login_error: Why the data does not let the given user in as root.
         salvage: How the data of a corrupt member was saved.
         salvage_warning: The one of the `warnings` which reports the salvage. Use `find_salvage_warning`.
