@@ -93,7 +93,9 @@ mod _core {
     #[pymodule_export]
     use super::replace::{add_learner, promote_member, remove_member, stage_join};
     #[pymodule_export]
-    use super::repository::{check_repository, check_reset, list_repository, parse_history, prune_backups, set_pin};
+    use super::repository::{
+        check_repository, check_reset, confirm_backup, list_repository, parse_history, prune_backups, set_pin,
+    };
     #[pymodule_export]
     use super::restore::{export_file, restore_snapshot};
     #[pymodule_export]

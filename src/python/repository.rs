@@ -73,6 +73,12 @@ pub(super) fn set_pin(path: PathBuf, name: String, reason: Option<&str>, dry_run
     Ok(PyStartableTask::blocking(move |_| open(&path)?.set_pin(&name, pin.as_ref(), dry_run)))
 }
 
+/// Creates a task that reads a new backup back.
+#[pyfunction]
+pub(super) fn confirm_backup(path: PathBuf, name: String) -> PyStartableTask {
+    PyStartableTask::blocking(move |progress| open(&path)?.confirm(&name, progress))
+}
+
 /// Rules of `prune`, from a Python dictionary.
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
@@ -88,15 +94,16 @@ pub(super) struct PyKeepRules {
 
 /// Creates a task that deletes the backups that no rule keeps.
 #[pyfunction]
-#[pyo3(signature = (path, rules, *, identities, dry_run))]
+#[pyo3(signature = (path, rules, *, identities, dry_run, confirmed = None))]
 pub(super) fn prune_backups(
     path: PathBuf,
     rules: PyKeepRules,
     identities: PyIdentities,
     dry_run: bool,
+    confirmed: Option<String>,
 ) -> PyStartableTask {
     let PyKeepRules { last, hourly, daily, weekly, monthly, yearly, within_seconds } = rules;
     let rules = KeepRules { last, hourly, daily, weekly, monthly, yearly, within_seconds };
-    let options = PruneOptions { rules, identities: identities.0, dry_run };
+    let options = PruneOptions { rules, identities: identities.0, dry_run, confirmed };
     PyStartableTask::blocking(move |progress| prune(&open(&path)?, &options, now_seconds(), progress))
 }

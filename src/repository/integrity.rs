@@ -3,11 +3,13 @@
 use serde::Serialize;
 
 use super::timeline::{BackupProblem, Fact};
-use super::{DrillResult, Survey, log_rejection};
+use super::{DrillResult, Repository, Survey, log_rejection};
+use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::snapshot::file::{SnapshotFile, Verdict};
 use crate::snapshot::verify::check_archive;
+use crate::storage::encryption::Identities;
 
 /// How far a backup could be checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -21,12 +23,41 @@ pub enum Checked {
     Nothing,
 }
 
+impl Repository {
+    /// Reads a new backup back, and compares it with what was written. A corrupt one is marked as bad.
+    ///
+    /// # Errors
+    /// Corruption, failed reads, and [`Error::InvalidArgument`] if the repository does not list it as a good backup.
+    pub fn confirm(&self, name: &str, progress: &dyn Progress) -> Result<()> {
+        let identities = Identities::default();
+        let mut survey = Survey::of_catalog(self, &identities, now_seconds(), progress)?;
+        let missing =
+            || Error::invalid_argument(format!("{} does not list {name} as a complete backup", self.location));
+        let backup = survey.timeline().find_backup(name).ok_or_else(missing)?;
+        match survey.check_locked(backup, progress) {
+            Ok(Checked::Nothing) => Err(survey.timeline().read_error(backup).map_or_else(missing, Error::duplicate)),
+            Ok(_) => Ok(()),
+            Err(error) => {
+                if error.is_damage()
+                    && let Err(reason) = survey.mark_corrupt(backup, &error.to_string())
+                {
+                    log::warn!("{name} was not marked as bad: {reason}");
+                }
+                Err(error)
+            }
+        }
+    }
+}
+
 impl Survey<'_> {
     /// Checks that a backup has the data that was written. The pages of its database are not checked.
     ///
     /// # Errors
     /// Corruption, failed reads, and [`Error::NoKey`] if private keys were given and none of them fits.
     pub fn check_backup(&mut self, backup: usize) -> Result<Checked> {
+        if self.timeline().is_verified(backup) {
+            return Ok(Checked::Hash);
+        }
         let expected = self.ask(|timeline| timeline.expected(backup))?;
         let stored = self.timeline().stored(backup);
         let was_valid = stored.check.is_some_and(|check| check.verdict == Verdict::Valid);

@@ -16,7 +16,7 @@ use crate::base::option::IDENTITY;
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::repository::changes::ChangeFileName;
-use crate::repository::timeline::{BackupProblem, Timeline};
+use crate::repository::timeline::{BackupProblem, Fact, Timeline};
 use crate::repository::{Checked, DrillResult, Repository, StoredBackup, Survey};
 use crate::storage::encryption::Identities;
 
@@ -36,6 +36,8 @@ pub struct PruneOptions {
     pub identities: Identities,
     /// True if nothing is deleted.
     pub dry_run: bool,
+    /// The name of a backup that has just passed [`Repository::confirm`], so that it is not downloaded again.
+    pub confirmed: Option<String>,
 }
 
 /// A backup, and the rules that keep it.
@@ -77,6 +79,8 @@ pub fn prune(
     let mut survey = Survey::of_own(repository, &options.identities, now, progress)?;
     survey.use_hashes();
     survey.add_changes()?;
+    let confirmed = options.confirmed.as_ref().and_then(|name| survey.timeline().find_backup(name));
+    survey.learn(confirmed.map(Fact::Verified));
     let Findings { mut warnings, hopeless, fallbacks } =
         timed!("checking the newest backup", check_newest(&mut survey, &options.rules))?;
     warnings.extend(survey.ask(Timeline::reset_alarm)?);

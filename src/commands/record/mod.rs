@@ -41,7 +41,7 @@ use crate::base::clock::now_millis;
 use crate::base::error::{Error, Result};
 use crate::base::option::{BACKUP_EVERY, MAX_DELAY};
 use crate::base::progress::Progress;
-use crate::commands::backup::BackupOptions;
+use crate::commands::backup::{BackupOptions, BackupReport};
 use crate::storage::Location;
 
 /// Function that receives messages about the work of the recorder. The log gets the same messages.
@@ -49,6 +49,9 @@ pub type NoticeFunction = Arc<dyn Fn(Level, String) + Send + Sync>;
 
 /// Function that is called once. All changes of the cluster after this call are recorded and can be restored.
 pub type StartFunction = Box<dyn Fn() + Send + Sync>;
+
+/// Function that receives the result of each backup. It must not block.
+pub type BackupFunction = Box<dyn Fn(std::result::Result<&BackupReport, &Error>) + Send + Sync>;
 
 /// Time after which the recorder repeats a message about a failure that lasts.
 const NOTICE_INTERVAL: Duration = Duration::from_mins(10);
@@ -93,6 +96,7 @@ pub async fn record_changes(
     progress: Arc<dyn Progress>,
     notify: NoticeFunction,
     on_start: StartFunction,
+    on_backup: BackupFunction,
 ) -> Result<RecordingReport> {
     if options.max_delay.is_zero() || options.backup_interval.is_zero() {
         return Err(Error::invalid_argument(format!("{MAX_DELAY} and {BACKUP_EVERY} must be greater than 0")));
@@ -102,7 +106,7 @@ pub async fn record_changes(
         notify(level, message);
     });
     let progress = Arc::new(DelayedCancellation::new(progress, on_start));
-    Box::pin(Recorder::start(location, options, progress, notify)?.run()).await
+    Box::pin(Recorder::start(location, options, progress, notify, on_backup)?.run()).await
 }
 
 fn now() -> Moment {

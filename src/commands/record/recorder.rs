@@ -19,7 +19,7 @@ use super::lookup;
 use super::member_hash::HashSchedule;
 use super::position::{Gap, Position};
 use super::writer::Writer;
-use super::{NoticeFunction, RecordingOptions, now};
+use super::{BackupFunction, NoticeFunction, RecordingOptions, now};
 use crate::base::error::{Error, Result};
 use crate::base::facts::{AuthStatus, Member};
 use crate::base::hex::hex_id;
@@ -89,12 +89,13 @@ impl Recorder {
         options: &RecordingOptions,
         progress: Arc<DelayedCancellation>,
         notify: NoticeFunction,
+        on_backup: BackupFunction,
     ) -> Result<Self> {
         let recipients = Recipients::parse(&options.backup.recipients)?;
         let connector = EndpointConnector::new(&options.backup.access)?.require_leader();
         let is_encrypted = !recipients.is_empty();
         let repository = Repository::open(location);
-        let mut backups = Backups::new(&repository, options, progress.clone());
+        let mut backups = Backups::new(&repository, options, progress.clone(), on_backup);
         let (position, last_file, gap) = match lookup::resume(&repository, is_encrypted) {
             Ok(lookup::Resumed { position, last_file, bases }) => {
                 let has_backup = backups.note_bases(&bases, &notify);

@@ -212,7 +212,12 @@ impl Product {
     /// Returns the names of the kept backups.
     pub(crate) fn prune(&self, rules: KeepRules, has_key: bool, dry_run: bool) -> Result<Vec<String>, String> {
         let identities = if has_key { self.identities.clone() } else { Identities::default() };
-        let report = text(prune(&self.open(), &PruneOptions { rules, identities, dry_run }, TODAY, &NoProgress))?;
+        let report = text(prune(
+            &self.open(),
+            &PruneOptions { rules, identities, dry_run, confirmed: None },
+            TODAY,
+            &NoProgress,
+        ))?;
         Ok(report.decisions.into_iter().filter(|it| !it.keep.is_empty()).map(|it| it.backup.name).collect())
     }
 }
