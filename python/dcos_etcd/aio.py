@@ -34,6 +34,8 @@ from dcos_etcd._calls.signatures import blame_argument
 from dcos_etcd._calls.tasks import task_factory
 from dcos_etcd._commands import ping as pinging
 from dcos_etcd._commands import repository
+from dcos_etcd._commands.check import check_backups
+from dcos_etcd._commands.prune import prune_backups
 from dcos_etcd._commands.record import record_changes_and_back_up_regularly
 from dcos_etcd.exceptions import EtcdError
 
@@ -175,9 +177,9 @@ class Repository(repository.RepositoryPath):
     backup: Final = repository.as_method(backup, repository.BACKUP_DOCUMENTATION)
     record: Final = repository.as_method(_make_async(record_changes_and_back_up_regularly))
     list: Final = repository.as_method(_make_async(repository.list_backups))
-    check: Final = repository.as_method(_make_async(repository.check_backups))
+    check: Final = repository.as_method(_make_async(check_backups))
     verify: Final = repository.as_method(_make_async(repository.verify_backups))
-    prune: Final = repository.as_method(_make_async(repository.prune_backups))
+    prune: Final = repository.as_method(_make_async(prune_backups))
     pin: Final = repository.as_method(_make_async(repository.pin_backup))
     unpin: Final = repository.as_method(_make_async(repository.unpin_backup))
     log: Final = repository.as_method(log, repository.LOG_DOCUMENTATION)

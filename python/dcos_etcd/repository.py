@@ -7,7 +7,9 @@
 6
 """
 
+from dcos_etcd._commands.check import check_backups
 from dcos_etcd._commands.ping import ping
+from dcos_etcd._commands.prune import prune_backups
 from dcos_etcd._commands.record import (
     BACKGROUND_DOC,
     CHANGES_SAVED_NOTE,
@@ -21,9 +23,7 @@ from dcos_etcd._commands.repository import (
     Repository,
     RepositoryPath,
     as_method,
-    check_backups,
     list_backups,
-    prune_backups,
 )
 
 __all__ = ["Repository", "ping"]

@@ -121,6 +121,7 @@ def _log(level: int, topic: str, message: str) -> None:
 
 debug = functools.partial(_log, _DEBUG)
 info = functools.partial(_log, _INFO)
+warning = functools.partial(_log, _WARNING)
 
 
 @contextmanager

@@ -10,7 +10,7 @@ for the task calls their handlers.
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Iterable, Mapping
-from contextlib import closing, contextmanager, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
@@ -59,6 +59,7 @@ class StartableTask(Task[R]):
             complete, for example by a signal.
         ends_by_cancellation: True if a cancellation is the normal end of the task, which then saves its work. If this
             fails, the error of the task replaces the exception that has cancelled it.
+        companion: Returns a context that is open for as long as the task runs.
     """
 
     core_task: "_core.StartableTask[object]"
@@ -67,6 +68,7 @@ class StartableTask(Task[R]):
     handlers: Mapping[str, Callable[..., object] | None] = field(default_factory=dict[str, Any])
     completion_note: str | None = None
     ends_by_cancellation: bool = False
+    companion: Callable[[], AbstractContextManager[None]] = nullcontext
 
     if TYPE_CHECKING:
         # The fields can't express that `build_result` must accept the result of `core_task`.
@@ -121,7 +123,7 @@ class StartableTask(Task[R]):
     @contextmanager
     def open_handler(self) -> Generator[EventHandler]:
         """Yield the function that handles all events of `core_task`. At the end, the progress bar is removed."""
-        with log.forwarding() as forward_log, open_progress(self.progress) as callback:
+        with log.forwarding() as forward_log, open_progress(self.progress) as callback, self.companion():
             handlers: dict[str, Callable[..., object] | None] = {"progress": callback, **self.handlers}
 
             def dispatch(event_name: str, arguments: tuple[Any, ...]) -> None:

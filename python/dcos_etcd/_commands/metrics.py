@@ -1,4 +1,4 @@
-"""Writes the result of a check as metrics for the textfile collector of Prometheus."""
+"""Writes the result of a check as metrics for Prometheus."""
 
 import time
 from datetime import datetime
@@ -13,15 +13,18 @@ def write_metrics(textfile: str, repository_path: str, outcome: RepositoryCheck 
 
     If the file can't be written after such an error, the reason is returned, so that it does not hide the first error.
     """
-    metrics = _format_metrics(repository_path, None if isinstance(outcome, Exception) else outcome, time.time())
     try:
-        # All users can read the file, because the Prometheus exporter usually runs as another user.
-        _core.replace_file(textfile, metrics.encode(), mode=0o644, owner=None)
+        write_textfile(textfile, format_metrics(repository_path, None if isinstance(outcome, Exception) else outcome))
     except OSError as error:
         if not isinstance(outcome, Exception):
             raise
         return f"{option('textfile', textfile)} was not written: {error.strerror}"
     return None
+
+
+def write_textfile(textfile: str, metrics: str) -> None:
+    # All users can read the file, because the Prometheus exporter usually runs as another user.
+    _core.replace_file(textfile, metrics.encode(), mode=0o644, owner=None)
 
 
 def _quote_label(text: str) -> str:
@@ -31,11 +34,12 @@ def _quote_label(text: str) -> str:
     return f'"{escaped}"'
 
 
-def _format_metrics(repository_path: str, check: RepositoryCheck | None, now: float) -> str:
-    """Format a check as Prometheus text metrics. If the check itself failed (`None`), report one alarm."""
+def format_metrics(repository_path: str, check: RepositoryCheck | None, failed_steps: int = 0) -> str:
+    """Format a check as Prometheus text metrics. A failed check (`None`) is an alarm, and so is each step of a job."""
+    alarms = max(failed_steps, 1) if check is None else failed_steps + len(check.alarms)
     metrics: list[tuple[str, str, int | datetime | None]] = [
-        ("check_timestamp_seconds", "Time of the last check.", int(now)),
-        ("alarms", "Number of problems that the last check found.", 1 if check is None else len(check.alarms)),
+        ("check_timestamp_seconds", "Time of the last check.", int(time.time())),
+        ("alarms", "Number of problems that the last check found.", alarms),
     ]
     if check is not None:
         backup_time = check.newest.created_at if check.newest else None

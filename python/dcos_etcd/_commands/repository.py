@@ -1,24 +1,20 @@
-"""Lists, checks and prunes a repository, and offers the other commands as its methods."""
+"""Lists, verifies and pins the backups of a repository, and offers the other commands as its methods."""
 
 from __future__ import annotations
 
 import os
-from functools import partial, wraps
+from functools import wraps
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from dcos_etcd import _core
-from dcos_etcd._base.paths import clean_local_path, clean_repository_path
+from dcos_etcd._base.paths import clean_repository_path
 from dcos_etcd._calls.arguments import (
-    check_integer,
     check_text,
     core_path,
     read_identities,
-    to_seconds,
 )
 from dcos_etcd._calls.tasks import (
-    FollowedTask,
     StartableTask,
-    Task,
     hide_frames,
     issue_warnings,
     make_blocking,
@@ -26,11 +22,13 @@ from dcos_etcd._calls.tasks import (
 )
 from dcos_etcd._commands import read
 from dcos_etcd._commands.backup import backup
+from dcos_etcd._commands.check import check_backups
 from dcos_etcd._commands.drill.api import drill
 from dcos_etcd._commands.log.api import log
+from dcos_etcd._commands.prune import prune_backups
 from dcos_etcd._commands.record import BACKGROUND_DOC, as_context, record_changes_and_back_up_regularly
 from dcos_etcd._commands.restore import restore
-from dcos_etcd.models import BackupList, PruneReport, RepositoryCheck, RepositoryVerification, StoredBackup
+from dcos_etcd.models import BackupList, RepositoryVerification, StoredBackup
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models.repository import NOTES_BY_PROBLEM
 
@@ -38,7 +36,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Concatenate, ParamSpec
 
-    from dcos_etcd._calls.arguments import Duration, IdentityFiles, ProgressArgument, StrPath
+    from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
 
     P = ParamSpec("P")
     from dcos_etcd._core_types import Data, Listing
@@ -109,51 +107,6 @@ def _build_list(found: Listing) -> BackupList:
 
 
 @make_blocking
-def check_backups(  # noqa: D417 - the method of `Repository` has no path
-    path: StrPath,
-    *,
-    max_age: Duration | None = None,
-    max_drill_age: Duration | None = None,
-    identity: IdentityFiles = None,
-    read_all: bool = False,
-    accept_reset: str | None = None,
-    textfile: StrPath | None = None,
-) -> Task[RepositoryCheck]:
-    """Check the age of the backups, the results of test restores, and whether changes are recorded and whole.
-
-    The data in our own backups is not read. `RepositoryCheck.not_checked` names what the result does not cover.
-
-    Args:
-        max_age: The maximum age of the newest saved data, such as `"2h"`. This data is the newest good
-            backup, with the changes that were recorded after it without a gap. `None` means no limit.
-        max_drill_age: The maximum age of the last successful test restore. `None` means no limit.
-        identity: As in `list`.
-        read_all: As in `list`.
-        accept_reset: The name that the alert `cluster-reset` gives. This reset is stored as intended, so that its
-            alert ends, and `prune` can delete the backups before it.
-        textfile: A file that is replaced with metrics for Prometheus, even if the repository can't be read.
-    """
-    data_age, drill_age = (
-        None if age is None else int(to_seconds(name, age))
-        for name, age in (("max_age", max_age), ("max_drill_age", max_drill_age))
-    )
-    core_task = _core.check_repository(
-        core_path(path),
-        identities=read_identities(identity),
-        read_all=read_all,
-        max_age=data_age,
-        max_drill_age=drill_age,
-        accepted_reset=accept_reset,
-    )
-    task = model_task(RepositoryCheck, core_task)
-    if textfile is None:
-        return task
-    from dcos_etcd._commands.metrics import write_metrics  # noqa: PLC0415 - the other commands start faster
-
-    return FollowedTask(task, partial(write_metrics, clean_local_path("textfile", textfile), core_path(path)))
-
-
-@make_blocking
 def verify_backups(  # noqa: D417 - the method of `Repository` has no path
     path: StrPath,
     *,
@@ -183,66 +136,6 @@ def verify_backups(  # noqa: D417 - the method of `Repository` has no path
         mark_bad=mark_bad,
     )
     return model_task(RepositoryVerification, core_task, progress)
-
-
-@make_blocking
-def prune_backups(  # noqa: D417 - the method of `Repository` has no path
-    path: StrPath,
-    *,
-    keep_last: int = 0,
-    keep_hourly: int = 0,
-    keep_daily: int = 0,
-    keep_weekly: int = 0,
-    keep_monthly: int = 0,
-    keep_yearly: int = 0,
-    keep_within: Duration = 0,
-    dry_run: bool = False,
-    identity: IdentityFiles = None,
-) -> StartableTask[PruneReport]:
-    """Delete the backups that no rule keeps, and old manifests without an archive.
-
-    The newest good backup is always kept. No rule keeps a backup whose last test restore has failed, whose time is in
-    the future, or whose archive is incomplete. Such a backup is deleted if there is a newer good one. There is one
-    exception: another program may still copy an incomplete archive, so it is not deleted if a rule would keep the
-    complete archive. If the repository can't be listed completely, nothing is deleted.
-
-    If the cluster has lost its data, the last backup before that is kept until `check` has accepted the reset.
-
-    Pinned backups and the files of other tools are never deleted. No rule counts those files.
-
-    Before older backups are deleted, the newest good one is read. If it is corrupt, it is marked so that `check`
-    reports it, and the one before it is kept.
-
-    Args:
-        keep_last: Keep so many of the newest backups.
-        keep_hourly: Keep the newest backup of each hour, for so many hours. Hours without a backup are not counted.
-        keep_daily: Keep the newest backup of each day, for so many days. Days without a backup are not counted. All
-            times are in UTC.
-        keep_weekly: Keep the newest backup of each week, for so many weeks. Weeks begin on Monday. Weeks without a
-            backup are not counted.
-        keep_monthly: Keep the newest backup of each month, for so many months. Months without a backup are not counted.
-        keep_yearly: Keep the newest backup of each year, for so many years. Years without a backup are not counted.
-        keep_within: Keep all backups that are at most so much older than the newest one, such as `"2d"`.
-        dry_run: Delete nothing. The report shows which backups would be deleted.
-        identity: The file with the private key. Without it, an encrypted backup is checked by its stored hash, and
-            small encrypted change files stay until their backup is deleted.
-
-    Raises:
-        InvalidArgumentError: No rule is set.
-    """
-    counts = {
-        "last": keep_last,
-        "hourly": keep_hourly,
-        "daily": keep_daily,
-        "weekly": keep_weekly,
-        "monthly": keep_monthly,
-        "yearly": keep_yearly,
-    }
-    rules = {name: check_integer(f"keep_{name}", count, bits=32) for name, count in counts.items()}
-    rules["within_seconds"] = int(to_seconds("keep_within", keep_within or 0, allow_zero=True))
-    identities = read_identities(identity)
-    core_task = _core.prune_backups(core_path(path), rules, identities=identities, dry_run=dry_run)
-    return model_task(PruneReport, core_task)
 
 
 @make_blocking

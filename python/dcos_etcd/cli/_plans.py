@@ -15,10 +15,11 @@ from dcos_etcd._calls.arguments import (
     read_identities,
     to_rate,
 )
+from dcos_etcd._calls.steps import run_blocking
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._commands.drill.choice import choose, find_backup
 from dcos_etcd._commands.drill.damage import shows_damage
-from dcos_etcd._commands.drill.runner import Drill, run_blocking
+from dcos_etcd._commands.drill.runner import Drill
 from dcos_etcd.cli._output import print_json, print_stderr, print_warnings, would
 from dcos_etcd.exceptions import EtcdError, SnapshotError
 

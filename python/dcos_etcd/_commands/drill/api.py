@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING
 from dcos_etcd import _core
 from dcos_etcd._base.notes import add_note
 from dcos_etcd._calls.arguments import check_integer, core_path, read_identities
+from dcos_etcd._calls.steps import run_blocking
 from dcos_etcd._calls.tasks import Task, make_blocking, model_task
 from dcos_etcd._commands.drill.choice import NOT_STORED, choose
-from dcos_etcd._commands.drill.runner import AwaitingDrill, Drill, run_blocking
+from dcos_etcd._commands.drill.runner import AwaitingDrill, Drill
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import DrillResult
 

@@ -9,8 +9,7 @@ from dcos_etcd import _core
 from dcos_etcd._calls.tasks import StartableTask, run_task
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
-    from typing import Any
+    from collections.abc import Callable
 
     from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
     from dcos_etcd._calls.moments import Revision, Time
@@ -61,13 +60,3 @@ class AwaitingDrill(Drill):
         import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs
 
         return await asyncio.to_thread(function)
-
-
-def run_blocking(coroutine: Coroutine[Any, Any, R]) -> R:
-    """Run a coroutine whose `Drill` blocks. It is never suspended, so it needs no event loop."""
-    try:
-        coroutine.send(None)
-    except StopIteration as end:
-        result: R = end.value
-        return result
-    raise AssertionError("the coroutine was suspended")

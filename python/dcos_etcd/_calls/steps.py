@@ -1,0 +1,66 @@
+"""Runs several tasks in a row, with one piece of code for blocking functions and for coroutines."""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+
+from dcos_etcd._calls.tasks import Task
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine
+
+R = TypeVar("R")
+
+
+class Runner(Protocol):
+    """Runs one task. Only the runner of a coroutine really suspends."""
+
+    async def __call__(self, task: Task[R], /) -> R: ...
+
+
+class Steps(Task[R]):
+    """Work that awaits nothing but its runner."""
+
+    def __init__(self, work: Callable[[Runner], Coroutine[Any, Any, R]]) -> None:
+        self._work = work
+
+    def run(self) -> R:
+        __tracebackhide__ = True
+        return run_blocking(self._work(_block))
+
+    async def run_async(self) -> R:
+        return await self._work(_await)
+
+
+class Pause(Task[None]):
+    """A wait that a signal or a cancellation ends."""
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds = seconds
+
+    def run(self) -> None:
+        time.sleep(self._seconds)
+
+    async def run_async(self) -> None:
+        import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs
+
+        await asyncio.sleep(self._seconds)
+
+
+async def _block(task: Task[R]) -> R:
+    return task.run()
+
+
+async def _await(task: Task[R]) -> R:
+    return await task.run_async()
+
+
+def run_blocking(coroutine: Coroutine[Any, Any, R]) -> R:
+    """Run a coroutine whose steps block. It is never suspended, so it needs no event loop."""
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        result: R = end.value
+        return result
+    raise AssertionError("the coroutine was suspended")

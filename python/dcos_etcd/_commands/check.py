@@ -1,0 +1,69 @@
+"""Checks that a repository has recent good backups."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from dcos_etcd import _core
+from dcos_etcd._base.paths import clean_local_path
+from dcos_etcd._calls.arguments import (
+    core_path,
+    read_identities,
+    to_seconds,
+)
+from dcos_etcd._calls.tasks import (
+    FollowedTask,
+    Task,
+    make_blocking,
+    model_task,
+)
+from dcos_etcd.models import RepositoryCheck
+
+if TYPE_CHECKING:
+    from dcos_etcd._calls.arguments import Duration, IdentityFiles, StrPath
+
+
+@make_blocking
+def check_backups(  # noqa: D417 - the method of `Repository` has no path
+    path: StrPath,
+    *,
+    max_age: Duration | None = None,
+    max_drill_age: Duration | None = None,
+    identity: IdentityFiles = None,
+    read_all: bool = False,
+    accept_reset: str | None = None,
+    textfile: StrPath | None = None,
+) -> Task[RepositoryCheck]:
+    """Check the age of the backups, the results of test restores, and whether changes are recorded and whole.
+
+    The data in our own backups is not read. `RepositoryCheck.not_checked` names what the result does not cover.
+
+    Args:
+        max_age: The maximum age of the newest saved data, such as `"2h"`. This data is the newest good
+            backup, with the changes that were recorded after it without a gap. `None` means no limit.
+        max_drill_age: The maximum age of the last successful test restore. `None` means no limit.
+        identity: As in `list`. If it does not open the newest backup, that is an alert.
+        read_all: As in `list`.
+        accept_reset: The name that the alert `cluster-reset` gives. This reset is stored as intended, so that its
+            alert ends, and `prune` can delete the backups before it.
+        textfile: A file that is replaced with metrics for Prometheus, even if the repository can't be read.
+    """
+    data_age, drill_age = (
+        None if age is None else int(to_seconds(name, age))
+        for name, age in (("max_age", max_age), ("max_drill_age", max_drill_age))
+    )
+    core_task = _core.check_repository(
+        core_path(path),
+        identities=read_identities(identity),
+        read_all=read_all,
+        max_age=data_age,
+        max_drill_age=drill_age,
+        accepted_reset=accept_reset,
+    )
+    task = model_task(RepositoryCheck, core_task)
+    if textfile is None:
+        return task
+    from dcos_etcd._commands.metrics import write_metrics  # noqa: PLC0415 - the other commands start faster
+
+    return FollowedTask(task, partial(write_metrics, clean_local_path("textfile", textfile), core_path(path)))

@@ -1,0 +1,91 @@
+"""Deletes the backups that a retention policy does not keep."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from dcos_etcd import _core
+from dcos_etcd._calls.arguments import (
+    core_path,
+    read_identities,
+)
+from dcos_etcd._calls.tasks import (
+    StartableTask,
+    make_blocking,
+)
+from dcos_etcd._commands.retention import Retention
+from dcos_etcd.models import PruneReport
+from dcos_etcd.models._convert import build_model
+
+if TYPE_CHECKING:
+    from dcos_etcd._calls.arguments import Duration, IdentityFiles, StrPath
+    from dcos_etcd._core_types import Data
+
+
+@make_blocking
+def prune_backups(  # noqa: D417 - the method of `Repository` has no path
+    path: StrPath,
+    *,
+    keep_last: int = 0,
+    keep_hourly: int = 0,
+    keep_daily: int = 0,
+    keep_weekly: int = 0,
+    keep_monthly: int = 0,
+    keep_yearly: int = 0,
+    keep_within: Duration = 0,
+    dry_run: bool = False,
+    identity: IdentityFiles = None,
+) -> StartableTask[PruneReport]:
+    """Delete the backups that no rule keeps, and old manifests without an archive.
+
+    The newest good backup is always kept. No rule keeps a backup whose last test restore has failed, whose time is in
+    the future, or whose archive is incomplete. Such a backup is deleted if there is a newer good one. There is one
+    exception: another program may still copy an incomplete archive, so it is not deleted if a rule would keep the
+    complete archive. If the repository can't be listed completely, nothing is deleted.
+
+    A backup that later ones may not replace is kept, such as the last one before a reset. See `StoredBackup.held`.
+
+    Pinned backups and the files of other tools are never deleted. No rule counts those files.
+
+    Before older backups are deleted, the newest good one is read. If it is corrupt, it is marked so that `check`
+    reports it, and the one before it is kept.
+
+    Args:
+        keep_last: Keep so many of the newest backups.
+        keep_hourly: Keep the newest backup of each hour, for so many hours. Hours without a backup are not counted.
+        keep_daily: Keep the newest backup of each day, for so many days. Days without a backup are not counted. All
+            times are in UTC.
+        keep_weekly: Keep the newest backup of each week, for so many weeks. Weeks begin on Monday. Weeks without a
+            backup are not counted.
+        keep_monthly: Keep the newest backup of each month, for so many months. Months without a backup are not counted.
+        keep_yearly: Keep the newest backup of each year, for so many years. Years without a backup are not counted.
+        keep_within: Keep all backups that are at most so much older than the newest one, such as `"2d"`, and the last
+            one before them.
+        dry_run: Delete nothing. The report shows which backups would be deleted.
+        identity: The file with the private key. Without it, an encrypted backup is checked by its stored hash.
+
+    Raises:
+        InvalidArgumentError: No rule is set.
+    """
+    retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
+    return prune_task(path, retention, identity=identity, dry_run=dry_run)
+
+
+def prune_task(
+    path: StrPath,
+    retention: Retention,
+    *,
+    identity: IdentityFiles = None,
+    dry_run: bool = False,
+    confirmed: str | None = None,
+) -> StartableTask[PruneReport]:
+    """`confirmed` names a backup that was just read back, and need not be read again."""
+
+    def build_report(found: Data[PruneReport]) -> PruneReport:
+        report = build_model(PruneReport, found)
+        return replace(report, warnings=(*retention.warn(), *report.warnings))
+
+    rules, identities = retention.to_rules(), read_identities(identity)
+    core_task = _core.prune_backups(core_path(path), rules, identities=identities, dry_run=dry_run, confirmed=confirmed)
+    return StartableTask(core_task, build_report)
