@@ -35,6 +35,7 @@ Every exception is an `EtcdError` and also a subclass of a matching built-in exc
     ├── KubectlError                    (RuntimeError)
     ├── RestoredDataError               (RuntimeError)
     ├── RecoveryError                   (RuntimeError)
+    ├── JobError                        (RuntimeError)
     ├── DefragError                     (RuntimeError)
     ├── DiscoveryError                  (RuntimeError)
     └── DcosError                       (RuntimeError)
@@ -76,6 +77,7 @@ __all__ = [
     "IncompleteManifestsError",
     "InitialClusterError",
     "InvalidArgumentError",
+    "JobError",
     "KeyNotFoundError",
     "KubectlError",
     "MissingDependencyError",
@@ -556,6 +558,16 @@ class RecoveryError(EtcdError, RuntimeError):
     """
 
     outcome: Literal["unchanged", "undone", "unfinished", "recovered"] = "unchanged"
+
+
+class JobError(EtcdError, RuntimeError):
+    """The backup of a job is saved, but it may be stale, a later step has failed, or the repository has an alert.
+
+    Attributes:
+        report: The `JobReport` with the result of each step.
+    """
+
+    report: Any
 
 
 class DefragError(EtcdError, RuntimeError):

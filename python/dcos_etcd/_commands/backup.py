@@ -17,16 +17,18 @@ from dcos_etcd._calls.arguments import (
     to_rate,
     to_seconds,
 )
-from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
+from dcos_etcd._calls.tasks import StartableTask, Task, issue_warnings, make_blocking
+from dcos_etcd._commands.job.settings import JobSettings
+from dcos_etcd._commands.retention import Retention
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import BackupReport
 from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from dcos_etcd._calls.arguments import Duration, ProgressArgument, Rate, StrPath
-    from dcos_etcd.models import Tls
+    from dcos_etcd.models import JobReport, Tls
 
 
 @make_blocking
@@ -46,13 +48,31 @@ def backup(
     recipients_file: StrPath | Iterable[StrPath] | None = None,
     allow_other_cluster: bool = False,
     pin: str | None = None,
+    every: Duration | None = None,
+    keep_last: int = 0,
+    keep_hourly: int = 0,
+    keep_daily: int = 0,
+    keep_weekly: int = 0,
+    keep_monthly: int = 0,
+    keep_yearly: int = 0,
+    keep_within: Duration = 0,
+    max_age: Duration | None = None,
+    max_drill_age: Duration | None = None,
+    textfile: StrPath | None = None,
+    metrics_address: str | None = None,
+    ping_url: str | None = None,
+    on_report: Callable[[JobReport], object] | None = None,
     progress: ProgressArgument = None,
-) -> StartableTask[BackupReport]:
+) -> Task[BackupReport]:
     """Save a snapshot of a cluster to a verified file.
 
     The archive gets its name only when it is complete and synced to disk. If the backup fails, there is no archive. If
     a signal or a `progress` callback raises an exception after the archive is complete, the archive is kept. The
     exception then has a note (`__notes__`) that says so.
+
+    Each argument from `every` to `on_report` turns the backup into a *job*, which needs a repository. The job reads the
+    archive back, prunes if the backup is good and a `keep_` argument is set, and checks the repository. It sends one
+    result for all steps to the metrics, `ping_url` and `on_report`, also if the backup has failed.
 
     Args:
         path: The new file, which must not exist. The extension decides what it contains: `.tar.zst`, `.tar.gz` and
@@ -72,14 +92,29 @@ def backup(
         recipients: Encrypt the file for the owners of these public keys of `age` or SSH, such as `age1...`. The name
             of the file must end with `.age`, for example `monday.tar.zst.age`.
         recipients_file: A file with more public keys, one in each line, or a list of such files.
-        allow_other_cluster: Accept a repository whose newest backup is of another cluster. This is only needed for the
-            first backup after a restore on new machines. Use one repository for each cluster, because
-            `Repository.prune` does not distinguish them.
+        allow_other_cluster: Accept a repository whose backups are of a cluster with other keys and other members. Use
+            one repository for each cluster, because `Repository.prune` does not distinguish them.
         pin: A reason to keep this backup, such as `"before the upgrade"`. See `Repository.pin`.
+        every: Repeat the job with this interval, such as `"1h"`, until Ctrl-C, a cancellation or an exception of a
+            callback ends the call. A failed backup is repeated earlier, and raises no exception.
+        keep_last: As in `Repository.prune`.
+        keep_hourly: As in `Repository.prune`.
+        keep_daily: As in `Repository.prune`.
+        keep_weekly: As in `Repository.prune`.
+        keep_monthly: As in `Repository.prune`.
+        keep_yearly: As in `Repository.prune`.
+        keep_within: As in `Repository.prune`.
+        max_age: As in `Repository.check`.
+        max_drill_age: As in `Repository.check`.
+        textfile: As in `Repository.check`. Each failed step counts as an alert.
+        metrics_address: `HOST:PORT` at which `/metrics` and `/healthz` are served. It needs `every`.
+        ping_url: The URL for `dcos_etcd.ping`. A failed ping is only logged.
+        on_report: A function that is called with the `JobReport` of each run.
         progress: See `dcos_etcd.api`.
 
     Raises:
         ArchiveExistsError: `path` already exists.
+        JobError: The backup of a job is saved, but a step has failed, or the repository has an alert.
         SnapshotTransferError: The connection ended too early, or the SHA-256 of the received data is wrong.
         StalledError: The server stopped sending data.
 
@@ -94,15 +129,27 @@ def backup(
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     keys, warnings = read_recipients(recipients, recipients_file)
     issue_warnings(warnings)
-    core_task = _core.back_up_cluster(
-        core_path(path),
-        access=access,
-        stall_timeout=to_seconds("stall_timeout", stall_timeout),
-        max_rate=to_rate(max_rate),
-        kind="db" if as_database else kind,
-        recipients=keys,
-        allow_other_cluster=allow_other_cluster,
-        pin=pin,
-    )
-    note = f"the archive {resolve_path(path)} is complete"
-    return StartableTask(core_task, lambda report: build_model(BackupReport, report), progress, completion_note=note)
+
+    def back_up() -> StartableTask[BackupReport]:
+        core_task = _core.back_up_cluster(
+            core_path(path),
+            access=access,
+            stall_timeout=to_seconds("stall_timeout", stall_timeout),
+            max_rate=to_rate(max_rate),
+            kind="db" if as_database else kind,
+            recipients=keys,
+            allow_other_cluster=allow_other_cluster,
+            pin=pin,
+        )
+        note = f"the archive {resolve_path(path)} is complete"
+        return StartableTask(
+            core_task, lambda report: build_model(BackupReport, report), progress, completion_note=note
+        )
+
+    retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
+    job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report)
+    if every is None and not job.is_set:
+        return back_up()
+    from dcos_etcd._commands.job.schedule import schedule  # noqa: PLC0415 - a plain backup starts faster
+
+    return schedule(path, back_up, job, every)

@@ -20,6 +20,8 @@ from dcos_etcd._calls.arguments import (
     to_seconds,
 )
 from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking, task_factory
+from dcos_etcd._commands.job.settings import JobSettings
+from dcos_etcd._commands.retention import Retention
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -27,7 +29,7 @@ if TYPE_CHECKING:
     from typing import Concatenate, ParamSpec
 
     from dcos_etcd._calls.arguments import Duration, ProgressArgument, Rate, StrPath
-    from dcos_etcd.models import Tls
+    from dcos_etcd.models import JobReport, Tls
 
     P = ParamSpec("P")
 
@@ -51,6 +53,19 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
     allow_other_cluster: bool = False,
     max_delay: Duration = 1.5,
     backup_every: Duration = timedelta(hours=6),
+    keep_last: int = 0,
+    keep_hourly: int = 0,
+    keep_daily: int = 0,
+    keep_weekly: int = 0,
+    keep_monthly: int = 0,
+    keep_yearly: int = 0,
+    keep_within: Duration = 0,
+    max_age: Duration | None = None,
+    max_drill_age: Duration | None = None,
+    textfile: StrPath | None = None,
+    metrics_address: str | None = None,
+    ping_url: str | None = None,
+    on_report: Callable[[JobReport], object] | None = None,
     on_start: Callable[[], object] | None = None,
     on_notice: Callable[[str], object] | None = None,
     progress: ProgressArgument = None,
@@ -66,7 +81,8 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
     If a server or the repository fails, the call continues when it works again. Errors at the start are raised,
     and `InvalidArgumentError` if another cluster has replaced the recorded one; see `allow_other_cluster`.
 
-    Arguments that are not listed here are the same as in `dcos_etcd.backup`.
+    Arguments that are not listed here are the same as in `dcos_etcd.backup`. The steps of a job follow each backup on
+    another thread, which also calls `on_report`. A failed step never stops the recording.
 
     Args:
         endpoints: The members. If one fails, the next one is used.
@@ -97,9 +113,16 @@ def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Reposit
         backup_interval=to_seconds("backup_every", backup_every),
     )
     handlers = {"started": on_start, "notice": on_notice}
-    return StartableTask(
+    task = StartableTask(
         core_task, lambda _: None, progress, handlers, completion_note=CHANGES_SAVED_NOTE, ends_by_cancellation=True
     )
+    retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
+    job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report)
+    if not job.is_set:
+        return task
+    from dcos_etcd._commands.job.recorder import add_upkeep  # noqa: PLC0415 - the other commands start faster
+
+    return add_upkeep(task, path, job, to_seconds("backup_every", backup_every))
 
 
 def as_context(

@@ -1,10 +1,11 @@
 """The arguments that the functions for DC/OS pass on, so that type checkers can check them."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Literal, TypedDict
 
 from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, ProgressArgument, Rate, StrPath
 from dcos_etcd._calls.moments import Revision, Time
+from dcos_etcd.models import JobReport
 
 
 class MemberListOptions(TypedDict, total=False):
@@ -22,6 +23,20 @@ class BackupOptions(MemberListOptions, total=False):
     recipients_file: StrPath | Iterable[StrPath] | None
     allow_other_cluster: bool
     pin: str | None
+    every: Duration | None
+    keep_last: int
+    keep_hourly: int
+    keep_daily: int
+    keep_weekly: int
+    keep_monthly: int
+    keep_yearly: int
+    keep_within: Duration
+    max_age: Duration | None
+    max_drill_age: Duration | None
+    textfile: StrPath | None
+    metrics_address: str | None
+    ping_url: str | None
+    on_report: Callable[[JobReport], object] | None
     progress: ProgressArgument
 
 

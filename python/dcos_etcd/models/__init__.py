@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from dcos_etcd.models.defrag import DefragMember, DefragProgress, DefragReport
     from dcos_etcd.models.diagnosis import Diagnosis, Finding
     from dcos_etcd.models.export import ExportReport
+    from dcos_etcd.models.job import FailedStep, JobReport
     from dcos_etcd.models.put_back import (
         PlannedKeyChange,
         PutBackConflict,
@@ -100,8 +101,10 @@ __all__ = [
     "EndpointHealth",
     "Entry",
     "ExportReport",
+    "FailedStep",
     "Finding",
     "HashKv",
+    "JobReport",
     "KeyDifference",
     "KeyWithValueSize",
     "KeyWithVersionCount",
@@ -177,6 +180,7 @@ _NAMES_OF_MODULE = {
     "models.defrag": ("DefragMember", "DefragProgress", "DefragReport"),
     "models.diagnosis": ("Diagnosis", "Finding"),
     "models.export": ("ExportReport",),
+    "models.job": ("FailedStep", "JobReport"),
     "models.put_back": (
         "PlannedKeyChange",
         "PutBackConflict",

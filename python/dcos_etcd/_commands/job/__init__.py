@@ -1,0 +1,1 @@
+"""The scheduled job: a backup, and the steps that keep its repository in order."""

@@ -1,0 +1,85 @@
+"""Runs the job of `backup` once, or again and again."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import replace
+from datetime import timedelta
+from functools import partial
+from typing import TYPE_CHECKING, NoReturn
+
+from dcos_etcd._base.output.formats import format_age
+from dcos_etcd._base.output.options import either, option
+from dcos_etcd._calls import log
+from dcos_etcd._calls.arguments import is_repository, to_seconds
+from dcos_etcd._calls.steps import Pause, Steps
+from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep, describe_failure
+from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, InvalidArgumentError, JobError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from dcos_etcd._calls.arguments import Duration, StrPath
+    from dcos_etcd._calls.steps import Runner
+    from dcos_etcd._calls.tasks import Task
+    from dcos_etcd._commands.job.settings import JobSettings
+    from dcos_etcd.models import BackupReport
+
+    BackupFactory = Callable[[], Task[BackupReport]]
+
+# The pause after a failed backup doubles between these seconds. A service often starts before its etcd.
+_FIRST_RETRY, _LAST_RETRY = 10.0, 600.0
+
+
+def schedule(
+    path: StrPath, back_up: BackupFactory, settings: JobSettings, every: Duration | None
+) -> Task[BackupReport]:
+    """Check the arguments, and return the job. With `every`, only an exception ends it."""
+    if not is_repository(path):
+        given = either("--keep-*, --every and the flags for alerts and metrics", "the arguments of a job")
+        raise InvalidArgumentError(f"{given} need a repository, and not a single file: end the path with a slash")
+    upkeep = Upkeep(path, settings)
+    if every is not None:
+        return Steps(partial(_serve, back_up, upkeep, to_seconds("every", every)))
+    if settings.metrics_address is not None:
+        raise InvalidArgumentError(
+            f"{option('metrics_address')} needs {option('every')}; a single run can write {option('textfile')}"
+        )
+    return Steps(partial(_run_once, back_up, upkeep))
+
+
+async def _run_once(back_up: BackupFactory, upkeep: Upkeep, run: Runner) -> BackupReport:
+    try:
+        backup = await run(back_up())
+    except Exception as error:
+        await upkeep.finish(run, describe_failure("backup", error))
+        raise
+    report = await upkeep.finish(run, backup)
+    if not report.ok:
+        raise JobError("; ".join(report.problems), report=report)
+    return replace(backup, warnings=report.warnings)
+
+
+async def _serve(back_up: BackupFactory, upkeep: Upkeep, interval: float, run: Runner) -> NoReturn:
+    retry, is_first = _FIRST_RETRY, True
+    with upkeep.serve_metrics(interval):
+        while True:
+            due = time.monotonic() + interval
+            try:
+                backup = await run(back_up())
+            except (EtcdError, OSError) as error:
+                if is_first and isinstance(error, InvalidArgumentError):
+                    raise
+                await upkeep.finish(run, describe_failure("backup", error))
+                # Each early attempt would store the corrupt database once more.
+                if not isinstance(error, CorruptSnapshotError):
+                    due, retry = min(due, time.monotonic() + retry), min(2 * retry, _LAST_RETRY)
+            else:
+                await upkeep.finish(run, backup)
+                retry = _FIRST_RETRY
+            is_first = False
+            log.info("job", f"next backup in {format_age(timedelta(seconds=round(due - time.monotonic())))}")
+            while due - time.monotonic() > REFRESH_SECONDS:
+                await run(Pause(REFRESH_SECONDS))
+                await upkeep.refresh(run)
+            await run(Pause(max(0.0, due - time.monotonic())))

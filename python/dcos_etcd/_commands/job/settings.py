@@ -1,0 +1,64 @@
+"""Checks the arguments that turn a backup into a job."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, NamedTuple
+from urllib.parse import urlsplit
+
+from dcos_etcd._base.output.options import option
+from dcos_etcd._base.paths import clean_local_path
+from dcos_etcd._calls.arguments import PING_SCHEMES, to_seconds
+from dcos_etcd.exceptions import InvalidArgumentError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from dcos_etcd._calls.arguments import Duration, StrPath
+    from dcos_etcd._commands.retention import Retention
+    from dcos_etcd.models import JobReport
+
+
+class JobSettings(NamedTuple):
+    """What happens after each backup. See `dcos_etcd.backup`."""
+
+    retention: Retention
+    max_age: Duration | None = None
+    max_drill_age: Duration | None = None
+    textfile: StrPath | None = None
+    metrics_address: str | None = None
+    ping_url: str | None = None
+    on_report: Callable[[JobReport], object] | None = None
+
+    @property
+    def prunes(self) -> bool:
+        return any(self.retention.to_rules().values())
+
+    @property
+    def is_set(self) -> bool:
+        """True if any argument asks for more than a backup."""
+        return self.prunes or any(value is not None for value in self[1:])
+
+    def check(self) -> None:
+        """Raise `InvalidArgumentError` now, and not after the first backup."""
+        self.retention.to_rules()
+        for name, age in (("max_age", self.max_age), ("max_drill_age", self.max_drill_age)):
+            if age is not None:
+                to_seconds(name, age)
+        if self.textfile is not None:
+            clean_local_path("textfile", self.textfile)
+        if self.metrics_address is not None:
+            split_address(self.metrics_address)
+        if self.ping_url is not None and not self.ping_url.startswith(PING_SCHEMES):
+            raise InvalidArgumentError(f"{option('ping_url')} must begin with https:// or http://")
+
+
+def split_address(address: str) -> tuple[str, int]:
+    """Split `HOST:PORT`. An empty host means all IPv4 addresses."""
+    with suppress(ValueError):
+        parts = urlsplit(f"//{address}")
+        if parts.port is not None and parts.netloc == address and "@" not in address:
+            return parts.hostname or "", parts.port
+    raise InvalidArgumentError(
+        f"{option('metrics_address')}: {address!r} is not HOST:PORT; write for example 127.0.0.1:9479 or [::]:9479"
+    )

@@ -1,0 +1,145 @@
+"""Runs the steps after a backup, and reports their result once. No failed step keeps the report from being sent."""
+
+from __future__ import annotations
+
+import time
+from contextlib import contextmanager, nullcontext
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from dcos_etcd import _core
+from dcos_etcd._base.bugs import describe_bug
+from dcos_etcd._base.paths import clean_local_path, clean_repository_path
+from dcos_etcd._calls import log
+from dcos_etcd._calls.arguments import core_path
+from dcos_etcd._calls.tasks import BlockingTask, StartableTask, task_factory
+from dcos_etcd._commands.check import check_backups
+from dcos_etcd._commands.job.settings import split_address
+from dcos_etcd._commands.metrics import format_metrics, write_textfile
+from dcos_etcd._commands.ping import ping
+from dcos_etcd._commands.prune import prune_task
+from dcos_etcd.exceptions import EtcdError
+from dcos_etcd.models import BackupReport, FailedStep, JobReport
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+    from contextlib import AbstractContextManager
+
+    from dcos_etcd._calls.arguments import StrPath
+    from dcos_etcd._calls.steps import Runner
+    from dcos_etcd._commands.job.settings import JobSettings
+
+REFRESH_SECONDS = 600.0
+"""The time after which a service checks its repository again, so that its metrics stay current between two backups."""
+
+
+class Upkeep:
+    """The steps after each backup, and the last result."""
+
+    def __init__(self, path: StrPath, settings: JobSettings) -> None:
+        settings.check()
+        self._path, self._settings = clean_repository_path(path), settings
+        self._last: JobReport | None = None
+        self._checked_at = time.monotonic()
+        self._metrics = ""
+
+    async def finish(self, run: Runner, backup: BackupReport | FailedStep) -> JobReport:
+        """Confirm a backup, prune and check, and report the result."""
+        report = JobReport(failed_steps=(backup,)) if isinstance(backup, FailedStep) else await self._prune(run, backup)
+        report = await self._check(run, report)
+        await self._ping(run, report)
+        if self._settings.on_report is not None:
+            self._settings.on_report(report)
+        return report
+
+    async def refresh(self, run: Runner) -> None:
+        """Check again, if anything monitors the job.
+
+        A failed backup counts until the next one, and only a backup can send a ping of success.
+        """
+        settings, last = self._settings, JobReport() if self._last is None else self._last
+        if settings.textfile is settings.metrics_address is settings.ping_url is None:
+            return
+        lasting = tuple(failed for failed in last.failed_steps if failed.step not in ("check", "metrics"))
+        report = await self._check(run, replace(last, failed_steps=lasting))
+        if last.ok and not report.ok:
+            log.warning("job", f"error: {'; '.join(report.problems)}")
+            await self._ping(run, report)
+
+    def serve_metrics(self, interval: float) -> AbstractContextManager[None]:
+        """Answer at `metrics_address` during a `with` block. `interval` is the time between two backups."""
+        if self._settings.metrics_address is None:
+            return nullcontext()
+        from dcos_etcd._commands.job.server import listen  # noqa: PLC0415 - slow, and mostly not needed
+
+        address = split_address(self._settings.metrics_address)
+        return listen(address, lambda: self._metrics, partial(self._list_problems, interval + REFRESH_SECONDS))
+
+    def _list_problems(self, max_silence: float) -> list[str]:
+        """Return the reasons why the service is not healthy. They are fixed names, because a message can quote a key."""
+        if (last := self._last) is None:
+            return ["no-result-yet"]
+        is_stuck = time.monotonic() - self._checked_at > max_silence
+        alerts = [] if last.check is None else [alarm.id for alarm in last.check.alarms]
+        return [*(f"{failed.step}-failed" for failed in last.failed_steps), *alerts, *["job-stuck"] * is_stuck]
+
+    async def _prune(self, run: Runner, backup: BackupReport) -> JobReport:
+        failures, name = _judge_backup(backup), backup.path.name.partition(".")[0]
+        confirmed, pruned = False, None
+        with _step("confirm", failures):
+            await run(StartableTask(_core.confirm_backup(core_path(self._path), name), lambda _: None))
+            confirmed = True
+        if self._settings.prunes and not failures:
+            with _step("prune", failures):
+                pruned = await run(prune_task(self._path, self._settings.retention, confirmed=name))
+        return JobReport(backup=backup, confirmed=confirmed, prune=pruned, failed_steps=tuple(failures))
+
+    async def _check(self, run: Runner, report: JobReport) -> JobReport:
+        """Add a new check to a report, and renew the metrics."""
+        settings, failures, check = self._settings, list(report.failed_steps), None
+        with _step("check", failures):
+            create_task = task_factory(check_backups)
+            check = await run(create_task(self._path, max_age=settings.max_age, max_drill_age=settings.max_drill_age))
+        if settings.textfile is not None:
+            with _step("metrics", failures):
+                metrics = format_metrics(self._path, check, len(failures))
+                await run(
+                    BlockingTask(partial(write_textfile, clean_local_path("textfile", settings.textfile), metrics))
+                )
+        self._metrics, self._checked_at = format_metrics(self._path, check, len(failures)), time.monotonic()
+        self._last = replace(report, check=check, failed_steps=tuple(failures))
+        return self._last
+
+    async def _ping(self, run: Runner, report: JobReport) -> None:
+        if self._settings.ping_url is None:
+            return
+        try:
+            await run(task_factory(ping)(self._settings.ping_url, failure="; ".join(report.problems) or None))
+        except EtcdError as error:
+            # The ping service alerts by itself if it gets no result.
+            log.warning("job", f"warning: {error}")
+
+
+def _judge_backup(backup: BackupReport) -> list[FailedStep]:
+    """Return why a saved backup must not replace older ones."""
+    if backup.without_quorum:
+        return [FailedStep(step="backup", message="it is saved, but its member had no quorum, so it may be stale")]
+    if backup.manifest.check is None or backup.manifest.check.verdict == "unchecked":
+        return [FailedStep(step="backup", message="it is saved, but its database could not be checked")]
+    return []
+
+
+def describe_failure(step: str, error: BaseException) -> FailedStep:
+    if isinstance(error, OSError) and not isinstance(error, EtcdError) and error.filename:
+        return FailedStep(step=step, message=f"{error.filename}: {error.strerror}")
+    is_expected = isinstance(error, (EtcdError, OSError)) or hasattr(error, "error_id")
+    return FailedStep(step=step, message=str(error) if is_expected else describe_bug(error))
+
+
+@contextmanager
+def _step(name: str, failures: list[FailedStep]) -> Generator[None]:
+    try:
+        yield
+    except (EtcdError, OSError) as error:
+        failures.append(describe_failure(name, error))
