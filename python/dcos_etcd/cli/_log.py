@@ -1,4 +1,4 @@
-"""Prints the log to stderr: for `--verbose` and `--debug`, and the lines of the recorder."""
+"""Prints the log to stderr: for `--verbose` and `--debug`, and the lines of a service."""
 
 import logging
 from collections.abc import Generator
@@ -9,7 +9,7 @@ from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._calls.log import ROOT, forward_records
 from dcos_etcd.cli._output import format_message, write_line
 
-_RECORDER = f"{ROOT}.record"
+_SERVICES = (f"{ROOT}.record", f"{ROOT}.job")
 
 
 class _Printer(logging.Handler):
@@ -20,7 +20,7 @@ class _Printer(logging.Handler):
         self._label = label
 
     def emit(self, record: logging.LogRecord) -> None:
-        if record.name == _RECORDER and record.levelno >= logging.INFO:
+        if record.name in _SERVICES and record.levelno >= logging.INFO:
             text = format_message(self._label, record.getMessage())
         else:
             topic = record.name.removeprefix(f"{ROOT}.")
@@ -30,21 +30,25 @@ class _Printer(logging.Handler):
 
 
 @contextmanager
-def print_log(command: str, *, verbose: bool, debug: bool) -> Generator[None]:
-    """Print the log during a `with` block. Without `verbose` and `debug`, only the recorder's messages are printed.
+def print_log(command: str, *, verbose: bool, debug: bool, quiet: bool = False) -> Generator[None]:
+    """Print the log during a `with` block. Without `verbose` and `debug`, only a service's messages are printed.
 
     Args:
-        command: The name that was typed. The messages of the recorder have it, because filters can depend on it.
+        command: The name that was typed. The messages of a service have it, because filters can depend on it.
         verbose: Print all records from the level INFO on.
         debug: Print all records.
+        quiet: Without the other two, print only warnings.
     """
-    logger = logging.getLogger(ROOT if verbose or debug else _RECORDER)
-    printer, old_level = _Printer(command), logger.level
-    logger.addHandler(printer)
-    logger.setLevel(logging.DEBUG if debug else logging.INFO)
+    names = (ROOT,) if verbose or debug else _SERVICES
+    printer, old_levels = _Printer(command), {logger: logger.level for logger in map(logging.getLogger, names)}
+    level = logging.WARNING if quiet and not verbose else logging.INFO
+    for logger in old_levels:
+        logger.addHandler(printer)
+        logger.setLevel(logging.DEBUG if debug else level)
     try:
         yield
     finally:
         forward_records()
-        logger.setLevel(old_level)
-        logger.removeHandler(printer)
+        for logger, old_level in old_levels.items():
+            logger.setLevel(old_level)
+            logger.removeHandler(printer)

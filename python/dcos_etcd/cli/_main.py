@@ -151,11 +151,11 @@ def _report_notices(flags: argparse.Namespace) -> AbstractContextManager[None]:
 
 
 def _open_log(flags: argparse.Namespace) -> AbstractContextManager[None]:
-    if not (flags.verbose or flags.debug or (flags.spec.is_service and not flags.quiet)):
+    if not (flags.verbose or flags.debug or flags.spec.is_service(flags)):
         return nullcontext()
     from dcos_etcd.cli._log import print_log  # noqa: PLC0415 - the import of `logging` is slow
 
-    return print_log(flags.command[0], verbose=flags.verbose, debug=flags.debug)
+    return print_log(flags.command[0], verbose=flags.verbose, debug=flags.debug, quiet=flags.quiet)
 
 
 def _parse_flags(arguments: Sequence[str], stack: ExitStack) -> argparse.Namespace:

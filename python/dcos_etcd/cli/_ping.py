@@ -2,7 +2,8 @@
 
 import argparse
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Generator, Sequence
+from contextlib import contextmanager
 from functools import wraps
 from itertools import pairwise
 
@@ -40,20 +41,30 @@ def with_ping(run: Callable[[argparse.Namespace], str | None]) -> Callable[[argp
             would("report the result to --ping-url")
             flags.ping_url = None
         try:
-            failure = run(flags)
-            # A report that can't be written is a failure of the command.
-            end_output(DONE if failure is None else FAILED)
+            with pinging_errors(flags.ping_url):
+                failure = run(flags)
+                # A report that can't be written is a failure of the command.
+                end_output(DONE if failure is None else FAILED)
         except (KeyboardInterrupt, SystemExit) as stop:
             _ping(flags.ping_url, "; ".join(("stopped by a signal", *get_notes(stop))))
-            raise
-        except BaseException as error:  # a panic of the core is no `Exception`
-            message, _ = describe_error(error) or (type(error).__name__, None)
-            _ping(flags.ping_url, message)
             raise
         _ping(flags.ping_url, failure)
         return DONE if failure is None else FAILED
 
     return wrapper
+
+
+@contextmanager
+def pinging_errors(url: str | None) -> Generator[None]:
+    """Report the error that ends a `with` block. A signal is none, because it is the normal end of a service."""
+    try:
+        yield
+    except (KeyboardInterrupt, SystemExit):
+        raise
+    except BaseException as error:  # a panic of the core is no `Exception`
+        message, _ = describe_error(error) or (type(error).__name__, None)
+        _ping(url, message)
+        raise
 
 
 def ping_usage_error(arguments: Sequence[str]) -> None:

@@ -6,21 +6,25 @@ import shutil
 import sys
 import tempfile
 from collections.abc import Generator
-from contextlib import contextmanager, redirect_stdout
+from contextlib import contextmanager, redirect_stdout, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from dcos_etcd import _core, api
 from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._calls.arguments import STALL_TIMEOUT, as_local_path, is_repository, read_recipients
+from dcos_etcd._calls.tasks import BlockingTask, Task
+from dcos_etcd._commands.job.settings import JobSettings
+from dcos_etcd.cli import _job
 from dcos_etcd.cli._local_member import complete_connection
-from dcos_etcd.cli._output import UsageError, failure_note, print_json, print_stderr, print_warnings, set_hint
+from dcos_etcd.cli._output import DONE, UsageError, failure_note, print_json, print_stderr, print_warnings, set_hint
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import given_connection_flags, read_connection
 from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
 from dcos_etcd.cli._parsing.spec import Spec
-from dcos_etcd.cli._ping import add_ping_flag, with_ping
+from dcos_etcd.cli._ping import pinging_errors, with_ping
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.exceptions import ArchiveExistsError, CorruptSnapshotError
 from dcos_etcd.models import BackupReport
@@ -38,7 +42,8 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     )
     add_backup_flags(parser)
     parser.add_argument("--pin", metavar="REASON", help="keep this backup from 'prune' until you 'unpin' it")
-    add_ping_flag(parser)
+    job_flags = _job.add_job_flags(parser)
+    shared.add_duration_flag(job_flags, "--every", "run as a service, with this time between two backups, such as 1h")
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
     shared.add_container_flags(parser)
@@ -60,7 +65,7 @@ def add_backup_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--allow-other-cluster",
         action="store_true",
-        help="accept a repository with backups of another cluster; needed once after a restore on new machines",
+        help="accept a repository whose backups are of a cluster with other keys and other members",
     )
 
 
@@ -76,8 +81,33 @@ def backup_options(flags: argparse.Namespace) -> dict[str, Any]:
     }
 
 
+def _is_service(flags: argparse.Namespace) -> bool:
+    return flags.every is not None and not flags.dry_run
+
+
+def _run(flags: argparse.Namespace) -> int:
+    if not _is_service(flags):
+        return _run_once(flags)
+    _job.tune_malloc()
+    # A signal is the normal end of a service.
+    with suppress(KeyboardInterrupt, SystemExit), pinging_errors(flags.ping_url):
+        job = _job.read_job_flags(flags)._replace(ping_url=flags.ping_url, on_report=partial(_job.log_run, flags=flags))
+        _schedule(job, _read_options(flags), read_connection(flags, os.environ), flags).run()
+    return DONE
+
+
+def _schedule(
+    job: JobSettings, options: dict[str, Any], connection: dict[str, Any], flags: argparse.Namespace
+) -> Task[BackupReport]:
+    from dcos_etcd._commands.job.schedule import schedule  # noqa: PLC0415 - a plain backup starts faster
+
+    # Each backup finds its members anew, because a container can have been replaced.
+    back_up = BlockingTask(partial(_back_up, flags.path, options, connection, flags))
+    return schedule(flags.path, lambda: back_up, job, flags.every)
+
+
 @with_ping
-def _run(flags: argparse.Namespace) -> None:
+def _run_once(flags: argparse.Namespace) -> None:
     try:
         _save(flags)
     except ArchiveExistsError as error:
@@ -86,15 +116,27 @@ def _run(flags: argparse.Namespace) -> None:
         raise
 
 
-def _save(flags: argparse.Namespace) -> None:
+def _read_options(flags: argparse.Namespace) -> dict[str, Any]:
     options = backup_options(flags) | {"as_database": flags.is_etcdctl_command, "progress": flags.progress}
     if flags.pin is not None:
         options["pin"] = flags.pin
+    return options
+
+
+def _save(flags: argparse.Namespace) -> None:
+    options, job = _read_options(flags), _job.read_job_flags(flags)
+    connection = read_connection(flags, os.environ)
+    if job.is_set or flags.every is not None:
+        task = _schedule(job._replace(on_report=partial(_job.print_run, flags=flags)), options, connection, flags)
+        if not flags.dry_run:
+            task.run()
+            return
+        _job.skip_job(job)
     if flags.dry_run:
-        _print_plan(options, flags)
+        _print_plan(options, connection, flags)
         return
     if flags.path != "-":
-        _print_report(_back_up(flags.path, options, flags), flags)
+        _print_report(_back_up(flags.path, options, connection, flags), flags)
         return
     if sys.stdout is None or sys.stdout.isatty():
         state = "closed" if sys.stdout is None else "a terminal"
@@ -105,7 +147,7 @@ def _save(flags: argparse.Namespace) -> None:
         path = f"{directory}/backup.tar.gz.age" if options["recipients"] else f"{directory}/backup.tar.gz"
         try:
             with redirect_stdout(sys.stderr):
-                _print_report(replace(_back_up(path, options, flags), path=Path("-")), flags)
+                _print_report(replace(_back_up(path, options, connection, flags), path=Path("-")), flags)
         except CorruptSnapshotError as error:
             # The archive of a corrupt member is complete too, and may be the last copy.
             _copy_to_stdout(path)
@@ -120,8 +162,7 @@ def _copy_to_stdout(path: str) -> None:
     sys.stdout.flush()
 
 
-def _back_up(path: str, options: dict[str, Any], flags: argparse.Namespace) -> BackupReport:
-    connection = read_connection(flags, os.environ)
+def _back_up(path: str, options: dict[str, Any], connection: dict[str, Any], flags: argparse.Namespace) -> BackupReport:
     master = _find_master(flags, connection)
     if master is None:
         with _connect(flags, connection) as completed:
@@ -134,10 +175,9 @@ def _back_up(path: str, options: dict[str, Any], flags: argparse.Namespace) -> B
     return dcos.backup(path, **options, **timeouts, **master)
 
 
-def _print_plan(options: dict[str, Any], flags: argparse.Namespace) -> None:
+def _print_plan(options: dict[str, Any], connection: dict[str, Any], flags: argparse.Namespace) -> None:
     from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
 
-    connection = read_connection(flags, os.environ)
     if (master := _find_master(flags, connection)) is not None:
         from dcos_etcd._machine.dcos import local_master  # noqa: PLC0415 - slow, and needed only on a master
 
@@ -205,6 +245,7 @@ SPEC = Spec(
     _add_args,
     _run,
     ignores_endpoints=None,
+    is_service=_is_service,
     dry_run="check the cluster and PATH, and write nothing",
     writes_archive=True,
 )

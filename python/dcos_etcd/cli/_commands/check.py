@@ -4,6 +4,7 @@ import argparse
 
 from dcos_etcd._commands.metrics import write_metrics
 from dcos_etcd._commands.repository import Repository
+from dcos_etcd.cli._job import add_check_flags
 from dcos_etcd.cli._output import print_quiet_failure, print_stderr
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
@@ -14,11 +15,7 @@ from dcos_etcd.models import RepositoryAlarm, RepositoryCheck
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_repository(parser)
-    shared.add_duration_flag(parser, "--max-age", "fail if the newest saved data is older, such as 2h")
-    shared.add_duration_flag(parser, "--max-drill-age", "fail if the last successful 'drill' is older")
-    parser.add_argument(
-        "--textfile", metavar="FILE", help="also write metrics for Prometheus to FILE; replaces an existing file"
-    )
+    add_check_flags(parser)
     parser.add_argument(
         "--accept-reset",
         metavar="NAME",

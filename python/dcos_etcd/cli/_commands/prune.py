@@ -3,6 +3,7 @@
 import argparse
 
 from dcos_etcd._commands.repository import Repository
+from dcos_etcd.cli._job import add_keep_flags, read_keep_flags
 from dcos_etcd.cli._output import DONE, print_stderr
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
@@ -12,29 +13,14 @@ from dcos_etcd.cli._report import print_result
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_repository(parser)
-    for rule, kept in (
-        ("last", "the N newest backups"),
-        ("hourly", "the newest backup of each of the last N hours that have one"),
-        ("daily", "the same for days (in UTC)"),
-        ("weekly", "the same for weeks, which begin on Monday"),
-        ("monthly", "the same for months"),
-        ("yearly", "the same for years"),
-    ):
-        parser.add_argument(f"--keep-{rule}", metavar="N", type=shared.parse_uint, default=0, help=f"keep {kept}")
-    shared.add_duration_flag(
-        parser,
-        "--keep-within",
-        "keep all backups that are at most this much older than the newest one, such as 2d",
-        default=0,
-    )
+    add_keep_flags(parser)
     parser.add_argument("-y", "--yes", action="store_true", help="delete; without this flag, the plan is only printed")
     shared.add_identity_flag(parser)
     shared.add_output_flags(parser, "table", "json")
 
 
 def _run(flags: argparse.Namespace) -> int:
-    rules = {name: value for name, value in vars(flags).items() if name.startswith("keep_")}
-    report = Repository(flags.path).prune(**rules, dry_run=not flags.yes, identity=flags.identity)
+    report = Repository(flags.path).prune(**read_keep_flags(flags), dry_run=not flags.yes, identity=flags.identity)
     print_result(report, flags.write_out)
     has_old_backups = not all(decision.keep for decision in report.decisions)
     if report.dry_run and not flags.quiet and (has_old_backups or report.incomplete or report.change_files):

@@ -3,7 +3,7 @@
 import argparse
 import os
 import threading
-from contextlib import suppress
+from functools import partial
 
 from dcos_etcd import _core
 from dcos_etcd._base.notes import add_note, get_notes
@@ -15,12 +15,14 @@ from dcos_etcd._base.output.commands import (
 from dcos_etcd._calls import log
 from dcos_etcd._commands.record import CHANGES_SAVED_NOTE
 from dcos_etcd._commands.repository import Repository
+from dcos_etcd.cli import _job
 from dcos_etcd.cli._commands.backup import add_backup_flags, backup_options
 from dcos_etcd.cli._local_member import complete_connection
 from dcos_etcd.cli._output import DONE, UsageError
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._ping import pinging_errors
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -35,22 +37,16 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-q", "--quiet", action="store_true", default=argparse.SUPPRESS, help="print only errors that end the command"
     )
+    _job.add_job_flags(parser)
     shared.add_cluster_flags(parser)
 
 
-def _tune_malloc() -> None:
-    """Make glibc return the memory of each freed buffer of 512 KiB or more. Other C libraries do this by default.
-
-    Otherwise, glibc keeps about 35 MB of freed buffers after the first backup.
-    """
-    mmap_threshold_option = -3  # M_MMAP_THRESHOLD in malloc.h
-    with suppress(ImportError, AttributeError):
-        import ctypes  # noqa: PLC0415 - some builds of Python lack it
-
-        ctypes.CDLL(None).mallopt(mmap_threshold_option, 512 << 10)
-
-
 def _run(flags: argparse.Namespace) -> int:
+    with pinging_errors(None if flags.dry_run else flags.ping_url):
+        return _record(flags)
+
+
+def _record(flags: argparse.Namespace) -> int:
     _, dot, extension = flags.path.rpartition(".")
     if dot and (extension == _core.ENCRYPTED_EXTENSION or _core.kind_of_extension(extension)):
         raise UsageError(
@@ -58,13 +54,16 @@ def _run(flags: argparse.Namespace) -> int:
             f"run '{Command(PROGRAM, 'backup', path_word(flags.path))}' for a single backup",
         )
     connection = complete_connection(read_connection(flags, os.environ))
+    job = _job.read_job_flags(flags)._replace(ping_url=flags.ping_url)
     if flags.dry_run:
         from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
 
         plan = _plans.plan_backup(f"{Repository(flags.path).path.rstrip('/')}/", backup_options(flags), connection)
+        if job.is_set:
+            _job.skip_job(job)
         _plans.print_backup(flags, plan, is_recording=True)
         return DONE
-    _tune_malloc()
+    _job.tune_malloc()
     started = threading.Event()
     try:
         Repository(flags.path).record(
@@ -72,6 +71,13 @@ def _run(flags: argparse.Namespace) -> int:
             **backup_options(flags),
             max_delay=flags.max_delay,
             backup_every=flags.backup_every,
+            **_job.read_keep_flags(flags),
+            max_age=job.max_age,
+            max_drill_age=job.max_drill_age,
+            textfile=job.textfile,
+            metrics_address=job.metrics_address,
+            ping_url=job.ping_url,
+            on_report=partial(_job.log_run, flags=flags, is_backup_logged=True) if job.is_set else None,
             on_start=started.set,
         )
     except (KeyboardInterrupt, SystemExit) as stop:
@@ -92,6 +98,6 @@ SPEC = Spec(
     _add_args,
     _run,
     ignores_endpoints=None,
-    is_service=True,
+    is_service=lambda _: True,
     dry_run="check the cluster and REPO, write nothing, and end",
 )

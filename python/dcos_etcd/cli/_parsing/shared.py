@@ -254,7 +254,7 @@ def choose_format(flags: argparse.Namespace, environment: Mapping[str, str]) -> 
 
 
 def add_duration_flag(
-    parser: argparse.ArgumentParser, flag: str, help_text: str, default: float | None = None, *, alias: str = ""
+    parser: argparse._ActionsContainer, flag: str, help_text: str, default: float | None = None, *, alias: str = ""
 ) -> None:
     names = [flag, alias] if alias else [flag]
     parse = partial(parse_duration, allow_zero=default == 0)

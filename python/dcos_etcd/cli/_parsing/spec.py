@@ -19,7 +19,7 @@ class Spec(NamedTuple):
         ignored_flags: Flags of etcdutl that have no effect here.
         ignores_endpoints: Why `--endpoints` has no effect, or `None` if it has one.
         failure_status: The lowest exit status after an error.
-        is_service: True if the command prints its log without `--verbose`.
+        is_service: Returns whether this command line prints its log without `--verbose`.
         dry_run: The help of `--dry-run`, or `None` if the command changes nothing.
         writes_archive: True if the path `-` reserves stdout for an archive.
         may_encrypt: Returns whether the public keys in variables apply to this command line.
@@ -35,7 +35,7 @@ class Spec(NamedTuple):
     ignored_flags: tuple[str, ...] = ()
     ignores_endpoints: str | None = "does not use your cluster"
     failure_status: int = FAILED
-    is_service: bool = False
+    is_service: Callable[[argparse.Namespace], bool] = lambda _: False
     dry_run: str | None = None
     writes_archive: bool = False
     may_encrypt: Callable[[argparse.Namespace], bool] = lambda _: True

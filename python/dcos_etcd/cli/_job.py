@@ -1,0 +1,118 @@
+"""The flags and the output of the scheduled job, which `backup` and `record` share."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from dcos_etcd._base.output.formats import dump_json, to_json_value
+from dcos_etcd._calls import log
+from dcos_etcd._commands.job.settings import JobSettings
+from dcos_etcd._commands.retention import Retention
+from dcos_etcd.cli._output import print_json, print_warnings, would
+from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._ping import add_ping_flag
+from dcos_etcd.cli._report import print_report
+
+if TYPE_CHECKING:
+    import argparse
+
+    from dcos_etcd.models import JobReport
+
+
+def add_keep_flags(parser: argparse._ActionsContainer) -> None:
+    for rule, kept in (
+        ("last", "the N newest backups"),
+        ("hourly", "the newest backup of each of the last N hours that have one"),
+        ("daily", "the same for days (in UTC)"),
+        ("weekly", "the same for weeks, which begin on Monday"),
+        ("monthly", "the same for months"),
+        ("yearly", "the same for years"),
+    ):
+        parser.add_argument(f"--keep-{rule}", metavar="N", type=shared.parse_uint, default=0, help=f"keep {kept}")
+    help_text = "keep all that is needed to restore this period before the newest backup, such as 2d"
+    shared.add_duration_flag(parser, "--keep-within", help_text, default=0)
+
+
+def add_check_flags(parser: argparse._ActionsContainer) -> None:
+    shared.add_duration_flag(parser, "--max-age", "fail if the newest saved data is older, such as 2h")
+    shared.add_duration_flag(parser, "--max-drill-age", "fail if the last successful 'drill' is older")
+    parser.add_argument(
+        "--textfile", metavar="FILE", help="also write metrics for Prometheus to FILE; replaces an existing file"
+    )
+
+
+def add_job_flags(parser: argparse.ArgumentParser) -> argparse._ActionsContainer:
+    """Add the flags for the steps after each backup, and return their group."""
+    add_ping_flag(parser)
+    group = parser.add_argument_group(
+        "job flags",
+        "With any of these, each backup is read back, and the repository is checked. After a good backup, those that "
+        "no --keep flag keeps are deleted. Without a --keep flag, nothing is deleted.",
+    )
+    add_keep_flags(group)
+    add_check_flags(group)
+    group.add_argument("--metrics-address", metavar="HOST:PORT", help="let a service answer at /metrics and /healthz")
+    return group
+
+
+def read_keep_flags(flags: argparse.Namespace) -> dict[str, Any]:
+    return {f"keep_{rule}": getattr(flags, f"keep_{rule}") for rule in Retention._fields}
+
+
+def read_job_flags(flags: argparse.Namespace) -> JobSettings:
+    """Return the settings, without `--ping-url`: a single run also reports signals and failed output there."""
+    retention = Retention(*read_keep_flags(flags).values())
+    return JobSettings(retention, flags.max_age, flags.max_drill_age, flags.textfile, flags.metrics_address)
+
+
+def skip_job(settings: JobSettings) -> None:
+    """Say what `--dry-run` leaves out."""
+    settings.check()
+    print_warnings(settings.retention.warn())
+    pruning = ", delete the backups that 'prune' lists with the same --keep flags," if settings.prunes else ""
+    would(f"read the backup back{pruning} and check the repository")
+
+
+def print_run(report: JobReport, flags: argparse.Namespace) -> None:
+    """Print the result of a single run. Its problems follow as the error of the command."""
+    print_warnings(report.warnings)
+    if flags.write_out == "json":
+        print_json(_to_json(report))
+    else:
+        print_report(report._printable(with_problems=False))
+    if report.backup is None and report.check is not None:
+        # Here, the error of the command is only that of the backup.
+        print_warnings(report.problems[1:])
+
+
+def log_run(report: JobReport, flags: argparse.Namespace, *, is_backup_logged: bool = False) -> None:
+    """Log the result of one run of a service."""
+    if getattr(flags, "write_out", None) == "json":
+        print(dump_json({**_to_json(report), "ok": report.ok}), flush=True)
+    logged = report.backup.warnings if is_backup_logged and report.backup else ()
+    for warning in report.warnings:
+        if warning not in logged:
+            log.warning("job", f"warning: {warning}")
+    steps = "; ".join(f"{step}: {result}" for step, result in report._describe_steps())
+    log.info("job", f"{'ok' if report.ok else 'failed'}: {steps}")
+    for problem in report.problems:
+        log.warning("job", f"error: {problem}")
+
+
+def _to_json(report: JobReport) -> dict[str, Any]:
+    """The keys of a plain backup stay at the top, so that a script can add the flags of a job."""
+    job = to_json_value(report)
+    return {**(job.pop("backup") or {}), "warnings": report.warnings, "job": job}
+
+
+def tune_malloc() -> None:
+    """Make glibc return the memory of each freed buffer of 512 KiB or more. Other C libraries do this by default.
+
+    Otherwise, glibc keeps about 35 MB of freed buffers after the first backup.
+    """
+    mmap_threshold_option = -3  # M_MMAP_THRESHOLD in malloc.h
+    with suppress(ImportError, AttributeError):
+        import ctypes  # noqa: PLC0415 - some builds of Python lack it
+
+        ctypes.CDLL(None).mallopt(mmap_threshold_option, 512 << 10)
