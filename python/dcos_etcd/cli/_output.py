@@ -31,7 +31,7 @@ _OBVIOUS_ACTIONS = (
 )  # fmt: skip
 
 IS_QUIET = ContextVar("IS_QUIET", default=False)
-"""True if the running command prints no report, warnings and progress (`--quiet`)."""
+"""True if the running command prints no report and no progress (`--quiet`)."""
 
 IS_DEBUG = ContextVar("IS_DEBUG", default=False)
 """True if a bug is printed with its traceback (`--debug`)."""
@@ -172,9 +172,8 @@ def print_error(cause: BaseException | type[BaseException], message: str, hint: 
 
 
 def print_stderr(label: str, message: str) -> None:
-    """Write a message to stderr after a label, such as `error`. `--quiet` hides warnings."""
-    if label != "warning" or not IS_QUIET.get():
-        write_line(format_message(label, message, terminal_width(sys.stderr)))
+    """Write a message to stderr after a label, such as `error`. `--quiet` hides none: it can be about lost data."""
+    write_line(format_message(label, message, terminal_width(sys.stderr)))
 
 
 def format_message(label: str, message: str, width: int | None = None) -> str:

@@ -11,7 +11,7 @@ from dcos_etcd.cli._parsing import defaults, shared
 from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._parsing.ignored import accept_always_on
 from dcos_etcd.cli._parsing.spec import Spec
-from dcos_etcd.cli._question import how_to_apply
+from dcos_etcd.cli._question import print_unchanged
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.models import DefragProgress
 
@@ -58,8 +58,8 @@ def _run(flags: argparse.Namespace) -> int:
         print_json({"report" if flags.yes else "plan": report})
     else:
         print_report(report._printable())
-        if not flags.yes and not flags.quiet:
-            print(f"\nnothing was changed; to carry out this plan, {how_to_apply(flags)}")
+    if not flags.yes:
+        print_unchanged(flags)
     if not report.ok:
         print_quiet_failure(f"the alarm NOSPACE stays: {report.advice}")
     return DONE if report.ok else FAILED

@@ -23,7 +23,8 @@ def _run(flags: argparse.Namespace) -> int:
     report = Repository(flags.path).prune(**read_keep_flags(flags), dry_run=not flags.yes, identity=flags.identity)
     print_result(report, flags.write_out)
     has_old_backups = not all(decision.keep for decision in report.decisions)
-    if report.dry_run and not flags.quiet and (has_old_backups or report.incomplete or report.change_files):
+    is_expected = flags.quiet and flags.dry_run
+    if report.dry_run and not is_expected and (has_old_backups or report.incomplete or report.change_files):
         deleted = "backups" if has_old_backups else "files"
         print_stderr("hint", f"nothing was deleted; {how_to_apply(flags)} to delete these {deleted}")
     return DONE

@@ -35,7 +35,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     )
     add_backup_flags(parser)
     parser.add_argument(
-        "-q", "--quiet", action="store_true", default=argparse.SUPPRESS, help="print only errors that end the command"
+        "-q", "--quiet", action="store_true", default=argparse.SUPPRESS, help="print only warnings and errors"
     )
     _job.add_job_flags(parser)
     shared.add_cluster_flags(parser)

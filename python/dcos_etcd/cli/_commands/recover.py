@@ -12,7 +12,7 @@ from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.rewrite import CHANGE_FLAGS, PREFIX_FLAGS, add_change_flags
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._printed_keys import resolve_prefixes
-from dcos_etcd.cli._question import can_ask, confirm, how_to_apply
+from dcos_etcd.cli._question import can_ask, confirm, print_unchanged
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.models import RecoveryProgress
 
@@ -57,8 +57,7 @@ def _run(flags: argparse.Namespace) -> int:
     if not flags.yes:
         if as_json:
             print_json({"plan": plan})
-        elif not flags.quiet:
-            print(f"\nnothing was changed; to carry out this plan, {how_to_apply(flags)}")
+        print_unchanged(flags)
         return DONE
     # A script whose output goes to a file would wait for an answer to a question that nobody sees.
     if plan.risks and can_ask(flags) and sys.stderr.isatty() and not confirm("The plan has a risk. Carry it out?"):

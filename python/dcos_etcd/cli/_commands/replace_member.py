@@ -7,7 +7,7 @@ from dcos_etcd.cli._members import add_member_flags, read_access, show_progress
 from dcos_etcd.cli._output import DONE, failure_note, print_json, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
-from dcos_etcd.cli._question import how_to_apply
+from dcos_etcd.cli._question import print_unchanged
 from dcos_etcd.cli._report import print_report
 
 
@@ -33,8 +33,7 @@ def _run(flags: argparse.Namespace) -> int:
     if not flags.yes:
         if as_json:
             print_json({"plan": plan})
-        elif not flags.quiet:
-            print(f"\nnothing was changed; to carry out this plan, {how_to_apply(flags)}")
+        print_unchanged(flags)
         return DONE
     print(end="", flush=True)
     with show_progress(flags, is_listed=True) as progress:

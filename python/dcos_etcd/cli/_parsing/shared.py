@@ -226,7 +226,7 @@ def add_output_flags(parser: argparse.ArgumentParser, *output_formats: str) -> N
     parser.set_defaults(output_formats=output_formats)
     _add_format_flags(parser, f"output format: {_join_choices(output_formats)} (default table); --json is -w json")
     parser.add_argument(
-        "-q", "--quiet", action="store_true", default=argparse.SUPPRESS, help="print no report, warnings or progress"
+        "-q", "--quiet", action="store_true", default=argparse.SUPPRESS, help="print no report or progress"
     )
 
 
