@@ -66,6 +66,10 @@ def fill_keys(flags: argparse.Namespace, environment: Mapping[str, str]) -> None
         keys = map(str.strip, re.split(_KEY_SEPARATOR, environment.get(RECIPIENTS, "")))
         flags.recipients = [key for key in keys if key]
         flags.recipients_file = _list_files(RECIPIENTS_FILE, environment)
+        # An empty value is what a template leaves if its secret is missing.
+        empty = [name for name in (RECIPIENTS, RECIPIENTS_FILE) if name in environment]
+        if empty and not (flags.recipients or flags.recipients_file):
+            print_stderr("warning", f"{empty[0]} is empty, so nothing is encrypted; give it a value, or unset it")
 
 
 def warn_about_typos(names: Iterable[str], prefix: str = _PREFIX) -> None:
