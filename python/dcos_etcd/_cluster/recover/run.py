@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-import re
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Literal
 
-from dcos_etcd._base.output.commands import PROGRAM, Command
 from dcos_etcd._base.output.options import option
-from dcos_etcd._calls.arguments import is_repository
 from dcos_etcd._cluster.fleet.access import advise_put_back
 from dcos_etcd._cluster.fleet.hosts import TakenOverError, announce, describe_failures
 from dcos_etcd._cluster.fleet.surveys import survey_hosts
 from dcos_etcd._cluster.recover import calls, loss
-from dcos_etcd._machine.discovery.settings import DEFAULTS
 from dcos_etcd._machine.journal import SIDE_PREFIX
 from dcos_etcd._machine.platforms.registry import find_platform
-from dcos_etcd._machine.system import is_loopback, url_hosts
-from dcos_etcd.exceptions import EtcdError, RecoveryError
+from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import RecoveryReport
 
 if TYPE_CHECKING:
@@ -124,7 +119,6 @@ class Run:
                 *warn_about_absent(self.absent),
                 *warnings,
                 *_warn_about_services(surveys),
-                *self._advise_backup(is_undo=is_undo),
             ),
             lost_revisions=lost.revisions,
             replaced=lost.replaced,
@@ -143,24 +137,6 @@ class Run:
                 kept, access = survey.journal.side_dir, self.fleet.access
                 yield advise_put_back(target.host, kept, access, survey.setup, is_damaged=old.is_damaged)
 
-    def _advise_backup(self, *, is_undo: bool) -> Iterator[str]:
-        """A repository knows a recovered cluster by a name or a peer URL, unless these are etcd's defaults."""
-        recovery, access = self.recovery, self.fleet.access
-        names = {target.name for target in recovery.members}
-        hosts = url_hosts(url for target in recovery.members for url in target.peer_urls)
-        has_served = not is_undo or any(survey.has_data_of(recovery) for survey in self.planned.values())
-        if names != {DEFAULTS["name"]} or not all(map(is_loopback, hosts)) or not has_served:
-            return
-        repository = (None if recovery.survivor else _find_repository(recovery.source)) or "REPOSITORY"
-        flags = access.flags() if access.runtime else ()
-        backup = Command(PROGRAM, "backup", repository, "--allow-other-cluster", *flags)
-        condition = "if a backup was taken since the recovery, " if is_undo else ""
-        yield (
-            f"{condition}scheduled backups into a repository now fail: the cluster id has changed, and etcd's default "
-            f'name and peer URL do not link it to its earlier backups. To accept the new id, run "{backup}" once, as '
-            "the user of your backup job and with its other flags"
-        )
-
     def start(self, hosts: Iterable[str]) -> dict[str, str]:
         """Start etcd, and return the failures.
 
@@ -177,16 +153,6 @@ class Run:
                 host.call(calls.wait_for_port)
 
         return {name: text for host in hosts for name, text in self.fleet.attempt([host], start_first)[1].items()}
-
-
-def _find_repository(source: str) -> str | None:
-    """Return the repository of a backup, or the source itself if it is one."""
-    in_repository = re.fullmatch(r"(.*/)snapshots/\d{8}T\d{6}Z-r\d+-[^/]+", source)
-    if in_repository:
-        return in_repository[1]
-    with suppress(EtcdError, OSError):
-        return source if is_repository(source) else None
-    return None
 
 
 def stop_steps(answers: Mapping[str, calls.StopNeeds]) -> Iterator[tuple[list[str], Callable[[Host], object]]]:
