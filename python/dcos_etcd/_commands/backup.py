@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 
 @make_blocking
-def backup(
+def backup(  # noqa: PLR0913 - one argument for each flag
     path: StrPath,
     *,
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,

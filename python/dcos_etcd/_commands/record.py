@@ -38,7 +38,7 @@ CHANGES_SAVED_NOTE = "all changes that were received are saved"
 
 
 @make_blocking
-def record_changes_and_back_up_regularly(  # noqa: D417 - the method of `Repository` has no path
+def record_changes_and_back_up_regularly(  # noqa: D417, PLR0913 - the method of `Repository` has no path
     path: StrPath,
     *,
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,

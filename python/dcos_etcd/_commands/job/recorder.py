@@ -1,4 +1,4 @@
-"""Runs the steps after each backup of a recorder on their own thread, so that they can't delay or stop the recording."""
+"""Runs the steps after each backup of a recorder on their own thread, where they can't delay or stop the recording."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ class _Worker:
                     log.warning("job", f"error: {describe_failure('the job', error)}")
 
     def _next_backup(self) -> BackupReport | FailedStep | None:
-        """Wait for a backup. If several are waiting, the last one counts, because `prune` may have deleted the others."""
+        """Wait for a backup. Of several, the last one counts, because `prune` may have deleted the others."""
         try:
             backup = self.backups.get(timeout=REFRESH_SECONDS)
         except Empty:

@@ -77,7 +77,7 @@ class Upkeep:
         return listen(address, lambda: self._metrics, partial(self._list_problems, interval + REFRESH_SECONDS))
 
     def _list_problems(self, max_silence: float) -> list[str]:
-        """Return the reasons why the service is not healthy. They are fixed names, because a message can quote a key."""
+        """Return why the service is not healthy. They are fixed names, because a message can quote a key."""
         if (last := self._last) is None:
             return ["no-result-yet"]
         is_stuck = time.monotonic() - self._checked_at > max_silence
