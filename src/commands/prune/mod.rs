@@ -16,6 +16,7 @@ use crate::base::option::IDENTITY;
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::repository::changes::ChangeFileName;
+use crate::repository::marks::HoldReason;
 use crate::repository::timeline::{BackupProblem, Fact, Timeline};
 use crate::repository::{Checked, DrillResult, Repository, StoredBackup, Survey};
 use crate::storage::encryption::Identities;
@@ -155,8 +156,10 @@ fn check_newest(survey: &mut Survey<'_>, rules: &KeepRules) -> Result<Findings> 
         check_group(survey, &backups, rules, &mut findings)?;
     }
     // No later backup replaces a held one, or those before it.
-    for held in survey.ask(Timeline::holds)?.into_keys() {
-        let earlier: Vec<_> = (0..=held).collect();
+    for (held, reason) in survey.ask(Timeline::holds)? {
+        // Each run deletes some older backup. Only a reset is worth a download each time.
+        let first = if reason == HoldReason::BeforeReset { 0 } else { held.saturating_sub(1) };
+        let earlier: Vec<_> = (first..=held).collect();
         check_group(survey, &earlier, rules, &mut findings)?;
     }
     Ok(findings)

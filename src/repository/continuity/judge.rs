@@ -71,7 +71,9 @@ impl<'a> Step<'a> {
         // The cluster has all data of the earlier backup. Only recorded changes can be missing.
         let is_restored = (self.has_new_id() || self.has_new_log()) && (self.is_inherited() || self.keys.has_any());
         match self.judge_deletions() {
+            Course::Emptied if self.has_outgrown_sample() => Course::Restored,
             Course::Emptied => Course::Emptied,
+            Course::Thinned if self.lacks_long_lived() && !self.is_inherited() && !self.is_queue() => Course::Replaced,
             _ if self.lacks_recorded() && !is_restored => Course::RolledBack,
             // An application can also fill an empty cluster with the same keys in the same order.
             _ if self.lacks_recorded() || (self.old_count() > 0 && !self.is_inherited()) => Course::Restored,
@@ -89,7 +91,7 @@ impl<'a> Step<'a> {
     pub(super) fn is_related(&self) -> bool {
         self.continues()
             || self.keys.is_earlier_state()
-            || (self.old_count() == 0 && self.is_inherited() && !self.has_gone_back())
+            || self.has_outgrown_sample()
             || self.ancestors().any(|step| step.continues() || step.is_return())
     }
 
@@ -121,6 +123,12 @@ impl<'a> Step<'a> {
         clusters_differ(&self.old.manifest.cluster_id, &self.new.manifest.cluster_id)
     }
 
+    /// Returns whether a restored cluster can come from the recorded changes after a backup with hardly any keys.
+    fn has_outgrown_sample(&self) -> bool {
+        let says_little = self.old.continuity.long_lived == 0 && self.old_count() < FEW_KEYS;
+        says_little && self.is_inherited() && !self.has_gone_back() && !self.is_halved()
+    }
+
     fn judge_deletions(&self) -> Course {
         let (old_count, long_lived) = (self.old_count(), u64::from(self.old.continuity.long_lived));
         let Comparison { survivors, lasting, has_same_names, .. } = self.keys;
@@ -130,7 +138,7 @@ impl<'a> Step<'a> {
         let has_shrunk = old_count.saturating_sub(lasting) >= (old_count / THINNED_RATIO).max(FEW_KEYS);
         if is_all_gone && !is_usual && !has_same_names && !self.is_lagging() {
             Course::Emptied
-        } else if is_all_gone || has_shrunk || self.is_halved() || survivors * 2 < long_lived {
+        } else if is_all_gone || has_shrunk || self.is_halved() || self.lacks_long_lived() {
             Course::Thinned
         } else {
             Course::Continued
@@ -139,6 +147,10 @@ impl<'a> Step<'a> {
 
     fn old_count(&self) -> u64 {
         self.old.continuity.sample.lasting.into()
+    }
+
+    fn lacks_long_lived(&self) -> bool {
+        self.keys.survivors * 2 < self.old.continuity.long_lived.into()
     }
 
     fn is_halved(&self) -> bool {
@@ -173,12 +185,17 @@ impl<'a> Step<'a> {
     /// A restore that keeps the cluster id and lowers the revision does not count. A start script does that by itself if it
     /// finds an old snapshot, and clients can't tell the new revisions from the old ones.
     fn is_intended(&self) -> bool {
-        if !self.has_new_id() {
-            return !self.is_behind() && self.is_inherited() && self.has_new_log();
-        }
         // The log of a tiny cluster soon outgrows its inherited revisions.
         let is_tiny = (1..FEW_KEYS).contains(&self.old_count());
-        self.is_inherited() || is_tiny || self.ancestors().any(|step| step.is_return())
+        let is_restored = if self.has_new_id() {
+            self.is_inherited() || is_tiny
+        } else {
+            !self.is_behind() && self.is_inherited() && self.has_new_log()
+        };
+        // The backup of another cluster can begin with the same defaults, and so look like a very early state.
+        let is_source = |step: Step<'_>| step.continues() || step.has_outgrown_sample();
+        let is_own_data = || is_tiny || self.keys.has_most() || self.ancestors().any(is_source);
+        (is_restored && is_own_data()) || (self.has_new_id() && self.ancestors().any(|step| step.is_return()))
     }
 
     /// Returns whether the cluster is still the one of the old backup, as after the undo of a recovery.
@@ -199,12 +216,10 @@ impl<'a> Step<'a> {
     /// Returns whether the raft log has begun again, as after a restore. The rollback of a disk keeps the log.
     fn has_new_log(&self) -> bool {
         let (old, new) = (self.old.manifest, self.new.manifest);
-        let added = new.revision.abs_diff(old.revision);
-        if !self.has_gone_back() {
-            return (1..old.raft_index.saturating_add(added)).contains(&new.raft_index);
-        }
         // After `--bump-revision`, a cluster has inherited revisions for years. A rollback shortens its log a little.
-        !is_inherited(old.revision, old.raft_index, &old.members) || new.raft_index < added.max(old.raft_index / 2)
+        let is_much_shorter =
+            (1..new.revision.abs_diff(old.revision).max(old.raft_index / 2)).contains(&new.raft_index);
+        is_much_shorter || (self.is_inherited() && !is_inherited(old.revision, old.raft_index, &old.members))
     }
 
     fn histories(&self) -> Option<(&'a HistoryEntry, Observation<'a>)> {

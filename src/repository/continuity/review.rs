@@ -1,9 +1,11 @@
 //! Works out what a new backup means for the earlier ones: which of them must stay, and which losses begin or end.
 
+use std::io::ErrorKind;
+
 use super::judge::Step;
 use super::sample::KeySample;
 use super::{Continuity, Course, NewBackup, Past, Turn, Twin};
-use crate::base::error::Result;
+use crate::base::error::{Error, Result};
 use crate::base::option::RECIPIENT;
 use crate::repository::Repository;
 use crate::repository::marks::{HoldReason, Loss, MarkKind};
@@ -57,7 +59,7 @@ impl Past {
             self.review_keys(&Step::new(self, previous, new), new, &mut continuity, &mut review);
         } else if let Some(newest) = self.newest_first().next().filter(|_| self.last_intact().is_none()) {
             // No manifest could be read, so nothing else would protect the old data.
-            let is_unread = matches!(self.manifest(newest), Some(Err(_)));
+            let is_unread = matches!(self.manifest(newest), Some(Err(Error::Io { source, .. })) if source.kind() != ErrorKind::InvalidData);
             let name = self.backups.get(newest).filter(|_| is_unread).map(|backup| backup.name.clone());
             review.holds.extend(name.map(|name| (name, HoldReason::NotCompared)));
         }
@@ -122,11 +124,15 @@ impl Past {
         let is_own = |turn: &Turn| new.turns.iter().any(|own| own.cluster_id == turn.cluster_id);
         let mut turns = old.turns.clone();
         let has_changed = turns.pop_if(|last| is_own(last)).is_none();
+        if new.course == Course::Replaced {
+            // A cluster that starts without data gets its first id again. That is no turn of a second cluster.
+            turns.retain(|turn| !is_own(turn));
+        }
         turns.drain(..turns.len().saturating_sub(MAX_TURNS - 1));
         turns.append(&mut new.turns);
         // The undo of a recovery also brings an id back, but only once, and its restart raises the raft term.
         let other = match turns.as_slice() {
-            [.., a, other, b] if a == b && !new.course.is_loss() => Some(other),
+            [.., a, other, b] if a == b => Some(other),
             [.., a, b, other, d] if a.cluster_id == other.cluster_id && b.cluster_id == d.cluster_id => Some(other),
             _ => None,
         };

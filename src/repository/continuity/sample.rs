@@ -4,6 +4,7 @@
 //! versions up to the sampled revision was already there. Any other version *contradicts* the sample, and proves that the
 //! cluster has taken another course. Deletions and writes can't cause a contradiction, however many there are.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,7 @@ use crate::snapshot::verify::HashedEntry;
 /// Number of the oldest keys in a sample. They are the most likely to stay.
 const OLDEST: usize = 16;
 
-/// Number of the last written keys in a sample. They show a short rollback.
+/// Number of the last written keys in a sample, and of the last created ones. They show a short rollback.
 const NEWEST: usize = 16;
 
 /// Number of further keys, which are spread evenly.
@@ -32,8 +33,8 @@ pub(super) struct KeySample {
     pub(super) lasting: u32,
     /// The sum of their tags. It stays the same if the keys are deleted and written again.
     tag_sum: u64,
-    /// Each key that was created before this revision is in the sample.
-    complete_below: i64,
+    /// For some revisions, the number of keys that were created up to it, and after the one before it.
+    created: BTreeMap<i64, usize>,
     /// In the order of their last writes. The last written key of the backup is always among them.
     keys: Vec<SampledKey>,
 }
@@ -103,6 +104,11 @@ impl Comparison {
         self.has_any() && self.count_found(self.reached) * 4 >= self.reached * 3
     }
 
+    /// Returns whether two thirds of all sampled keys still exist.
+    pub(super) fn has_most(&self) -> bool {
+        self.count_found(usize::MAX) * 3 >= self.found.len() * 2
+    }
+
     fn count_found(&self, oldest: usize) -> usize {
         self.found.iter().take(oldest).filter(|is_found| **is_found).count()
     }
@@ -115,11 +121,12 @@ impl KeySample {
         let lasting = || live.iter().enumerate().filter(|(_, key)| is_lasting(key, is_kubernetes));
         let count = lasting().count();
         let mut chosen = BTreeMap::from_iter(live.iter().enumerate().next_back());
-        chosen.extend(oldest(live.iter().enumerate()).chain(oldest(lasting())));
+        chosen.extend(first_by(lasting(), OLDEST, |key| key.created));
+        chosen.extend(first_by(lasting().rev(), NEWEST, |key| Reverse(key.created)));
         chosen.extend(lasting().rev().take(NEWEST));
         chosen.extend(lasting().step_by(count.div_ceil(SPREAD).max(1)));
-        let others = live.iter().enumerate().filter(|(index, _)| !chosen.contains_key(index));
-        let complete_below = others.map(|(_, key)| key.created).min().unwrap_or(revision.saturating_add(1));
+        let created =
+            count_created(chosen.values().map(|key| key.created).chain([revision]), live.iter().map(KeyId::of));
         let (mut keys, mut next_index) = (Vec::new(), 0);
         for (index, key) in chosen {
             let (id, written, is_lasting) = (KeyId::of(key), (key.modified, key.sub), is_lasting(key, is_kubernetes));
@@ -127,15 +134,17 @@ impl KeySample {
             next_index = index + 1;
         }
         let tag_sum = sum_tags(lasting().map(|(_, key)| key));
-        Self { revision, is_kubernetes, lasting: count.try_into().unwrap_or(u32::MAX), tag_sum, complete_below, keys }
+        Self { revision, is_kubernetes, lasting: count.try_into().unwrap_or(u32::MAX), tag_sum, created, keys }
     }
 
     /// Compares the live keys of a later backup with this sample.
     pub(super) fn compare(&self, live: &[HashedEntry]) -> Comparison {
         let ids: BTreeSet<_> = self.keys.iter().map(|key| key.id).collect();
         let existing: BTreeSet<_> = live.iter().map(KeyId::of).filter(|id| ids.contains(id)).collect();
-        let has_unknown_key =
-            live.iter().any(|key| key.created < self.complete_below && !ids.contains(&KeyId::of(key)));
+        // A key that is gone leaves a gap, which no other key can fill.
+        let ever = live.iter().map(KeyId::of).chain(ids.difference(&existing).copied());
+        let counts = count_created(self.created.keys().copied(), ever);
+        let has_unknown_key = counts.values().zip(self.created.values()).any(|(now, then)| now > then);
         let lasting = || live.iter().filter(|key| is_lasting(key, self.is_kubernetes));
         let survivors = || lasting().map(|key| key.created).filter(|created| *created <= self.revision);
         let sampled: BTreeSet<_> = self.keys.iter().filter(|key| key.is_lasting).map(|key| key.id).collect();
@@ -172,14 +181,29 @@ fn sum_tags<'a>(keys: impl Iterator<Item = &'a HashedEntry>) -> u64 {
     keys.map(|key| u64::from(KeyId::of(key).tag)).sum()
 }
 
-/// Returns the numbered keys that were created first.
-fn oldest<'a>(keys: impl Iterator<Item = (usize, &'a HashedEntry)>) -> impl Iterator<Item = (usize, &'a HashedEntry)> {
+/// Counts keys as [`KeySample::created`] does.
+fn count_created(revisions: impl Iterator<Item = i64>, keys: impl Iterator<Item = KeyId>) -> BTreeMap<i64, usize> {
+    let mut counts: BTreeMap<_, _> = revisions.map(|revision| (revision, 0)).collect();
+    for key in keys {
+        if let Some((_, count)) = counts.range_mut(key.created..).next() {
+            *count += 1;
+        }
+    }
+    counts
+}
+
+/// Returns the `count` numbered keys with the lowest rank, without a copy of all keys.
+fn first_by<'a, R: Ord>(
+    keys: impl Iterator<Item = (usize, &'a HashedEntry)>,
+    count: usize,
+    rank: impl Fn(&HashedEntry) -> R,
+) -> Vec<(usize, &'a HashedEntry)> {
     let mut found: Vec<(usize, &HashedEntry)> = Vec::new();
     for (index, key) in keys {
-        found.insert(found.partition_point(|(_, other)| other.created <= key.created), (index, key));
-        found.truncate(OLDEST);
+        found.insert(found.partition_point(|(_, other)| rank(other) <= rank(key)), (index, key));
+        found.truncate(count);
     }
-    found.into_iter()
+    found
 }
 
 impl From<SampledKey> for String {
