@@ -23,7 +23,7 @@ use crate::dice::Dice;
 use crate::history::{Change, FOREIGN_ID, History, LEASE, Millis};
 
 pub(crate) const PRIVATE_KEY: &str = "AGE-SECRET-KEY-1FGEXEXLLGAJ75QL9AER2F3U6HATA29MQ099DQT7KCVN8CF7FXKFQLQSXZV";
-const PUBLIC_KEY: &str = "age1gf9t3g2d093eg99rq37v4qs3l4lj07hh73n2ny39v6ce578nr5rq45rqu2";
+pub(crate) const PUBLIC_KEY: &str = "age1gf9t3g2d093eg99rq37v4qs3l4lj07hh73n2ny39v6ce578nr5rq45rqu2";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Damage {

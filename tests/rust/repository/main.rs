@@ -18,6 +18,7 @@ mod dice;
 mod files;
 mod history;
 mod job;
+mod losses;
 mod oracle;
 mod product;
 mod recorder;

@@ -1,0 +1,96 @@
+//! An encrypted job without the private key. The product decides, prunes and checks; only the archives are stand-ins.
+
+use std::io::Write;
+use std::sync::LazyLock;
+
+use dcos_etcd::base::facts::Member;
+use dcos_etcd::base::progress::NoProgress;
+use dcos_etcd::commands::check::{MaxAges, accept_reset, check};
+use dcos_etcd::commands::list::ListOptions;
+use dcos_etcd::commands::prune::{KeepRules, PruneOptions, prune};
+use dcos_etcd::repository::continuity::{NewBackup, Observation, Past};
+use dcos_etcd::repository::history::{Lineage, Live};
+use dcos_etcd::repository::{ManifestFile, Repository, backup_name};
+use dcos_etcd::snapshot::file::Manifest;
+use dcos_etcd::storage::Location;
+use dcos_etcd::storage::encryption::{MaybeEncrypted, Recipients};
+use tempfile::TempDir;
+
+use super::cluster::Cluster;
+use crate::files::PUBLIC_KEY;
+
+static ENCRYPTED: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let mut writer = MaybeEncrypted::new(Vec::new(), &Recipients::parse(&[PUBLIC_KEY.to_owned()]).unwrap()).unwrap();
+    writer.write_all(b"archive").unwrap();
+    writer.finish().unwrap()
+});
+
+pub(super) struct Job {
+    _dir: TempDir,
+    repository: Repository,
+    now: u64,
+    rules: KeepRules,
+    pub(super) recipient: String,
+}
+
+pub(super) struct Outcome {
+    pub(super) name: String,
+    pub(super) is_same_cluster: bool,
+    pub(super) kept: Vec<String>,
+    pub(super) alarms: Vec<&'static str>,
+}
+
+impl Job {
+    pub(super) fn new(keep_last: usize) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let repository = Repository::open(&Location::local(dir.path()));
+        let rules = KeepRules { last: keep_last, ..KeepRules::default() };
+        Self { _dir: dir, repository, now: 1_700_000_000, rules, recipient: "first".to_owned() }
+    }
+
+    pub(super) fn run(&mut self, cluster: &Cluster) -> Outcome {
+        self.now += 3600;
+        let (name, is_same_cluster) = self.back_up(cluster);
+        let options = PruneOptions { rules: self.rules, confirmed: Some(name.clone()), ..PruneOptions::default() };
+        let decisions = prune(&self.repository, &options, self.now, &NoProgress).unwrap().decisions;
+        let kept = decisions.into_iter().filter(|it| !it.keep.is_empty()).map(|it| it.backup.name).collect();
+        let checked = check(&self.repository, &ListOptions::default(), MaxAges::default(), self.now, &NoProgress);
+        Outcome { name, is_same_cluster, kept, alarms: checked.unwrap().alarms.iter().map(|it| it.id).collect() }
+    }
+
+    pub(super) fn accept(&self, name: &str) {
+        accept_reset(&self.repository, name, &ListOptions::default(), self.now, &NoProgress).unwrap();
+    }
+
+    fn back_up(&self, cluster: &Cluster) -> (String, bool) {
+        let (repository, &Cluster { revision, raft_index, raft_term, .. }) = (&self.repository, cluster);
+        let member = Member { client_urls: vec!["http://localhost:2379".to_owned()], ..Member::default() };
+        let made = Manifest::made(String::new(), revision, vec![member], 0, String::new());
+        let manifest = &Manifest { cluster_id: format!("{:x}", cluster.id), raft_index, raft_term, ..made };
+        let lineage = &Lineage::read(repository, &manifest.cluster_id, Some(revision), None).unwrap();
+        let live = &Live { revision, index_before: raft_index, index_after: raft_index, ..Live::default() };
+        let (decision, keys, recipients) =
+            (lineage.decide(live, true), &cluster.live_keys(), &[self.recipient.clone()]);
+        let observation = Some(Observation { lineage, live, entry: &decision.entry });
+        let past = Past::read(repository, self.now).unwrap();
+        let review = past.review(Some(NewBackup { manifest, revision, keys, observation }), recipients);
+
+        let path = repository.prepare_archive(self.now, revision, "tar.zst.age").unwrap().to_path();
+        let (name, archive) = (backup_name(&path), [&ENCRYPTED[..], &vec![0; keys.len()]].concat());
+        std::fs::write(&path, &archive).unwrap();
+        repository.add_history(&decision, self.now).unwrap();
+        review.protect(repository, &name).unwrap();
+        let file = ManifestFile {
+            archive_size: archive.len() as u64,
+            archive_blake3: &blake3::hash(&archive).to_string(),
+            without_quorum: false,
+            manifest,
+            history: Some(&decision.entry),
+            recipients,
+            continuity: review.continuity.as_ref(),
+        };
+        repository.add_manifest(&path, &file).unwrap();
+        review.release(repository, &name).unwrap();
+        (name, review.is_same_cluster)
+    }
+}

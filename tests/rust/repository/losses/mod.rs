@@ -1,0 +1,164 @@
+//! Tests that a job tells losses from healthy churn, and keeps the last backup before each loss.
+
+mod cluster;
+mod job;
+
+use self::cluster::Cluster;
+use self::job::{Job, Outcome};
+use crate::dice::Dice;
+use crate::seeds;
+
+/// `--keep-last`, and five backups for each reason of a hold that a healthy cluster gives.
+const MAX_KEPT: usize = 3 + 2 * 5;
+
+const BUMP: i64 = 1_000_000_000;
+
+struct Life {
+    dice: Dice,
+    defaults: u64,
+    has_queue: bool,
+    cluster: Cluster,
+    job: Job,
+    story: Vec<&'static str>,
+}
+
+impl Life {
+    /// Installs a cluster, and runs its job twice.
+    fn begin(seed: u64) -> Self {
+        let mut dice = Dice(seed);
+        let defaults = dice.pick(&[0, 0, 3, 30]);
+        let mut cluster = Cluster::install(1, defaults);
+        cluster.create("app/", defaults + dice.pick(&[12, 40, 200]), &mut dice);
+        let (job, has_queue) = (Job::new(1 + dice.index(3)), dice.chance(50));
+        let mut life = Self { dice, defaults, has_queue, cluster, job, story: Vec::new() };
+        life.next_hour();
+        life.next_hour();
+        life
+    }
+
+    fn next_hour(&mut self) -> Outcome {
+        self.cluster.churn(&mut self.dice);
+        if self.has_queue {
+            self.cluster.work(self.dice.pick(&[0, 10, 100]), self.dice.pick(&[0, 5, 200]), &mut self.dice);
+        }
+        self.job.run(&self.cluster)
+    }
+
+    fn choose(&mut self, events: &[&'static str]) -> &'static str {
+        self.story.push(self.dice.pick(events));
+        self.story[self.story.len() - 1]
+    }
+
+    /// `etcdutl` can keep the cluster id, and any tool can raise the revision.
+    fn restore(&mut self, backup: &Cluster) {
+        let id = if self.dice.chance(50) { backup.id } else { self.dice.next() };
+        self.cluster = backup.restore(id, self.dice.pick(&[0, BUMP]));
+    }
+
+    fn live_healthily(&mut self, hours: u64) -> Result<(), &'static str> {
+        for _ in 0..hours {
+            match self.choose(&["idle", "upgrade", "leases", "restore", "new namespace", "deleted namespace"]) {
+                "upgrade" => self.cluster.restart(),
+                "leases" => self.cluster.raft_index += 5000,
+                "restore" => self.restore(&self.cluster.clone()),
+                "new namespace" => self.cluster.create("namespace/", 700, &mut self.dice),
+                "deleted namespace" => self.cluster.delete("namespace/"),
+                _ => {}
+            }
+            let outcome = self.next_hour();
+            require(outcome.alarms.is_empty(), "a healthy cluster has no alert")?;
+            require(outcome.is_same_cluster, "a restored cluster is the same one")?;
+            require(outcome.kept.len() <= MAX_KEPT, "the number of held backups has a bound")?;
+        }
+        Ok(())
+    }
+
+    /// `image` is an earlier state of the disk.
+    fn lose_data(&mut self, image: Cluster) {
+        let (id, revision) = (self.dice.pick(&[self.cluster.id, 1, 2]), self.cluster.revision);
+        match self.choose(&["wiped", "emptied", "another cluster's backup", "rolled back"]) {
+            "wiped" => self.cluster = Cluster::install(id, self.defaults),
+            "emptied" => self.cluster.delete(""),
+            "rolled back" => {
+                self.cluster = image;
+                self.cluster.restart();
+            }
+            _ => {
+                let mut other = Cluster::install(3, self.defaults);
+                other.create("app/", self.dice.pick(&[40, 300]), &mut self.dice);
+                self.cluster = other.restore(id, self.dice.pick(&[0, BUMP]));
+            }
+        }
+        // Without any write that stays, a cluster that has caught up has only deleted keys, for all that anybody can see.
+        self.cluster.create("new/", self.dice.pick(&[3, 50]), &mut self.dice);
+        if self.choose(&["stays behind", "catches up"]) == "catches up" {
+            self.cluster.advance(revision.abs_diff(self.cluster.revision) + 2000);
+        }
+    }
+}
+
+fn require(holds: bool, property: &'static str) -> Result<(), &'static str> {
+    holds.then_some(()).ok_or(property)
+}
+
+fn for_each_life(test: impl Fn(&mut Life) -> Result<(), &'static str>) {
+    let run = |seed| {
+        let mut life = Life::begin(seed);
+        test(&mut life).err().map(|property| format!("seed {seed} breaks \"{property}\": {:?}", life.story))
+    };
+    let faults: Vec<_> = seeds().into_iter().filter_map(run).collect();
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+#[test]
+fn a_loss_alerts_and_keeps_its_data_until_it_has_ended() {
+    for_each_life(|life| {
+        let hours = life.dice.number(0..=6);
+        life.live_healthily(hours)?;
+        let image = life.cluster.clone();
+        // A sample can miss the rollback of a few keys, once the cluster has caught up. The manual lists that limit.
+        life.cluster.create("app/", 150, &mut life.dice);
+        let (before, saved) = (life.next_hour(), life.cluster.clone());
+
+        life.lose_data(image);
+
+        let after = [(); 4].map(|()| life.next_hour());
+        require(after.iter().all(|it| it.kept.contains(&before.name)), "the backup before a loss stays")?;
+        require(after.iter().all(|it| it.alarms.contains(&"cluster-reset")), "a loss has an alert")?;
+        match life.choose(&["accepted", "repaired"]) {
+            "accepted" => life.job.accept(&after[0].name),
+            _ => life.restore(&saved),
+        }
+        require(life.next_hour().alarms.is_empty(), "the alert ends")?;
+        life.live_healthily(4)
+    });
+}
+
+#[test]
+fn a_cluster_that_is_only_a_queue_has_no_alert() {
+    for seed in seeds() {
+        let (mut dice, mut cluster, mut job) = (Dice(seed), Cluster::install(1, 0), Job::new(1));
+        for _ in 0..8 {
+            cluster.work(dice.number(80..=120), dice.pick(&[0, 1, 5, 30]), &mut dice);
+
+            let outcome = job.run(&cluster);
+
+            assert!(outcome.alarms.is_empty() && outcome.kept.len() <= 6, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn each_recipient_keeps_a_backup() {
+    for_each_life(|life| {
+        let mut backups = Vec::new();
+        for _ in 0..6 {
+            life.job.recipient = life.choose(&["first", "second", "third"]).to_owned();
+            let outcome = life.next_hour();
+            backups.retain(|(recipient, _)| *recipient != life.job.recipient);
+            backups.push((life.job.recipient.clone(), outcome.name));
+            require(backups.iter().all(|(_, name)| outcome.kept.contains(name)), "the last backup for a key stays")?;
+        }
+        Ok(())
+    });
+}
