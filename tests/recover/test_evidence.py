@@ -182,6 +182,8 @@ def test_terminal_asks_about_the_backup_of_an_emptied_cluster(new_site: Site) ->
             os.close(controller)
 
     assert list_risks(site.succeed(repository, on=first)["plan"]) == ["emptied-cluster"]
+    newest = max(first.host_path(repository).glob("snapshots/*.zst")).name
+    assert list_risks(site.succeed(f"{repository}snapshots/{newest}", on=first)["plan"]) == ["emptied-cluster"]
     old = site.succeed(BACKUP)["plan"]
     assert (list_risks(old), old["lost_revisions"], old["revision"]) == ([], None, 1 + len(SAVED))
     with site.untouched():

@@ -70,3 +70,21 @@ def test_keeps_the_last_backup_of_each_year(tmp_path):
     call_main("prune", tmp_path, "--keep-yearly=3", "--yes")
 
     assert [backup.name for backup in dcos_etcd.Repository(tmp_path).list().snapshots] == names[::2]
+
+
+def test_a_bad_backup_is_pinned_with_a_warning(small_cluster, repository):
+    [backup] = make_backups(small_cluster, repository, 1)
+    flip_bit(backup)
+    repository.verify(mark_bad=True)
+
+    with pytest.warns(dcos_etcd.SnapshotWarning, match="can't be restored"):
+        assert repository.pin(backup.name, "the last copy").pinned
+
+
+def test_the_pin_of_a_vanished_backup_can_be_removed(small_cluster, repository):
+    gone, _ = make_backups(small_cluster, repository, 2, pin="audit")
+    gone.path.unlink()
+    [alarm] = repository.check().alarms
+
+    assert call_main(*alarm.message.partition("dcos-etcdctl ")[2].split()).returncode == 0
+    assert repository.check().ok

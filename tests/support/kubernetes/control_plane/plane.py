@@ -159,8 +159,15 @@ class ControlPlane:
 
     def restart(self) -> None:
         """Starts Kubernetes again, so that it uses a changed `encryption_config` or `cbor`."""
+        with self.stopped():
+            pass
+
+    @contextmanager
+    def stopped(self) -> Iterator[None]:
+        """Leaves only etcd running during the `with` block."""
         with self.without_controllers():
             self._kill("kube-apiserver")
+            yield
             self._start_api_server()
 
     @property

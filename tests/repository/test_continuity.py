@@ -1,0 +1,158 @@
+"""Tests with a real etcd how an encrypted job tells a loss from normal work. `tests/rust/repository` has many more."""
+
+import shutil
+
+import pytest
+
+import dcos_etcd
+from dcos_etcd.testing import Cluster, make_snapshot
+from support.command_line import call_main, cluster_flags
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, delete_op
+from support.stores.age import KEYS
+from support.waiting import wait_for_next_second
+
+pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+
+
+class Site:
+    """A cluster with 20 keys that two backups have seen."""
+
+    def __init__(self, cluster, directory):
+        self.cluster, self.directory = cluster, directory
+        self.repository = dcos_etcd.Repository(directory / "backups")
+        self.write("/secret-name/", 20)
+        self.repository.backup(recipients=KEYS[0].public, pin="installed", **cluster.access)
+        self.write("/more/", 3)
+        self.repository.backup(recipients=KEYS[0].public, **cluster.access)
+        self.before = self.repository.list().snapshots[-1]
+        self.snapshot = dcos_etcd.backup(directory / "newest.db", **cluster.access).path
+
+    def write(self, prefix, count):
+        gateway = connect(self.cluster)
+        return max(gateway.put(f"{prefix}{number}".encode(), b"secret-value") for number in range(count))
+
+    def delete(self, prefix):
+        connect(self.cluster).transact([delete_op(prefix.encode(), prefix.encode() + b"\xff")])
+
+    def wipe(self, *, new_keys=2, compact=False):
+        self.cluster.remove_data()
+        self.cluster.start()
+        revision = self.write("/other/", new_keys)
+        if compact:
+            connect(self.cluster).compact(revision)
+
+    def restore(self, snapshot, **options):
+        self.cluster.remove_data()
+        dcos_etcd.restore(snapshot, **self.cluster.members[0].restore_arguments | options)
+        self.cluster.start()
+
+    def restore_another(self, **options):
+        make_snapshot(self.directory / "other.db", {f"/other/{number}": "value" for number in range(50)})
+        self.restore(self.directory / "other.db", **options)
+
+    def run_job(self, cluster=None):
+        """Returns the ids of the alerts."""
+        wait_for_next_second()
+        try:
+            self.repository.backup(keep_last=1, recipients=KEYS[0].public, **(cluster or self.cluster).access)
+        except dcos_etcd.JobError as error:
+            return [*error.report.failed_steps, *(alarm.id for alarm in error.report.check.alarms)]
+        return []
+
+    def holds(self):
+        return {backup.name: backup.held for backup in self.repository.list().snapshots if backup.held}
+
+
+@pytest.fixture
+def site(tmp_path):
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        yield Site(cluster, tmp_path)
+
+
+BUMP = {"bump_revision": 10**9, "mark_compacted": True}
+LOSSES = {
+    "wiped": lambda site: site.wipe(),
+    "wiped and compacted": lambda site: site.wipe(new_keys=60, compact=True),
+    "emptied": lambda site: site.delete("/"),
+    "emptied and refilled": lambda site: (site.delete("/"), site.write("/other/", 30)),
+    "another backup": lambda site: site.restore_another(),
+    "another backup with a new id": lambda site: site.restore_another(initial_cluster_token="new", **BUMP),  # noqa: S106
+}
+
+
+@pytest.mark.parametrize("loss", LOSSES)
+def test_a_loss_alerts_and_keeps_the_data_until_a_restore(site, loss):
+    LOSSES[loss](site)
+
+    assert [site.run_job(), site.run_job()] == [["cluster-reset"]] * 2
+    assert site.holds() == {site.before.name: "before-reset"}
+    site.restore(site.snapshot)
+    assert [site.run_job(), site.run_job()] == [[], []]
+
+
+def test_keys_that_are_put_back_end_the_alert(site):
+    site.delete("/")
+    assert site.run_job() == ["cluster-reset"]
+
+    dcos_etcd.put_back(site.snapshot, prefix="/", **site.cluster.access)
+
+    assert site.run_job() == []
+
+
+def test_a_deleted_namespace_is_held_until_it_is_released(site):
+    site.write("/namespace/", 100)
+    site.run_job()
+    full = site.repository.list().snapshots[-1].name
+    site.delete("/namespace/")
+
+    assert (site.run_job(), site.holds()) == ([], {full: "keys-deleted"})
+    assert "kept because many keys were deleted after it" in str(site.repository.list())
+    assert site.repository.unpin(full).held is None
+    assert [one.backup.name for one in site.repository.prune(keep_last=1).decisions if not one.keep] == [full]
+
+
+def test_a_recovery_to_older_data_and_its_undo_raise_no_alert(site):
+    site.write("/mistake/", 40)
+    site.run_job()
+    data_dir = site.cluster.members[0].data_dir
+    site.cluster.stop()
+    shutil.copytree(data_dir, site.directory / "old")
+
+    site.restore(site.snapshot, initial_cluster_token=None, **BUMP)
+    assert (site.run_job(), [*site.holds().values()]) == ([], ["keys-deleted"])
+    site.cluster.remove_data()
+    shutil.move(site.directory / "old", data_dir)
+    site.cluster.start()
+    assert site.run_job() == []
+
+
+def test_a_clone_is_accepted_and_alerts_once_both_take_turns(site):
+    with Cluster(1, extra_args=QUICK_START) as clone:
+        clone.remove_data()
+        dcos_etcd.restore(site.snapshot, **clone.members[0].restore_arguments)
+        clone.start()
+        planned = call_main("backup", site.repository.path, "--dry-run", *cluster_flags(clone.access))
+
+        alerts = [site.run_job(cluster) for cluster in (clone, site.cluster, clone, site.cluster)]
+
+    assert (planned.returncode, alerts) == (0, [[], *[["second-cluster"]] * 3])
+
+
+def test_no_file_shows_a_name_or_a_value(site):
+    stored = b"".join(path.read_bytes() for path in site.before.path.parent.iterdir())
+
+    assert (b'"sample"' in stored, b"secret" in stored) == (True, False)
+
+
+def test_quiet_hides_neither_a_loss_nor_a_missing_yes(site):
+    site.wipe()
+    site.run_job()
+    site.repository.unpin(site.repository.list().snapshots[0].name)
+    key = f"--identity={KEYS[0].write(site.directory / 'key.txt')}"
+
+    restored = call_main("restore", site.repository.path, "-q", key, "--data-dir", site.directory / "restored")
+
+    assert (restored.stdout, "may have lost its data" in restored.stderr) == ("", True)
+    assert "add --yes" in call_main("prune", site.repository.path, "-q", "--keep-last=1").stderr
+    assert "add --yes" in call_main("defrag", "-q", *cluster_flags(site.cluster.access)).stderr
