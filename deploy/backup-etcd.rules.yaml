@@ -7,20 +7,20 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The etcd backups in {{ $labels.repository }} have a problem"
-          description: "Run 'dcos-etcdctl check {{ $labels.repository }}' with the same flags as the job"
+          description: "The log of the backup job names the failed step or the alert"
       - alert: EtcdBackupNotChecked
         expr: time() - max by (repository) (last_over_time(dcos_etcd_repository_check_timestamp_seconds[30d])) > 7200
         labels: {severity: critical}
         annotations:
           summary: "The etcd backups in {{ $labels.repository }} were not checked for two hours"
-          description: "Check the job that runs 'dcos-etcdctl check'"
+          description: "Check that the backup job runs"
       - alert: EtcdBackupMetricsMissing
         expr: absent_over_time(dcos_etcd_repository_check_timestamp_seconds[1d])
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "Prometheus gets no metrics about the etcd backups"
-          description: "Check that 'dcos-etcdctl check' runs, and that the node exporter reads its --textfile"
+          description: "Check that the backup job runs, and that Prometheus reads its --metrics-address or --textfile"
       - alert: EtcdBackupServiceFailed
         expr: node_systemd_unit_state{name="backup-etcd.service", state="failed"} == 1
         labels: {severity: warning}

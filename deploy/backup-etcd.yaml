@@ -20,20 +20,13 @@ spec:
           terminationGracePeriodSeconds: 90
           # kubeadm's etcd accepts clients on 127.0.0.1 of each control-plane node.
           hostNetwork: true
+          # Without this, the name of a Service, such as that of MinIO, does not resolve.
+          dnsPolicy: ClusterFirstWithHostNet
           nodeSelector:
             node-role.kubernetes.io/control-plane: ""
           tolerations:
             - key: node-role.kubernetes.io/control-plane
               effect: NoSchedule
-          # record-etcd.yaml records changes on one node. There, this job also deletes old changes.
-          affinity:
-            podAffinity:
-              preferredDuringSchedulingIgnoredDuringExecution:
-                - weight: 100
-                  podAffinityTerm:
-                    topologyKey: kubernetes.io/hostname
-                    labelSelector:
-                      matchLabels: {app: record-etcd}
           # On the nodes, only root can read the private key of etcd.
           securityContext:
             runAsUser: 0
@@ -41,30 +34,18 @@ spec:
           containers:
             - name: backup
               image: localhost/dcos-etcd:0.4.0
-              # As init containers, a failed step would keep `check` from running.
-              command: [/usr/bin/python3, -I, -c]
-              args:
-                - |
-                  import shlex, signal, subprocess, sys
-
-                  def run(command):
-                      step = subprocess.Popen([sys.executable, "-I", "-m", "dcos_etcd", *shlex.split(command)])
-                      signal.signal(signal.SIGTERM, lambda *_: step.terminate())
-                      return step.wait()
-
-                  # These steps stop at the first failure.
-                  failure = (
-                      run("backup /backups/ --max-rate 50MiB")
-                      or run("verify /backups/ --mark-bad")
-                      or run("prune /backups/ --keep-within 2d --keep-daily 14 --yes")
-                  )
-                  alert = run("check /backups/ --max-age 2h")
-                  sys.exit(failure or alert)
+              # For alerts, add --ping-url=URL.
+              args: [backup, --keep-within=2d, --keep-daily=14, --max-rate=50MiB]
               env:
                 - {name: ETCDCTL_ENDPOINTS, value: "https://127.0.0.1:2379"}
                 - {name: ETCDCTL_CACERT, value: /pki/ca.crt}
                 - {name: ETCDCTL_CERT, value: /pki/server.crt}
                 - {name: ETCDCTL_KEY, value: /pki/server.key}
+                - {name: DCOS_ETCD_REPOSITORY, value: /backups/}  # or a bucket, such as s3://backups/etcd/
+                # - {name: DCOS_ETCD_RECIPIENTS, value: age1...}  # the public key that encrypts the backups
+              # Each key of this Secret is a variable, such as AWS_ACCESS_KEY_ID for a bucket.
+              envFrom:
+                - secretRef: {name: etcd-backup, optional: true}
               volumeMounts:
                 - {name: pki, mountPath: /pki, readOnly: true}
                 - {name: backups, mountPath: /backups}
@@ -78,6 +59,5 @@ spec:
               hostPath: {path: /etc/kubernetes/pki/etcd, type: Directory}
             - name: backups
               hostPath: {path: /var/backups/etcd, type: DirectoryOrCreate}
-            # The image is read-only here, and `verify` extracts a backup from a bucket in /tmp.
             - name: tmp
               emptyDir: {}

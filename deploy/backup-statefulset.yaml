@@ -32,38 +32,21 @@ spec:
           terminationGracePeriodSeconds: 90
           securityContext:
             runAsNonRoot: true
-            runAsUser: 65532
-            runAsGroup: 65532
             # A new volume belongs to root. The kubelet makes it writable for this group.
+            # On OpenShift, which assigns a group itself, delete the next line.
             fsGroup: 65532
             fsGroupChangePolicy: OnRootMismatch
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: backup
               image: localhost/dcos-etcd:0.4.0  # EDIT: the image in your registry
-              # As init containers, a failed step would keep `check` from running.
-              command: [/usr/bin/python3, -I, -c]
-              args:
-                - |
-                  import signal, subprocess, sys
-
-                  def run(command):
-                      step = subprocess.Popen([sys.executable, "-I", "-m", "dcos_etcd", *command.split()])
-                      signal.signal(signal.SIGTERM, lambda *_: step.terminate())
-                      return step.wait()
-
-                  # These steps stop at the first failure.
-                  failure = (
-                      run("backup --max-rate 50MiB")
-                      or run("verify --mark-bad")
-                      or run("prune --keep-within 2d --keep-daily 14 --yes")
-                  )
-                  alert = run("check --max-age 2h")
-                  sys.exit(failure or alert)
+              # For alerts, add --ping-url=URL.
+              args: [backup, --keep-within=2d, --keep-daily=14, --max-rate=50MiB]
               env:
                 - {name: ETCDCTL_ENDPOINTS, value: "http://etcd:2379"}  # EDIT: etcd's Service
-                - {name: DCOS_ETCD_REPOSITORY, value: /backups/etcd/}
-              # Each key of this Secret is a variable, such as ETCDCTL_PASSWORD, and a file in /login.
+                - {name: DCOS_ETCD_REPOSITORY, value: /backups/etcd/}  # or a bucket, such as s3://backups/etcd/
+                # - {name: DCOS_ETCD_RECIPIENTS, value: age1...}  # the public key that encrypts the backups
+              # Each key of this Secret is a variable, such as ETCDCTL_PASSWORD or AWS_ACCESS_KEY_ID, and a file in /login.
               envFrom:
                 - secretRef: {name: etcd-backup, optional: true}
               volumeMounts:
@@ -76,9 +59,8 @@ spec:
                 readOnlyRootFilesystem: true
           volumes:
             - name: login
-              secret: {secretName: etcd-backup, optional: true}
+              secret: {secretName: etcd-backup, optional: true, defaultMode: 0440}
             - name: backups
               persistentVolumeClaim: {claimName: etcd-backups}
-            # The image is read-only here, and `verify` extracts a backup from a bucket in /tmp.
             - name: tmp
               emptyDir: {}

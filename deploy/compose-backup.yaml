@@ -7,59 +7,31 @@ networks:
     external: true
     name: etcd_default  # EDIT: etcd's network, from `docker network ls`
 
-x-common: &common
-  image: ${DCOS_ETCD_IMAGE:-localhost/dcos-etcd:0.4.0}
-  entrypoint: [/usr/bin/python3, -I, -c]
-  volumes: ["/var/backups/etcd-compose:/backups"]
-  working_dir: /
-  cap_drop: [ALL]
-  security_opt: ["no-new-privileges:true"]
-
 services:
-  # Docker creates a missing directory for root, so the image's user could not write to it.
-  prepare:
-    <<: *common
-    user: "0:0"
-    cap_add: [CHOWN]
-    network_mode: none
-    command: ["import os; os.chown('/backups', 65532, 65532)"]
-
   backup:
-    <<: *common
-    depends_on:
-      prepare: {condition: service_completed_successfully}
-    restart: unless-stopped
-    stop_grace_period: 90s
+    image: ${DCOS_ETCD_IMAGE:-localhost/dcos-etcd:0.4.0}
+    # For alerts, add --ping-url URL, or --metrics-address :9479 for a Prometheus in the same network.
+    command: backup --every 1h --keep-within 2d --keep-daily 14 --max-rate 50MiB
     environment:
       ETCDCTL_ENDPOINTS: http://etcd:2379  # EDIT: the client URLs in that network, with commas
-      DCOS_ETCD_REPOSITORY: /backups/
+      DCOS_ETCD_REPOSITORY: /backups/  # or a bucket, such as s3://backups/etcd/
       # Compose takes these from your shell, or from the file .env.
+      DCOS_ETCD_RECIPIENTS:  # the public key that encrypts the backups: age1...
       ETCDCTL_USER:
       ETCDCTL_PASSWORD:
-    command:
-      - |
-        import signal, subprocess, sys, time
-
-        def run(command):
-            with subprocess.Popen([sys.executable, "-I", "-m", "dcos_etcd", *command.split()]) as step:
-                try:
-                    return step.wait(timeout=3000)
-                finally:
-                    # After a timeout or `docker stop`, the step removes its unfinished files.
-                    step.terminate()
-
-        signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-        while True:
-            # These steps stop at the first failure.
-            failure = (
-                run("backup --max-rate 50MiB")
-                or run("verify --mark-bad")
-                or run("prune --keep-within 2d --keep-daily 14 --yes")
-            )
-            run("check --max-age 2h")
-            minutes = 10 if failure else 60
-            print(f"next backup in {minutes} minutes", flush=True)
-            time.sleep(60 * minutes)
+      AWS_ACCESS_KEY_ID:
+      AWS_SECRET_ACCESS_KEY:
+      AWS_REGION:
+      AWS_ENDPOINT_URL:
+    volumes: ["/var/backups/etcd-compose:/backups"]
+    # Docker creates that directory for root. With a bucket, or a directory of user 65532, delete the next two lines.
+    user: "0:0"
+    cap_add: [CHOWN, DAC_OVERRIDE]
+    cap_drop: [ALL]
+    read_only: true
+    tmpfs: [/tmp]
+    restart: unless-stopped
+    stop_grace_period: 90s
     healthcheck:
       test: [CMD, /usr/bin/python3, -I, -m, dcos_etcd, check, --max-age, 2h]
       interval: 1m

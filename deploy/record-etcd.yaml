@@ -18,6 +18,8 @@ spec:
       terminationGracePeriodSeconds: 90
       # kubeadm's etcd accepts clients on 127.0.0.1 of each control-plane node.
       hostNetwork: true
+      # Without this, the name of a Service, such as that of MinIO, does not resolve.
+      dnsPolicy: ClusterFirstWithHostNet
       nodeSelector:
         node-role.kubernetes.io/control-plane: ""
       tolerations:
@@ -30,12 +32,18 @@ spec:
       containers:
         - name: record
           image: localhost/dcos-etcd:0.4.0
-          args: [record, /backups/, --max-rate, 50MiB]
+          # For alerts, add --ping-url=URL, or --metrics-address=:9479, which opens that port on the node.
+          args: [record, --backup-every=1h, --keep-within=2d, --keep-daily=14, --max-rate=50MiB]
           env:
             - {name: ETCDCTL_ENDPOINTS, value: "https://127.0.0.1:2379"}
             - {name: ETCDCTL_CACERT, value: /pki/ca.crt}
             - {name: ETCDCTL_CERT, value: /pki/server.crt}
             - {name: ETCDCTL_KEY, value: /pki/server.key}
+            - {name: DCOS_ETCD_REPOSITORY, value: /backups/}  # or a bucket, such as s3://backups/etcd/
+            # - {name: DCOS_ETCD_RECIPIENTS, value: age1...}  # the public key that encrypts the backups
+          # Each key of this Secret is a variable, such as AWS_ACCESS_KEY_ID for a bucket.
+          envFrom:
+            - secretRef: {name: etcd-backup, optional: true}
           volumeMounts:
             - {name: pki, mountPath: /pki, readOnly: true}
             - {name: backups, mountPath: /backups}

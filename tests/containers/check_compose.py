@@ -12,7 +12,7 @@ from recover.coordinators import Point
 from support.machines.containers.compose import Project, start_docker
 from support.machines.containers.images import PRODUCT
 from support.machines.containers.set_up import PASSWORD
-from support.waiting import wait_until
+from support.waiting import repeat_until, wait_until
 
 
 @pytest.fixture(scope="module")
@@ -138,10 +138,15 @@ def test_refuses_disaster_recovery(host):
         steps.check_refusal(project, ["recover", steps.back_up_with_etcdctl(project)], "ETCD_DISASTER_RECOVERY")
 
 
-def test_the_shipped_schedule_backs_up_after_one_edit(host):
+def test_the_shipped_schedule_goes_on_through_a_recovery(host):
     with Project(host, "milvus") as project:
         project.put(steps.SAVED)
         with steps.schedule(project) as compose:
+            project.run("recover", steps.REPOSITORY, "--at=now", "--yes")
+            compose("restart")
+
+            log = repeat_until(lambda: compose("logs"), lambda text: text.count("next backup") > 1)
+            assert log.count("ok: backup") == 2, log
             compose("exec", "-T", "backup", "/usr/bin/python3", "-m", "dcos_etcd", "check", "--max-age=2h")
 
 

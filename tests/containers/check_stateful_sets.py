@@ -137,4 +137,7 @@ def test_the_shipped_cron_job_backs_up_with_the_login_of_a_secret(cluster):
         stateful_set.kubectl("create", "job", "first", "--from=cronjob/etcd-backup")
 
         stateful_set.kubectl("wait", "--for=condition=Complete", "--timeout=100s", "job/first")
-        assert list(member.host.machine.path(backups).glob("etcd/snapshots/*.tar.zst"))
+        stateful_set.run("recover", steps.back_up(stateful_set), "--yes")
+        stateful_set.kubectl("create", "job", "second", "--from=cronjob/etcd-backup")
+        stateful_set.kubectl("wait", "--for=condition=Complete", "--timeout=100s", "job/second")
+        assert len(list(member.host.machine.path(backups).glob("etcd/snapshots/*.tar.zst"))) == 2

@@ -75,7 +75,7 @@ def schedule(project):
     compose = partial(project.host.docker, "compose", "--file=/srv/schedule.yaml")
     try:
         compose("up", "--detach")
-        assert "next backup in 60 minutes" in repeat_until(lambda: compose("logs"), lambda text: "next backup" in text)
+        assert "ok: backup" in repeat_until(lambda: compose("logs"), lambda text: "next backup" in text)
         yield compose
     finally:
         compose("down", "--timeout=0")

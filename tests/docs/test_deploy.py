@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 import yaml
 
-from dcos_etcd import Repository
 from dcos_etcd.cli._parsing.parser import parse_command_line
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, environment
@@ -20,7 +19,6 @@ from support.docs.documents import PAGES, read_code_blocks
 from support.etcd.diagnosing import LONG_TIMEOUT_VARIABLES
 from support.paths import ROOT
 from support.stores.age import KEYS
-from support.stores.corruption import flip_bit
 
 DEPLOY = ROOT / "deploy"
 
@@ -81,40 +79,13 @@ def test_systemd_service_backs_up_and_deletes_old_backups(tmp_path: Path) -> Non
     assert f'_alarms{{repository="{tmp_path}/"}} 0\n' in (tmp_path / "etcd.prom").read_text()
 
 
-@pytest.mark.parametrize("damaged_share", [0, 0.5], ids=["start", "middle"])
-def test_systemd_service_reports_a_damaged_backup_in_the_metrics(
-    tmp_path: Path, etcd_state: Cluster, damaged_share: float
-) -> None:
-    backup, verify, _prune, check = read_commands("backup-etcd.service", tmp_path)
-    assert call_main(*backup, ETCDCTL_ENDPOINTS=etcd_state.endpoints[0], **LONG_TIMEOUT_VARIABLES).returncode == 0
-    [archive] = tmp_path.glob("snapshots/*.tar.zst")
-    content = bytearray(archive.read_bytes())
-    content[int(damaged_share * len(content))] ^= 0xFF
-    archive.write_bytes(content)
-
-    assert call_main(*verify).returncode == 1
-    assert "[backup-not-restorable]" in call_main(*check).stdout
-    assert re.search(r"_alarms\{.*\} [1-9]", (tmp_path / "etcd.prom").read_text())
-
-
-def test_systemd_service_does_not_mark_a_backup_that_is_still_copied(tmp_path: Path, etcd_state: Cluster) -> None:
-    backup, verify, *_ = read_commands("backup-etcd.service", tmp_path)
-    assert call_main(*backup, ETCDCTL_ENDPOINTS=etcd_state.endpoints[0], **LONG_TIMEOUT_VARIABLES).returncode == 0
-    [archive] = tmp_path.glob("snapshots/*.tar.zst")
-    archive.write_bytes(archive.read_bytes()[:300])
-
-    assert "was not marked as bad: it is incomplete" in call_main(*verify).stderr
-    assert not list(tmp_path.glob("drills/*"))
-
-
 def test_a_rule_fires_if_the_systemd_service_fails() -> None:
     rules = (DEPLOY / "backup-etcd.rules.yaml").read_text()
     [unit] = re.findall(r'node_systemd_unit_state\{name="(\S+)", state="failed"\} == 1', rules)
 
     # systemd ignores the failure of a command whose path has the prefix "-".
     commands = re.findall(r"^ExecStart=/\S+ (\w+)", (DEPLOY / unit).read_text(), re.MULTILINE)
-    assert commands == ["backup", "verify", "prune"]
-    assert re.search(r"^ExecStopPost=/\S+ check ", (DEPLOY / unit).read_text(), re.MULTILINE)
+    assert commands == ["backup"]
 
 
 def test_a_stuck_job_ends_before_the_next_one_is_due() -> None:
@@ -127,34 +98,19 @@ def test_a_stuck_job_ends_before_the_next_one_is_due() -> None:
     assert int(minutes) < 60
 
 
-def run_cron_job(repository, **variables):
-    pod = yaml.safe_load((DEPLOY / "backup-etcd.yaml").read_text())["spec"]["jobTemplate"]["spec"]["template"]["spec"]
-    [container] = pod["containers"]
-    assert "/tmp" in [mount["mountPath"] for mount in container["volumeMounts"]]  # noqa: S108 - in the container
-    command = [sys.executable, *container["command"][1:], container["args"][0].replace("/backups", str(repository))]
-    variables = environment(**variables, **LONG_TIMEOUT_VARIABLES)
-    return subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
+@pytest.mark.parametrize("name", ["backup-etcd.yaml", "backup-statefulset.yaml"])
+def test_a_cron_job_encrypts_once_its_recipient_is_set(tmp_path, etcd_state, name):
+    text = (DEPLOY / name).read_text().replace("# - {", "- {").replace("age1...", KEYS[0].public)
+    *_, cron_job = yaml.safe_load_all(text.replace("value: /backups/", f"value: {tmp_path}/"))
+    [container] = cron_job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"]
+    variables = {one["name"]: one["value"] for one in container["env"] if one["name"].startswith("DCOS_")}
 
+    done = call_main(
+        *container["args"], **variables, ETCDCTL_ENDPOINTS=etcd_state.endpoints[0], **LONG_TIMEOUT_VARIABLES
+    )
 
-@pytest.mark.parametrize(("recipient", "verdict"), [("", "valid"), (KEYS[0].public, "unchanged")], ids=["plain", "age"])
-def test_the_cron_job_checks_even_after_a_failed_step(tmp_path, etcd_state, recipient, verdict):
-    done = run_cron_job(tmp_path, ETCDCTL_ENDPOINTS=etcd_state.endpoints[0], DCOS_ETCD_RECIPIENTS=recipient)
-    failed = run_cron_job(tmp_path, ETCDCTL_ENDPOINTS="http://127.0.0.1:1")
-
-    assert done.returncode == 0, done.stderr
-    assert re.search(f"{verdict}.*KEPT BY.*healthy", done.stdout, re.DOTALL)
-    assert (failed.returncode, failed.stdout.splitlines()[0]) == (1, "healthy")
-
-
-def test_systemd_service_verifies_an_encrypted_backup(tmp_path, etcd_state):
-    backup, verify, _prune, check = read_commands("backup-etcd.service", tmp_path)
-    settings = {"ETCDCTL_ENDPOINTS": etcd_state.endpoints[0], "DCOS_ETCD_RECIPIENTS": KEYS[0].public}
-    settings |= LONG_TIMEOUT_VARIABLES
-    assert [call_main(*step, **settings).returncode for step in (backup, verify, check)] == [0, 0, 0]
-
-    flip_bit(Repository(tmp_path).list().snapshots[0])
-
-    assert [call_main(*step, **settings).returncode for step in (verify, check)] == [1, 1]
+    assert (done.returncode, "command" in container) == (0, False), done.stderr
+    assert re.search(r"B, encrypted, read back.*1 kept.*no alert", done.stdout, re.DOTALL)
 
 
 def test_the_recorder_is_not_killed_while_it_stops() -> None:
@@ -178,7 +134,7 @@ def test_deployment_records_changes_with_the_settings_of_the_backup_job() -> Non
     pod = deployment["template"]["spec"]
     [recorder], backup = pod.pop("containers"), job["containers"][0]
 
-    assert parse_command_line(recorder.pop("args")).path == "/backups/"
+    assert recorder.pop("args") == ["record", "--backup-every=1h", *backup["args"][1:]]
     assert {**recorder, "name": "backup"}.items() <= backup.items()
     assert pod.items() <= job.items()
 
@@ -200,23 +156,9 @@ def to_local(command, variables, volume):
         "args": [sys.executable, *command[1:]],
         "env": environment(**local, **LONG_TIMEOUT_VARIABLES),
         "stdout": subprocess.PIPE,
+        "stderr": subprocess.STDOUT,
         "text": True,
     }
-
-
-def test_the_stateful_set_job_logs_in_and_checks_even_after_a_failed_step(tmp_path):
-    [container] = read_stateful_set_job()["containers"]
-    command = container["command"] + container["args"]
-    variables = {variable["name"]: variable["value"] for variable in container["env"]}
-    with Cluster(1, auth=True) as cluster:
-        variables["ETCDCTL_ENDPOINTS"] = cluster.endpoints[0]
-        secret = dict(zip(("ETCDCTL_USER", "ETCDCTL_PASSWORD"), cluster.access["user"], strict=True))
-        done = subprocess.run(**to_local(command, secret | variables, tmp_path), check=True)
-        failed = subprocess.run(**to_local(command, variables, tmp_path), check=False)
-
-    assert re.search(r"valid.*KEPT BY.*\nhealthy", done.stdout, re.DOTALL)
-    assert (failed.returncode, failed.stdout.splitlines()[0]) == (1, "healthy")
-    assert len(Repository(tmp_path / "etcd").list().snapshots) == 1
 
 
 def test_the_stateful_set_job_is_restricted_and_gets_nothing_of_the_node():
@@ -240,17 +182,18 @@ def test_the_released_path_has_the_same_recipe():
 
 
 def test_the_user_of_the_image_gets_a_new_volume():
-    [(user, group)] = re.findall(r"USER (\d+):(\d+)", (ROOT / "Dockerfile").read_text())
+    [group] = re.findall(r"USER \d+:(\d+)", (ROOT / "Dockerfile").read_text())
 
     assert read_stateful_set_job()["securityContext"]["fsGroup"] == int(group)
-    assert f"chown('/backups', {user}, {group})" in read_compose_services()["prepare"]["command"][0]
 
 
 def run_compose_round(service, volume, endpoint):
     """Returns the output of the first round, and then stops the service as Docker does."""
     variables = service["environment"] | {"ETCDCTL_ENDPOINTS": endpoint}
     output = ""
-    with subprocess.Popen(**to_local(service["entrypoint"] + service["command"], variables, volume)) as process:
+    with subprocess.Popen(
+        **to_local(["/usr/bin/python3", "-m", "dcos_etcd", *service["command"].split()], variables, volume)
+    ) as process:
         try:
             while "next backup" not in output and (line := process.stdout.readline()):
                 output += line
@@ -268,6 +211,6 @@ def test_the_compose_service_backs_up_and_outlives_a_failed_step(tmp_path, etcd_
     done = run_compose_round(service, tmp_path, etcd_state.endpoints[0])
     failed = run_compose_round(service, tmp_path, "http://127.0.0.1:1")
 
-    assert re.search(r"valid.*KEPT BY.*\nhealthy.*in 60 minutes", done, re.DOTALL)
-    assert re.match(r"healthy.*in 10 minutes", failed, re.DOTALL)
+    assert re.search(r"ok: backup.*valid.*1 kept.*next backup in \d+ (min|hour)", done, re.DOTALL)
+    assert re.search(r"backup failed.*next backup in \d+ s", failed, re.DOTALL)
     assert subprocess.run(**health_check, check=False).returncode == 0

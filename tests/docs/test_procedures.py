@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator
 from dataclasses import replace
@@ -171,6 +172,9 @@ def test_units_in_deploy_back_up_and_record_through_a_reboot_and_a_recovery(clus
 
     read_key_on(cluster.machines, key="/app/later")
     assert first.systemctl("is-active", "record-etcd") == "active\n"
+    recovered = json.loads(first.run(f"dcos-etcdctl backup {settings} --keep-last=9 --json"))
+    assert recovered["job"]["check"]["alarms"] == []
+    wait_until(lambda: "ok: backup" in first.run("journalctl --unit record-etcd"))
 
 
 def test_runbook_for_systemd_restores_the_backup(cluster: ManagedMachines) -> None:

@@ -131,7 +131,9 @@ def test_the_bundle_alone_sets_up_the_services_of_the_systemd_guide(tmp_path):
         docs = server.host_path(f"{BUNDLE}/docs")
         guide = group_code_blocks(docs / "guide/systemd.md")
 
-        for block in guide["Back up every hour"] + guide["Record all changes"]:
+        _, _, copy, _, start, _ = group_code_blocks(docs / "guide/schedule.md")["Set it up"]
+        server.run(f"{copy.text}{start.text}rm /etc/backup-etcd.env")
+        for block in guide["Back up every hour"]:
             server.run(block.text)
         server.connect().put(b"key", b"recorded")
 

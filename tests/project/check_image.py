@@ -116,10 +116,9 @@ def test_runs_as_kubernetes_job(host, project):
     job = yaml.safe_load((ROOT / "deploy/backup-etcd.yaml").read_text())
     pod = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
     [container], volume = pod["containers"], f"{project.directory}/backups"
-    program, *arguments = container["command"] + container["args"]
     limits = [f"--user={pod['securityContext']['runAsUser']}", "--read-only", "--tmpfs=/tmp", "--cap-drop=ALL"]
-    flags = ["--network=container:etcd", f"--volume={volume}:/backups", f"--entrypoint={program}"]
+    flags = ["--network=container:etcd", f"--volume={volume}:/backups", "--env=DCOS_ETCD_REPOSITORY=/backups/"]
 
-    host.docker("run", "--rm", *limits, *flags, container["image"], *arguments)
+    host.docker("run", "--rm", *limits, *flags, container["image"], *container["args"])
 
     assert len(dcos_etcd.Repository(host.host_path(volume)).list().snapshots) == 1
