@@ -57,6 +57,7 @@ ONE_OF_EACH: list[tuple[EtcdError, type[Exception]]] = [
     (exceptions.DcosError("10.0.0.1 is no master"), RuntimeError),
     (exceptions.RecoveryError("m3 is down", outcome="unfinished"), RuntimeError),
     (exceptions.DefragError("m3 does not serve"), RuntimeError),
+    (exceptions.JobError("prune failed", report=None), RuntimeError),
     (exceptions.KubectlError("kubectl is missing"), RuntimeError),
     (exceptions.DiscoveryError("no etcd was found", is_absent=True), RuntimeError),
 ]

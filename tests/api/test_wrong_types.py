@@ -109,6 +109,8 @@ def test_a_type_error_names_its_argument(name, usual):
 
         unnamed = []
         for argument, wrong in itertools.product(defaults, (object(), 1.5, [object()])):
+            if (argument, wrong) == ("every", 1.5):
+                continue  # it is valid, and starts a service
             try:
                 with suppress(dcos_etcd.EtcdError, OSError):
                     call(function, **valid | {argument: wrong})

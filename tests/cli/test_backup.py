@@ -54,4 +54,4 @@ def test_snapshot_save_warns_if_the_name_is_that_of_an_archive(
     assert "warning: etcd.tar.gz is a plain database" in err
 
     assert cli.main(["snapshot", "save", "etcd.tar.gz", "--quiet"]) == 0
-    assert capsys.readouterr() == ("", "")
+    assert capsys.readouterr() == ("", err)

@@ -103,3 +103,11 @@ def test_a_drill_of_recorded_changes_marks_the_backup_that_it_avoids(small_clust
 
     assert repository.drill(at="now", members=1).ok
     assert alarm_ids(repository) == ["backup-not-restorable"]
+
+
+def test_a_backup_that_is_still_copied_is_not_marked(small_cluster, tmp_path):
+    [backup] = make_backups(small_cluster, tmp_path, 1)
+    backup.path.write_bytes(backup.path.read_bytes()[:300])
+
+    assert "was not marked as bad: it is incomplete" in call_main("verify", tmp_path, "--mark-bad").stderr
+    assert not list(tmp_path.glob("drills/*"))

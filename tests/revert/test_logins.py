@@ -114,6 +114,7 @@ def test_log_names_those_that_a_later_backup_lacks(cluster, repository):
 
 
 def test_says_nothing_about_a_cluster_without_users(cluster, repository):
+    cluster.put("/settings", "1")
     cluster.put("/tenant/a", "1")
     repository.backup(**cluster.access)
     revision = delete_keys(cluster)

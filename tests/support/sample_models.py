@@ -22,6 +22,8 @@ from dcos_etcd.models import (
     DrillResult,
     Entry,
     ExportReport,
+    FailedStep,
+    JobReport,
     KeyDifference,
     KeyWithValueSize,
     KeyWithVersionCount,
@@ -308,3 +310,6 @@ REPORTS: dict[str, Any] = {
         copy_with_fields(sample_reports.BACKUP, path=Path(b"\xff<b>.tar.gz".decode(errors="surrogateescape"))),
     ),
 }
+REPORTS["job"] = JobReport(
+    backup=REPORTS["backup"], check=REPORTS["check"], failed_steps=(FailedStep(step="prune", message="<b> is locked"),)
+)

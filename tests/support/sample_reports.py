@@ -43,6 +43,8 @@ STATUS: dict[str, Any] = {
 }
 
 BACKUP: dict[str, Any] = {
+    "pin": None,
+    "held": [],
     "path": "etcd.tar.gz",
     "compression": "gzip",
     "archive_size": 4096,

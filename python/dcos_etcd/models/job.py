@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from dcos_etcd._base.output.formats import format_count, format_size
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
-from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.models.repository import PruneReport, RepositoryCheck
 from dcos_etcd.models.snapshot import BackupReport
 
@@ -26,7 +26,7 @@ class FailedStep:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class JobReport(ReportDisplay):
+class JobReport(TabularReport):
     """One run of the job: a backup, the confirmation of its stored bytes, `prune` and `check`. The verdict is `ok`.
 
     Attributes:

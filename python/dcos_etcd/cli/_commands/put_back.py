@@ -115,11 +115,11 @@ def _run(flags: argparse.Namespace) -> int:
 
 
 def _judge(*, held: int, changed: Sequence[str] = ()) -> int:
-    """Return the exit status. `--quiet` hides the warnings, so it gets the reason for a failure as an error."""
+    """Return the exit status. `--quiet` hides the report, so it gets the reason for a failure as an error."""
     if held:
         print_quiet_failure(
-            f"{format_count(held, 'key')} can't be written, because of the lease of another client. Run the command "
-            "without --quiet for the names; --force writes them anyway"
+            f"{format_count(held, 'key')} can't be written, because of the lease of another client. "
+            "--force writes them anyway"
         )
     if changed:
         print_quiet_failure(f"{format_count(len(changed), 'conflict')}; the first is: {changed[0]}")
