@@ -35,7 +35,7 @@ def compare_times(bench: Benchmark) -> None:
 def watch_memory(bench: Benchmark) -> None:
     """Read the peak memory of a service after each round."""
     with run_server(bench.directory) as cluster:
-        gateway, peaks = connect(cluster), []
+        gateway, peaks = connect(cluster), list[int]()
         for number in range(SERVICE_KEYS):
             gateway.put(b"/key/%d" % number, bytes(500))
         flags = ["--every=1ms", "--keep-last=3", "--metrics-address=127.0.0.1:0", "--json", "--quiet", ENCRYPT]

@@ -114,7 +114,7 @@ def test_a_type_error_names_its_argument(name, usual):
             try:
                 with suppress(dcos_etcd.EtcdError, OSError):
                     call(function, **valid | {argument: wrong})
-            except (TypeError, AttributeError) as error:  # noqa: PERF203
+            except (TypeError, AttributeError) as error:
                 if not (isinstance(error, TypeError) and str(error).startswith(f"{argument}: ")):
                     unnamed.append(f"{argument}={wrong}: {error}")
 

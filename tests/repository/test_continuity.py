@@ -77,7 +77,7 @@ LOSSES = {
     "emptied": lambda site: site.delete("/"),
     "emptied and refilled": lambda site: (site.delete("/"), site.write("/other/", 30)),
     "another backup": lambda site: site.restore_another(),
-    "another backup with a new id": lambda site: site.restore_another(initial_cluster_token="new", **BUMP),  # noqa: S106
+    "another backup with a new id": lambda site: site.restore_another(initial_cluster_token="new", **BUMP),
 }
 
 

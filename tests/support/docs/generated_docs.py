@@ -44,6 +44,7 @@ SECTIONS = {
         "models.arguments": "Arguments",
         "models.snapshot": "Backups and snapshots",
         "models.repository": "Repositories",
+        "models.job": "Jobs",
         "models.verification": "Verified backups",
         "models.restore": "Restores",
         "models.export": "Exports",
