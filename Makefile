@@ -315,6 +315,8 @@ $(error there is no benchmark '$(NAME)'; set NAME to one of: $(BENCHMARKS))
 endif
 
 bench: $(TOOLS) $(RELEASE_MODULE) etcd-binaries $(NEEDS_$(NAME)) ## Compare with etcd's tools, or run the benchmark NAME
+	@# pip compiles an installed package too. With PYTHONDONTWRITEBYTECODE, each measured command would do it again.
+	@$(BIN)/python -m compileall -q python
 	PYTHONPATH=tests $(BIN)/python benches/$(NAME).py $(ARGS)
 
 large-database:
