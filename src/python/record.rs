@@ -11,7 +11,7 @@ use super::work::{PyStartableTask, TaskReporter};
 use crate::base::error::Result;
 use crate::base::option::{BACKUP_EVERY, MAX_DELAY, STALL_TIMEOUT};
 use crate::commands::backup::BackupOptions;
-use crate::commands::record::{BackupFunction, NoticeFunction, RecordingOptions, StartFunction};
+use crate::commands::record::{JobEvent, JobFunction, NoticeFunction, RecordingOptions, StartFunction};
 use crate::storage::Location;
 
 /// Creates a task that records all changes of a running cluster in a repository, and backs it up regularly.
@@ -46,13 +46,14 @@ pub(super) fn record_changes(
         backup_interval: to_duration(BACKUP_EVERY, backup_interval)?,
     };
     let work = |reporter: Arc<TaskReporter>| async move {
-        let [notice_reporter, start_reporter, backup_reporter] = [&reporter; 3].map(Arc::clone);
+        let [notice_reporter, start_reporter, job_reporter] = [&reporter; 3].map(Arc::clone);
         let notify: NoticeFunction =
             Arc::new(move |_, message: String| notice_reporter.emit_nowait("notice", (message,)));
         let on_start: StartFunction = Box::new(move || start_reporter.emit_nowait("started", ()));
-        let on_backup: BackupFunction = Box::new(move |result| match result {
-            Ok(report) => backup_reporter.emit_nowait("backup", (report.clone(),)),
-            Err(error) => backup_reporter.emit_nowait("backup-failed", (error.to_string(),)),
+        let on_event: JobFunction = Arc::new(move |event| match event {
+            JobEvent::Connected(is_connected) => job_reporter.emit_nowait("connected", (is_connected,)),
+            JobEvent::BackedUp(report) => job_reporter.emit_nowait("backup", (report.clone(),)),
+            JobEvent::BackupFailed(error) => job_reporter.emit_nowait("backup-failed", (error.to_string(),)),
         });
         crate::commands::record::record_changes(
             &Location::parse(&path)?,
@@ -60,7 +61,7 @@ pub(super) fn record_changes(
             reporter,
             notify,
             on_start,
-            on_backup,
+            on_event,
         )
         .await
     };

@@ -184,6 +184,20 @@ def test_a_recorder_prunes_and_serves_its_health(repository, small_cluster, tmp_
     assert count(repository) == 1
 
 
+def test_a_recorder_is_unhealthy_while_etcd_is_down(tmp_path):
+    with (
+        Cluster(1, extra_args=QUICK_START) as cluster,
+        record(tmp_path / "backups", cluster.endpoints, "--metrics-address=127.0.0.1:0") as recorder,
+    ):
+        recorder.wait_for_message("ok: backup")
+        port = re.search(r"on port (\d+)", recorder.log.read_text())[1]
+
+        cluster.members[0].kill()
+        wait_until(lambda: get(port, "/healthz") == (503, "not-connected\n"))
+        cluster.start()
+        wait_until(lambda: get(port, "/healthz") == (200, "ok\n"))
+
+
 def test_a_failed_step_does_not_stop_the_recording(repository, small_cluster, monkeypatch):
     monkeypatch.setattr(dcos_etcd._core, "prune_backups", refuse_prune)
     reports = SimpleQueue()

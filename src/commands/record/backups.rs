@@ -17,7 +17,7 @@ use super::connection_end::{ConnectionEnd, RecordingResult};
 use super::lookup::{self, Findings, Rival};
 use super::position::Position;
 use super::writer::Writer;
-use super::{BackupFunction, NoticeFunction, RecordingOptions, now};
+use super::{JobEvent, JobFunction, NoticeFunction, RecordingOptions, now};
 use crate::base::error::{Error, Result};
 use crate::base::facts::{MemberList, clusters_differ};
 use crate::base::hex::hex_id;
@@ -47,7 +47,7 @@ pub(super) struct Backups {
     repository: Repository,
     options: BackupOptions,
     progress: Arc<dyn Progress>,
-    on_backup: BackupFunction,
+    on_event: JobFunction,
     schedule: BackupSchedule,
     running: BackgroundWork<Outcome>,
     /// Names of the last backups that this recorder has taken during the current recording, or has continued.
@@ -66,14 +66,14 @@ impl Backups {
         repository: &Repository,
         options: &RecordingOptions,
         progress: Arc<dyn Progress>,
-        on_backup: BackupFunction,
+        on_event: JobFunction,
     ) -> Self {
         let (repository, schedule) = (repository.clone(), BackupSchedule::new(options, Instant::now()));
         Self {
             repository,
             options: options.backup.clone(),
             progress,
-            on_backup,
+            on_event,
             schedule,
             running: None,
             known: Vec::new(),
@@ -167,7 +167,7 @@ impl Backups {
         let name = file_name.split('.').next().unwrap_or_default().to_owned();
         let is_base = self.is_base(report, position);
         self.failure = None;
-        (self.on_backup)(Ok(report));
+        (self.on_event)(JobEvent::BackedUp(report));
         self.schedule.backed_up(name.clone(), Instant::now());
         if is_base {
             self.known = self.known.pop().into_iter().chain([name]).collect();
@@ -182,7 +182,7 @@ impl Backups {
         let pause = if error.is_damage() { self.schedule.saved_corrupt(now) } else { self.schedule.failed(now) };
         notify(Level::Warn, format!("the backup has failed: {error}; trying again in {} seconds", pause.as_secs()));
         self.failure = Some(error.to_string());
-        (self.on_backup)(Err(error));
+        (self.on_event)(JobEvent::BackupFailed(error));
     }
 
     /// Notes the listed backups of the recording. Returns whether one of them is good.

@@ -69,7 +69,7 @@ pub(super) type RecordingResult<T> = std::result::Result<T, ConnectionEnd>;
 /// The connections that have failed since the last one that worked.
 #[derive(Default)]
 pub(super) struct ConnectionFailures {
-    count: usize,
+    pub(super) count: usize,
     /// Time of the last message.
     reported_at: Option<Instant>,
     /// Time of the last message about another cluster.

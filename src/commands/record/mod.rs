@@ -50,8 +50,19 @@ pub type NoticeFunction = Arc<dyn Fn(Level, String) + Send + Sync>;
 /// Function that is called once. All changes of the cluster after this call are recorded and can be restored.
 pub type StartFunction = Box<dyn Fn() + Send + Sync>;
 
-/// Function that receives the result of each backup. It must not block.
-pub type BackupFunction = Box<dyn Fn(std::result::Result<&BackupReport, &Error>) + Send + Sync>;
+/// What the steps of a job, and its monitoring, must know about a recorder.
+#[derive(Debug, Clone, Copy)]
+pub enum JobEvent<'a> {
+    /// A backup is complete.
+    BackedUp(&'a BackupReport),
+    /// A backup has failed.
+    BackupFailed(&'a Error),
+    /// False if every endpoint has failed, and true once one of them works again.
+    Connected(bool),
+}
+
+/// Function that receives each [`JobEvent`]. It must not block.
+pub type JobFunction = Arc<dyn Fn(JobEvent<'_>) + Send + Sync>;
 
 /// Time after which the recorder repeats a message about a failure that lasts.
 const NOTICE_INTERVAL: Duration = Duration::from_mins(10);
@@ -96,7 +107,7 @@ pub async fn record_changes(
     progress: Arc<dyn Progress>,
     notify: NoticeFunction,
     on_start: StartFunction,
-    on_backup: BackupFunction,
+    on_event: JobFunction,
 ) -> Result<RecordingReport> {
     if options.max_delay.is_zero() || options.backup_interval.is_zero() {
         return Err(Error::invalid_argument(format!("{MAX_DELAY} and {BACKUP_EVERY} must be greater than 0")));
@@ -106,7 +117,7 @@ pub async fn record_changes(
         notify(level, message);
     });
     let progress = Arc::new(DelayedCancellation::new(progress, on_start));
-    Box::pin(Recorder::start(location, options, progress, notify, on_backup)?.run()).await
+    Box::pin(Recorder::start(location, options, progress, notify, on_event)?.run()).await
 }
 
 fn now() -> Moment {

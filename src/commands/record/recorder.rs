@@ -19,7 +19,7 @@ use super::lookup;
 use super::member_hash::HashSchedule;
 use super::position::{Gap, Position};
 use super::writer::Writer;
-use super::{BackupFunction, NoticeFunction, RecordingOptions, now};
+use super::{JobEvent, JobFunction, NoticeFunction, RecordingOptions, now};
 use crate::base::error::{Error, Result};
 use crate::base::facts::{AuthStatus, Member};
 use crate::base::hex::hex_id;
@@ -57,6 +57,7 @@ pub(super) struct Recorder {
     connector: EndpointConnector,
     progress: Arc<DelayedCancellation>,
     notify: NoticeFunction,
+    on_event: JobFunction,
     builder: FileBuilder,
     writer: Writer,
     backups: Backups,
@@ -89,13 +90,13 @@ impl Recorder {
         options: &RecordingOptions,
         progress: Arc<DelayedCancellation>,
         notify: NoticeFunction,
-        on_backup: BackupFunction,
+        on_event: JobFunction,
     ) -> Result<Self> {
         let recipients = Recipients::parse(&options.backup.recipients)?;
         let connector = EndpointConnector::new(&options.backup.access)?.require_leader();
         let is_encrypted = !recipients.is_empty();
         let repository = Repository::open(location);
-        let mut backups = Backups::new(&repository, options, progress.clone(), on_backup);
+        let mut backups = Backups::new(&repository, options, progress.clone(), Arc::clone(&on_event));
         let (position, last_file, gap) = match lookup::resume(&repository, is_encrypted) {
             Ok(lookup::Resumed { position, last_file, bases }) => {
                 let has_backup = backups.note_bases(&bases, &notify);
@@ -110,6 +111,7 @@ impl Recorder {
             writer: Writer::start(&repository, recipients, last_file, Arc::clone(&notify))?,
             progress,
             notify,
+            on_event,
             restorable: position.has_backup.then_some((0, position.last_revision)),
             builder: FileBuilder::new(position, 0, is_encrypted),
             backups,
@@ -164,6 +166,9 @@ impl Recorder {
                 }
                 ConnectionEnd::Disconnected(failure) => self.note_disconnection(endpoint, &failure),
                 ConnectionEnd::Reconnect(reason) => (self.notify)(Level::Warn, reason),
+            }
+            if self.failures.count > endpoints.len() {
+                (self.on_event)(JobEvent::Connected(false));
             }
             if attempts_after_stop >= endpoints.len() || self.failures.is_locked_out() {
                 break;
@@ -363,6 +368,9 @@ impl Recorder {
         let Moment { instant, unix_millis } = now();
         let newest = connection.pin_cluster(READ_KEY).await?;
         self.last_read = (newest, unix_millis);
+        if self.failures.count > 0 {
+            (self.on_event)(JobEvent::Connected(true));
+        }
         if self.failures.clear() {
             (self.notify)(Level::Info, format!("{}: connected; recording continues", connection.endpoint()));
         }

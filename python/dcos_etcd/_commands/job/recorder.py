@@ -30,7 +30,8 @@ def add_upkeep(
     recorder: StartableTask[None], path: StrPath, settings: JobSettings, interval: float
 ) -> StartableTask[None]:
     """Return the task of a recorder whose backups are followed by the steps of the job."""
-    worker, on_start = _Worker(Upkeep(path, settings), interval), recorder.handlers["started"]
+    upkeep = Upkeep(path, settings)
+    worker, on_start = _Worker(upkeep, interval), recorder.handlers["started"]
 
     def note_start() -> None:
         # A recorder that continues its recording may need no backup for hours.
@@ -40,6 +41,7 @@ def add_upkeep(
 
     handlers: dict[str, Callable[..., object]] = {
         "started": note_start,
+        "connected": upkeep.note_connection,
         "backup": lambda report: worker.backups.put(build_model(BackupReport, report)),
         "backup-failed": lambda message: worker.backups.put(FailedStep(step="backup", message=message)),
     }
@@ -84,7 +86,7 @@ class _Worker:
     def _next_backup(self) -> BackupReport | FailedStep | None:
         """Wait for a backup. Of several, the last one counts, because `prune` may have deleted the others."""
         try:
-            backup = self.backups.get(timeout=REFRESH_SECONDS)
+            backup = self.backups.get(timeout=min(REFRESH_SECONDS, 2 * self._interval))
         except Empty:
             return None
         while not self.backups.empty():

@@ -43,6 +43,11 @@ class Upkeep:
         self._last: JobReport | None = None
         self._checked_at = time.monotonic()
         self._metrics = ""
+        self._is_connected = True
+
+    def note_connection(self, is_connected: bool) -> None:  # noqa: FBT001 - an event of the core
+        """Note whether a recorder reaches etcd. Only `/healthz` shows it at once, so that a restart pages nobody."""
+        self._is_connected = is_connected
 
     async def finish(self, run: Runner, backup: BackupReport | FailedStep) -> JobReport:
         """Confirm a backup, prune and check, and report the result."""
@@ -82,7 +87,8 @@ class Upkeep:
             return ["no-result-yet"]
         is_stuck = time.monotonic() - self._checked_at > max_silence
         alerts = [] if last.check is None else [alarm.id for alarm in last.check.alarms]
-        return [*(f"{failed.step}-failed" for failed in last.failed_steps), *alerts, *["job-stuck"] * is_stuck]
+        states = ["job-stuck"] * is_stuck + ["not-connected"] * (not self._is_connected)
+        return [*(f"{failed.step}-failed" for failed in last.failed_steps), *alerts, *states]
 
     async def _prune(self, run: Runner, backup: BackupReport) -> JobReport:
         failures, name = _judge_backup(backup), backup.path.name.partition(".")[0]
