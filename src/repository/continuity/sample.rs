@@ -20,6 +20,9 @@ const NEWEST: usize = 16;
 /// Number of further keys, which are spread evenly.
 const SPREAD: usize = 32;
 
+/// Least number of keys whose values are summed up. The tag of a single value could tell `true` from `false`.
+const MIN_SUMMED: usize = 16;
+
 /// A sample of the keys of a backup.
 ///
 /// A key is *lasting* if it has no lease. If the cluster has objects of Kubernetes, only these count: the bookkeeping of the
@@ -33,10 +36,29 @@ pub(super) struct KeySample {
     pub(super) lasting: u32,
     /// The sum of their tags. It stays the same if the keys are deleted and written again.
     tag_sum: u64,
+    /// It shows if a start script has filled a wiped cluster with the same names, but with new secrets.
+    values: Option<ValueSum>,
     /// For some revisions, the number of keys that were created up to it, and after the one before it.
     created: BTreeMap<i64, usize>,
     /// In the order of their last writes. The last written key of the backup is always among them.
     keys: Vec<SampledKey>,
+}
+
+/// One byte for the values of all lasting keys that were last written up to a revision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct ValueSum {
+    keys: usize,
+    sum: u8,
+}
+
+impl ValueSum {
+    fn of<'a>(lasting: impl Iterator<Item = &'a HashedEntry>, revision: i64) -> Self {
+        lasting.filter(|key| key.modified <= revision).fold(Self { keys: 0, sum: 0 }, |Self { keys, sum }, key| Self {
+            keys: keys + 1,
+            // A plain sum would lose bits: the same change in each value flips the same bits of each checksum.
+            sum: sum.rotate_left(1).wrapping_add(key.value_tag),
+        })
+    }
 }
 
 /// A key in a sample. A manifest has its fields as one line of numbers.
@@ -134,7 +156,8 @@ impl KeySample {
             next_index = index + 1;
         }
         let tag_sum = sum_tags(lasting().map(|(_, key)| key));
-        Self { revision, is_kubernetes, lasting: count.try_into().unwrap_or(u32::MAX), tag_sum, created, keys }
+        let values = (count >= MIN_SUMMED).then(|| ValueSum::of(lasting().map(|(_, key)| key), revision));
+        Self { revision, is_kubernetes, lasting: count.try_into().unwrap_or(u32::MAX), tag_sum, values, created, keys }
     }
 
     /// Compares the live keys of a later backup with this sample.
@@ -149,8 +172,10 @@ impl KeySample {
         let survivors = || lasting().map(|key| key.created).filter(|created| *created <= self.revision);
         let sampled: BTreeSet<_> = self.keys.iter().filter(|key| key.is_lasting).map(|key| key.id).collect();
         let (count, youngest) = (lasting().count() as u64, survivors().max());
+        let values = ValueSum::of(lasting(), self.revision);
+        let has_unknown_value = self.values.is_some_and(|old| old.keys == values.keys && old.sum != values.sum);
         Comparison {
-            is_contradicted: has_unknown_key || self.has_unknown_write(live),
+            is_contradicted: has_unknown_key || has_unknown_value || self.has_unknown_write(live),
             lasting: count,
             survivors: survivors().count() as u64,
             has_same_names: count > 0 && count == u64::from(self.lasting) && sum_tags(lasting()) == self.tag_sum,
@@ -242,7 +267,16 @@ mod tests {
             let old = live.iter().position(|key| key.key_hash == key_hash).map(|index| live.remove(index));
             let (created, is_leased) = (old.map_or(modified, |old| old.created), *kind == 1);
             let is_put = *kind != 0;
-            let entry = HashedEntry { key_hash, created, modified, sub, is_put, is_leased, is_of_kubernetes: false };
+            let entry = HashedEntry {
+                key_hash,
+                created,
+                modified,
+                sub,
+                value_tag: *kind,
+                is_put,
+                is_leased,
+                is_of_kubernetes: false,
+            };
             live.extend(is_put.then_some(entry));
         }
         live

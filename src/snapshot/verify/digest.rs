@@ -56,7 +56,7 @@ impl ValueFacts {
 pub(super) struct Digest {
     pub(super) facts: ValueFacts,
     /// CRC-32C of the key and the value of the entry.
-    crc: u32,
+    pub(super) crc: u32,
     /// Length of the key and the value in bytes.
     pub(super) len: u32,
 }
@@ -100,6 +100,11 @@ impl Digest {
     }
 }
 
+/// Returns the CRC-32C of the key and the value of an entry.
+pub(super) fn crc_of(key: &[u8], value: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(key), value)
+}
+
 /// Replaces the values on pages of revisions. It hashes keys as the key revision table of an archive does, so that this
 /// table can be written from an outline.
 #[derive(Debug)]
@@ -114,7 +119,7 @@ impl Digester for RevisionDigester {
 
     fn digest(&self, key: &[u8], value: &[u8]) -> Self::Digest {
         let facts = RevisionKey::parse(key).and_then(|at| ValueFacts::parse(at, value, hash_key)).unwrap_or_default();
-        let crc = crc32c::crc32c_append(crc32c::crc32c(key), value);
-        Digest { facts, crc, len: u32::try_from(key.len() + value.len()).unwrap_or(u32::MAX) }.to_bytes()
+        Digest { facts, crc: crc_of(key, value), len: u32::try_from(key.len() + value.len()).unwrap_or(u32::MAX) }
+            .to_bytes()
     }
 }

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use bbolt::{Database, Outline};
 
-use super::digest::ValueFacts;
+use super::digest::{Digest, ValueFacts, crc_of};
 use crate::snapshot::file::{KeyRevisionCollector, hash_key};
 use crate::snapshot::schema::proto::{append_varint, split_varint};
 use crate::snapshot::schema::{RevisionKey, buckets};
@@ -21,6 +21,8 @@ pub struct HashedEntry {
     pub modified: i64,
     /// The position of this entry in its transaction.
     pub sub: u32,
+    /// One byte of the checksum of the whole entry.
+    pub value_tag: u8,
     /// False for a deletion, and for the entry without a key that `--bump-revision` adds.
     pub is_put: bool,
     /// True if the key has a lease.
@@ -30,7 +32,7 @@ pub struct HashedEntry {
 }
 
 /// All entries in the order of their revisions. The list is built while the outline is still in memory, so it is packed
-/// into about 12 bytes for each entry.
+/// into about 13 bytes for each entry.
 #[derive(Debug, Default)]
 pub struct EntryList {
     packed: Vec<u8>,
@@ -50,6 +52,9 @@ impl EntryList {
                 let flags = [!at.tombstone && !facts.has_empty_key, facts.lease != 0, facts.is_of_kubernetes];
                 let sub_and_flags = flags.into_iter().fold(at.revision.sub, |bits, flag| bits << 1 | i64::from(flag));
                 packed.extend(facts.key_hash.to_le_bytes());
+                let crc = Digest::of(&entry).map_or_else(|| crc_of(entry.key, entry.value), |digest| digest.crc);
+                let [value_tag, ..] = crc.to_le_bytes();
+                packed.push(value_tag);
                 for number in [at.revision.main.wrapping_sub(previous), facts.age, sub_and_flags] {
                     append_varint(&mut packed, number.cast_unsigned());
                 }
@@ -64,6 +69,7 @@ impl EntryList {
         let (mut unread, mut modified) = (self.packed.as_slice(), 0_i64);
         iter::from_fn(move || {
             let (key_hash, rest) = unread.split_first_chunk()?;
+            let (&value_tag, rest) = rest.split_first()?;
             let (step, rest) = split_varint(rest).ok()?;
             let (age, rest) = split_varint(rest).ok()?;
             let (sub_and_flags, rest) = split_varint(rest).ok()?;
@@ -74,6 +80,7 @@ impl EntryList {
                 created: modified.wrapping_sub_unsigned(age),
                 modified,
                 sub: u32::try_from(sub_and_flags >> 3).unwrap_or(u32::MAX),
+                value_tag,
                 is_put,
                 is_leased,
                 is_of_kubernetes,

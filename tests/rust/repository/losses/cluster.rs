@@ -39,8 +39,16 @@ impl Cluster {
             let (key_hash, modified, is_leased) =
                 (hash_key(name.as_bytes()), self.revision, name.starts_with("lease/"));
             let created = self.keys.get(name).map_or(modified, |old| old.created);
-            let entry =
-                HashedEntry { key_hash, created, modified, sub, is_put: true, is_leased, is_of_kubernetes: false };
+            let entry = HashedEntry {
+                key_hash,
+                created,
+                modified,
+                sub,
+                value_tag: 0,
+                is_put: true,
+                is_leased,
+                is_of_kubernetes: false,
+            };
             self.keys.insert(name.clone(), entry);
         }
     }
