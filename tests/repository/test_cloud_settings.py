@@ -229,8 +229,8 @@ def test_names_a_setting_that_is_not_followed(machine, monkeypatch, scheme, sett
     assert re.search(f"^dcos-etcdctl: warning: .*{message}", warning)
 
 
-@pytest.mark.parametrize(("flags", "count"), [([], 1), (["--verbose"], 1), (["--quiet"], 0)])
-def test_prints_the_warning_once(machine, flags, count):
+@pytest.mark.parametrize("flags", [[], ["--verbose"], ["--quiet"]])
+def test_prints_the_warning_once(machine, flags):
     machine.set(AWS_PROFILE="a", AWS_DEFAULT_PROFILE="b", **KEYS)
 
-    assert run("status", "s3://bucket/x", *flags).stderr.count("AWS_DEFAULT_PROFILE is not used") == count
+    assert run("status", "s3://bucket/x", *flags).stderr.count("AWS_DEFAULT_PROFILE is not used") == 1

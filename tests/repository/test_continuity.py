@@ -28,9 +28,9 @@ class Site:
         self.before = self.repository.list().snapshots[-1]
         self.snapshot = dcos_etcd.backup(directory / "newest.db", **cluster.access).path
 
-    def write(self, prefix, count):
+    def write(self, prefix, count, value=b"secret-value"):
         gateway = connect(self.cluster)
-        return max(gateway.put(f"{prefix}{number}".encode(), b"secret-value") for number in range(count))
+        return max(gateway.put(f"{prefix}{number}".encode(), value) for number in range(count))
 
     def delete(self, prefix):
         connect(self.cluster).transact([delete_op(prefix.encode(), prefix.encode() + b"\xff")])
@@ -41,6 +41,12 @@ class Site:
         revision = self.write("/other/", new_keys)
         if compact:
             connect(self.cluster).compact(revision)
+
+    def install_again(self):
+        self.cluster.remove_data()
+        self.cluster.start()
+        self.write("/secret-name/", 20, b"new secret")
+        self.write("/more/", 3)
 
     def restore(self, snapshot, **options):
         self.cluster.remove_data()
@@ -74,6 +80,7 @@ BUMP = {"bump_revision": 10**9, "mark_compacted": True}
 LOSSES = {
     "wiped": lambda site: site.wipe(),
     "wiped and compacted": lambda site: site.wipe(new_keys=60, compact=True),
+    "installed again": lambda site: site.install_again(),
     "emptied": lambda site: site.delete("/"),
     "emptied and refilled": lambda site: (site.delete("/"), site.write("/other/", 30)),
     "another backup": lambda site: site.restore_another(),
@@ -137,6 +144,31 @@ def test_a_clone_is_accepted_and_alerts_once_both_take_turns(site):
         alerts = [site.run_job(cluster) for cluster in (clone, site.cluster, clone, site.cluster)]
 
     assert (planned.returncode, alerts) == (0, [[], *[["second-cluster"]] * 3])
+
+
+def test_a_clone_alerts_if_its_job_overlaps_that_of_the_original(site):
+    with Cluster(1, extra_args=QUICK_START) as clone:
+        clone.remove_data()
+        dcos_etcd.restore(site.snapshot, **clone.members[0].restore_arguments)
+        clone.start()
+        site.run_job(clone)
+        wait_for_next_second()
+        archive = site.repository.backup(recipients=KEYS[0].public, **site.cluster.access).path
+        manifest = archive.with_name(archive.name.partition(".")[0] + ".json")
+        unpublished = manifest.rename(site.directory / "unpublished")
+        site.run_job(clone)
+        unpublished.rename(manifest)
+
+        assert (site.run_job(clone), archive.exists()) == (["second-cluster"], True)
+
+
+def test_the_alert_after_a_recorded_deletion_points_to_the_later_writes(site):
+    with site.repository.record_in_background(recipients=KEYS[0].public, **site.cluster.access):
+        site.write("/late/", 2)
+        site.delete("/")
+
+    with pytest.raises(dcos_etcd.JobError, match=r"later writes were recorded.* dcos-etcdctl log "):
+        site.repository.backup(keep_last=1, recipients=KEYS[0].public, **site.cluster.access)
 
 
 def test_no_file_shows_a_name_or_a_value(site):

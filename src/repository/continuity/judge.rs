@@ -92,6 +92,7 @@ impl<'a> Step<'a> {
         self.continues()
             || self.keys.is_earlier_state()
             || self.has_outgrown_sample()
+            || (self.is_tiny() && self.keys.has_any() && self.is_inherited())
             || self.ancestors().any(|step| step.continues() || step.is_return())
     }
 
@@ -149,6 +150,10 @@ impl<'a> Step<'a> {
         self.old.continuity.sample.lasting.into()
     }
 
+    fn is_tiny(&self) -> bool {
+        (1..FEW_KEYS).contains(&self.old_count())
+    }
+
     fn lacks_long_lived(&self) -> bool {
         self.keys.survivors * 2 < self.old.continuity.long_lived.into()
     }
@@ -186,7 +191,7 @@ impl<'a> Step<'a> {
     /// finds an old snapshot, and clients can't tell the new revisions from the old ones.
     fn is_intended(&self) -> bool {
         // The log of a tiny cluster soon outgrows its inherited revisions.
-        let is_tiny = (1..FEW_KEYS).contains(&self.old_count());
+        let is_tiny = self.is_tiny();
         let is_restored = if self.has_new_id() {
             self.is_inherited() || is_tiny
         } else {

@@ -60,9 +60,20 @@ pub struct Continuity {
     turned_over_at: Option<u64>,
     /// The last clusters that had this data, oldest first. The last one is that of this backup.
     turns: Vec<Turn>,
+    /// The Unix time at which the last turn began.
+    turn_began_at: u64,
     /// A copy of the cluster that uses the repository too.
     pub twin: Option<Twin>,
     sample: KeySample,
+}
+
+impl Continuity {
+    /// Returns whether `other` is of a cluster that took a turn during this one, and that this backup has not seen. That
+    /// happens if a clone runs the job at the same moment as its original.
+    pub fn has_overlooked(&self, other: &Self) -> bool {
+        matches!((self.turns.last(), other.turns.as_slice()), (Some(own), [.., before, _]) if own.cluster_id == before.cluster_id)
+            && self.turn_began_at < other.turn_began_at
+    }
 }
 
 /// Consecutive backups of one cluster id.

@@ -52,6 +52,7 @@ impl Past {
                 raft_term: new.manifest.raft_term,
                 history: new.observation.map(|seen| seen.entry.history.name),
             }],
+            turn_began_at: self.now,
             twin: None,
             sample: KeySample::take(new.keys, new.revision),
         };
@@ -142,6 +143,7 @@ impl Past {
             .map(|cluster_id| Twin { cluster_id, at: self.now, backups_since: 0 })
             .or(known.map(|twin| Twin { backups_since: twin.backups_since + 1, ..twin }));
         new.turns = turns;
+        new.turn_began_at = if has_changed { self.now } else { old.turn_began_at };
     }
 
     fn review_recipients(&self, recipients: &[String], review: &mut Review) {

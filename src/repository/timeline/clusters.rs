@@ -17,6 +17,9 @@ const MAX_OVERLAP: u64 = 1;
 /// Seconds for which a restored cluster counts as waiting for its last members.
 const MAX_WAIT: u64 = 24 * 60 * 60;
 
+/// Seconds for which a backup that a simultaneous one has overlooked shows a second cluster.
+const MAX_OVERLOOKED_AGE: u64 = 24 * 60 * 60;
+
 /// Two clusters in one repository.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rivals {
@@ -118,12 +121,8 @@ impl Timeline {
                 return Some(rivals(first, cluster, at));
             }
         }
-        // `prune` may have deleted the backups that show the turns.
-        if let Some(newest) = self.positions().rfind(|backup| !self.stored(*backup).without_quorum)
-            && let Some(twin) = self.continuity(newest).and_then(|continuity| continuity.twin.as_ref())
-            && let Some(own) = self.backup_cluster(newest)
-        {
-            return Some(rivals(&twin.cluster_id, own, twin.at));
+        if let Some(twins) = self.twins() {
+            return Some(twins);
         }
         let mut turns = backups;
         turns.dedup_by_key(|(_, cluster)| *cluster);
@@ -131,5 +130,20 @@ impl Timeline {
             [(_, a), (_, b), (_, c), (at, d)] if a == c && b == d => Some(rivals(a, b, at)),
             _ => None,
         })
+    }
+
+    /// Returns the rivals that the manifests show, even if `prune` has deleted the backups of their earlier turns.
+    fn twins(&self) -> Option<Rivals> {
+        let mut recent = self.positions().rev().filter(|backup| !self.stored(*backup).without_quorum);
+        let newest = recent.next()?;
+        let (own, second) = (self.continuity(newest)?, self.backup_cluster(newest)?.to_owned());
+        if let Some(twin) = &own.twin {
+            return Some(Rivals { first: twin.cluster_id.clone(), second, at: twin.at });
+        }
+        let other = recent
+            .take(COMPARED_BACKUPS - 1)
+            .take_while(|backup| self.stored(*backup).created_at + MAX_OVERLOOKED_AGE >= self.stored(newest).created_at)
+            .find(|backup| self.continuity(*backup).is_some_and(|other| own.has_overlooked(other)))?;
+        Some(Rivals { first: self.backup_cluster(other)?.to_owned(), second, at: self.stored(other).created_at })
     }
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::Timeline;
 use crate::repository::marks::{HoldReason, Mark, MarkKind};
 
-/// Number of the newest holds that count for each reason. The oldest and the largest backup stay too, so that a series of
-/// harmless deletions can't push out the backup before a large one.
+/// Number of the newest holds that count for each reason. The oldest one and the largest of the others stay too, so that
+/// a series of harmless deletions can't push out the backup before a large one.
 const NEWEST_HOLDS: usize = 3;
 
 /// Number of backups among which the last one with a sample is searched.
@@ -30,11 +30,9 @@ impl Timeline {
             let staying: Vec<_> = held.iter().copied().chain(self.newest_with_quorum()).collect();
             held.retain(|old| !staying.iter().any(|later| later > old && self.has_recipients_of(*later, *old)));
         }
-        let largest = held.iter().max_by_key(|backup| self.stored(**backup).size);
-        let counts = |backup: &&usize| {
-            held.iter().rev().take(NEWEST_HOLDS).chain(held.first()).chain(largest).any(|kept| kept == *backup)
-        };
-        held.iter().filter(counts).copied().collect()
+        let (older, newest) = held.split_at(held.len().saturating_sub(NEWEST_HOLDS));
+        let largest = older.iter().skip(1).max_by_key(|backup| self.stored(**backup).size);
+        older.first().into_iter().chain(largest).chain(newest).copied().collect()
     }
 
     /// Returns the marks that deleted backups have left, and those of resets that have no backup before them.

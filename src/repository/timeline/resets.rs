@@ -144,6 +144,13 @@ impl Timeline {
                          of a copy of the cluster, or of a restore that was undone. Only if you need its data, {advice}"
                     );
                 }
+                if has_deletion && self.plan_end(last).revision.is_some() {
+                    return format!(
+                        "The last backup before that is {name}, but later writes were recorded. To get them back too, find \
+                         the deletion with: dcos-etcdctl log {}. For only the data of that backup, {advice}",
+                        self.repository.quoted()
+                    );
+                }
                 format!("The last backup before that is {name}. For the old data, {advice}")
             },
         );
