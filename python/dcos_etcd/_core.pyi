@@ -65,6 +65,7 @@ __all__ = [
     "clean_local_path",
     "clean_repository_path",
     "compare_key_spaces",
+    "confirm_backup",
     "decode_text",
     "default_quota",
     "diagnose_cluster",

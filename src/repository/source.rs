@@ -17,6 +17,7 @@ use crate::snapshot::verify::{VerifiedSnapshot, VerifyOptions, with_temp_file};
 use crate::storage::encryption::Identities;
 
 /// Open files with the wanted data. A `revision` of `None` means all data of the file.
+#[expect(clippy::large_enum_variant, reason = "a command has one or two sources")]
 pub enum Source {
     /// A snapshot file that the user has named. It is not verified yet.
     File {

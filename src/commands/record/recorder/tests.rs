@@ -27,7 +27,7 @@ fn stop_after_old_revision(prepare: fn(&mut Recorder)) -> Result<RecordingReport
     let repository = tempfile::tempdir().unwrap();
     let progress = Arc::new(DelayedCancellation::new(Arc::new(CancelAtOnce), Box::new(|| ())));
     let location = Location::local(repository.path());
-    let mut recorder = Recorder::start(&location, &options(), progress, Arc::new(|_, _| ()), Box::new(|_| ())).unwrap();
+    let mut recorder = Recorder::start(&location, &options(), progress, Arc::new(|_, _| ()), Arc::new(|_| ())).unwrap();
     (recorder.has_started, recorder.gap, recorder.final_revision) = (true, None, Some(6));
     recorder.builder.position = Position::start("a1".to_owned(), 5, 5, 0, GapReason::RecorderStarted);
     recorder.mark_backed_up(5);

@@ -70,7 +70,7 @@ impl Job {
         let lineage = &Lineage::read(repository, &manifest.cluster_id, Some(revision), None).unwrap();
         let live = &Live { revision, index_before: raft_index, index_after: raft_index, ..Live::default() };
         let (decision, keys, recipients) =
-            (lineage.decide(live, true), &cluster.live_keys(), &[self.recipient.clone()]);
+            (lineage.decide(live, true), &cluster.live_keys(), std::slice::from_ref(&self.recipient));
         let observation = Some(Observation { lineage, live, entry: &decision.entry });
         let past = Past::read(repository, self.now).unwrap();
         let review = past.review(Some(NewBackup { manifest, revision, keys, observation }), recipients);
