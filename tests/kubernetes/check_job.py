@@ -1,7 +1,7 @@
 """Tests under a real API server that the job tells a wipe from normal work."""
 
 import dcos_etcd
-from support.kubernetes.control_plane import ControlPlane, fill_namespace
+from support.kubernetes.control_plane import ControlPlane, fill
 from support.stores.age import KEYS
 from support.waiting import wait_for_next_second
 
@@ -19,7 +19,7 @@ def test_only_a_wipe_or_the_deletion_of_all_objects_raises_an_alert(tmp_path):
 
     with ControlPlane(tmp_path) as plane:
         assert list_alerts() == []
-        fill_namespace(plane, "shop")
+        fill(plane)
         plane.create_namespace("large")
         for number in range(600):
             plane.api.send("POST", "/api/v1/namespaces/large/configmaps", {"metadata": {"name": f"c{number}"}})
