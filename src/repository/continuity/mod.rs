@@ -6,6 +6,7 @@
 //! `sample` compares keys, and `judge` weighs that evidence. `past` reads the earlier backups, and `review` works out what
 //! a new backup means for them.
 
+mod creations;
 mod judge;
 mod past;
 mod review;

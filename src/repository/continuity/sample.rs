@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::creations::Creations;
 use crate::snapshot::verify::HashedEntry;
 
 /// Number of the oldest keys in a sample. They are the most likely to stay.
@@ -38,8 +39,7 @@ pub(super) struct KeySample {
     tag_sum: u64,
     /// It shows if a start script has filled a wiped cluster with the same names, but with new secrets.
     values: Option<ValueSum>,
-    /// For some revisions, the number of keys that were created up to it, and after the one before it.
-    created: BTreeMap<i64, usize>,
+    creations: Creations,
     /// In the order of their last writes. The last written key of the backup is always among them.
     keys: Vec<SampledKey>,
 }
@@ -75,10 +75,10 @@ struct SampledKey {
 
 /// Identifies a key for as long as it exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct KeyId {
-    created: i64,
+pub(super) struct KeyId {
+    pub(super) created: i64,
     /// One byte of the hash of the name. One in 256 names has the same tag, so it can't confirm a guess.
-    tag: u8,
+    pub(super) tag: u8,
 }
 
 impl KeyId {
@@ -147,8 +147,7 @@ impl KeySample {
         chosen.extend(first_by(lasting().rev(), NEWEST, |key| Reverse(key.created)));
         chosen.extend(lasting().rev().take(NEWEST));
         chosen.extend(lasting().step_by(count.div_ceil(SPREAD).max(1)));
-        let created =
-            count_created(chosen.values().map(|key| key.created).chain([revision]), live.iter().map(KeyId::of));
+        let creations = Creations::new(live.iter().map(KeyId::of));
         let (mut keys, mut next_index) = (Vec::new(), 0);
         for (index, key) in chosen {
             let (id, written, is_lasting) = (KeyId::of(key), (key.modified, key.sub), is_lasting(key, is_kubernetes));
@@ -157,17 +156,23 @@ impl KeySample {
         }
         let tag_sum = sum_tags(lasting().map(|(_, key)| key));
         let values = (count >= MIN_SUMMED).then(|| ValueSum::of(lasting().map(|(_, key)| key), revision));
-        Self { revision, is_kubernetes, lasting: count.try_into().unwrap_or(u32::MAX), tag_sum, values, created, keys }
+        Self {
+            revision,
+            is_kubernetes,
+            lasting: count.try_into().unwrap_or(u32::MAX),
+            tag_sum,
+            values,
+            creations,
+            keys,
+        }
     }
 
     /// Compares the live keys of a later backup with this sample.
     pub(super) fn compare(&self, live: &[HashedEntry]) -> Comparison {
         let ids: BTreeSet<_> = self.keys.iter().map(|key| key.id).collect();
         let existing: BTreeSet<_> = live.iter().map(KeyId::of).filter(|id| ids.contains(id)).collect();
-        // A key that is gone leaves a gap, which no other key can fill.
-        let ever = live.iter().map(KeyId::of).chain(ids.difference(&existing).copied());
-        let counts = count_created(self.created.keys().copied(), ever);
-        let has_unknown_key = counts.values().zip(self.created.values()).any(|(now, then)| now > then);
+        let has_unknown_key =
+            live.iter().any(|key| key.created <= self.revision && self.creations.lacks(KeyId::of(key)));
         let lasting = || live.iter().filter(|key| is_lasting(key, self.is_kubernetes));
         let survivors = || lasting().map(|key| key.created).filter(|created| *created <= self.revision);
         let sampled: BTreeSet<_> = self.keys.iter().filter(|key| key.is_lasting).map(|key| key.id).collect();
@@ -204,17 +209,6 @@ fn is_lasting(key: &HashedEntry, is_kubernetes: bool) -> bool {
 
 fn sum_tags<'a>(keys: impl Iterator<Item = &'a HashedEntry>) -> u64 {
     keys.map(|key| u64::from(KeyId::of(key).tag)).sum()
-}
-
-/// Counts keys as [`KeySample::created`] does.
-fn count_created(revisions: impl Iterator<Item = i64>, keys: impl Iterator<Item = KeyId>) -> BTreeMap<i64, usize> {
-    let mut counts: BTreeMap<_, _> = revisions.map(|revision| (revision, 0)).collect();
-    for key in keys {
-        if let Some((_, count)) = counts.range_mut(key.created..).next() {
-            *count += 1;
-        }
-    }
-    counts
 }
 
 /// Returns the `count` numbered keys with the lowest rank, without a copy of all keys.

@@ -124,12 +124,24 @@ impl Timeline {
         if let Some(twins) = self.twins() {
             return Some(twins);
         }
+        // A wiped cluster gets its first id back, so the restore after that can look like a turn too.
+        let is_restored = |backup: &usize| self.is_new_timeline_of_old_id(*backup);
+        let begin = (oldest..self.backups.len()).rfind(is_restored).map_or(0, |backup| self.stored(backup).created_at);
         let mut turns = backups;
+        turns.retain(|(at, _)| *at >= begin);
         turns.dedup_by_key(|(_, cluster)| *cluster);
         turns.windows(4).find_map(|turns| match *turns {
             [(_, a), (_, b), (_, c), (at, d)] if a == c && b == d => Some(rivals(a, b, at)),
             _ => None,
         })
+    }
+
+    /// Returns whether a backup has a cluster id that was there before, but does not continue that cluster's timeline.
+    fn is_new_timeline_of_old_id(&self, backup: usize) -> bool {
+        let mut earlier = (self.backups.len().saturating_sub(COMPARED_BACKUPS)..backup).rev();
+        let same = earlier.find(|other| self.backup_cluster(*other) == self.backup_cluster(backup));
+        let number = |backup| self.continuity(backup).and(self.entry(backup)).map(|entry| entry.history.number);
+        same.and_then(number).zip(number(backup)).is_some_and(|(old, new)| old < new)
     }
 
     /// Returns the rivals that the manifests show, even if `prune` has deleted the backups of their earlier turns.

@@ -116,8 +116,7 @@ fn a_loss_alerts_and_keeps_its_data_until_it_has_ended() {
         let hours = life.dice.number(0..=6);
         life.live_healthily(hours)?;
         let image = life.cluster.clone();
-        // A sample can miss the rollback of a few keys, once the cluster has caught up. The manual lists that limit.
-        life.cluster.create("app/", 150, &mut life.dice);
+        life.cluster.create("app/", life.dice.pick(&[5, 150]), &mut life.dice);
         let (before, saved) = (life.next_hour(), life.cluster.clone());
 
         life.lose_data(image);
