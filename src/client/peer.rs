@@ -109,8 +109,22 @@ pub(super) async fn read_body(mut response: Response) -> Vec<u8> {
 
 /// Opens a TCP connection to the host and port of a URL, and closes it.
 pub(crate) async fn open_port(url: &str, timeout: Duration) -> std::io::Result<()> {
-    let address = url.split_once("://").map_or(url, |(_, address)| address);
-    tokio::time::timeout(timeout, tokio::net::TcpStream::connect(address)).await?.map(drop)
+    tokio::time::timeout(timeout, tokio::net::TcpStream::connect(address_of(url))).await?.map(drop)
+}
+
+/// Returns whether a URL has a name that may lead elsewhere from other machines. Debian maps a machine's own name to
+/// 127.0.1.1.
+pub(crate) async fn is_loopback_alias(url: &str, timeout: Duration) -> bool {
+    let address = address_of(url);
+    if address.starts_with("localhost:") || address.parse::<std::net::SocketAddr>().is_ok() {
+        return false;
+    }
+    let Ok(Ok(mut found)) = tokio::time::timeout(timeout, tokio::net::lookup_host(address)).await else { return false };
+    found.any(|address| address.ip().is_loopback())
+}
+
+fn address_of(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_, address)| address)
 }
 
 async fn read_answer(response: Response) -> PeerProbe {

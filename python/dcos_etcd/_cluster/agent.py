@@ -220,7 +220,8 @@ class Agent:
         with suppress(OSError):  # the agent's own file system can be read-only
             os.environ["TMPDIR"] = str(nearest_dir(setup.data_dir))
         owners = map(Machine(Path("/")).owner, (setup.data_dir, *setup.data_dir.parents))
-        return session.Hosted(owner=next(filter(None, owners)), login=login)
+        needs_network = not container.shares_network and container.loopback_obstacle in setup.obstacles
+        return session.Hosted(owner=next(filter(None, owners)), login=login, needs_network=needs_network)
 
     def _control(self, verb: hosting.Verb) -> hosting.ContainerState:
         """Ask the coordinator, which is waiting for the result of the current call."""

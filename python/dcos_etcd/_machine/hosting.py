@@ -52,6 +52,7 @@ class Container:
         pod_key: The end of the key under which the API server stores the pod with that text.
         certificates: The operator's client certificate.
         launcher: As in `UserFlags`.
+        files: The path and the text of a configuration file that is on no volume.
     """
 
     kind: Literal["docker", "statefulset"]
@@ -70,6 +71,12 @@ class Container:
     pod_key: str = ""
     certificates: Certificates | None = None
     launcher: tuple[str, ...] = ()
+    files: tuple[tuple[str, str], ...] = ()
+
+    @property
+    def loopback_obstacle(self) -> str:
+        """A restart replaces the container's network, so no agent could prove the result of a repair there."""
+        return f"{self.label} serves clients only on its loopback; add 0.0.0.0 to listen-client-urls"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

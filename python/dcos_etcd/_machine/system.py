@@ -200,6 +200,19 @@ def is_loopback(host: str) -> bool:
         return host == "localhost"
 
 
+def resolve(host: str) -> set[str]:
+    """Return the addresses of a host, or none if they are unknown."""
+    try:
+        return {str(found[4][0]) for found in socket.getaddrinfo(host, None)}
+    except (OSError, ValueError):
+        return set()
+
+
+def is_loopback_alias(host: str) -> bool:
+    """Return whether a name may lead elsewhere from other machines. Debian maps a machine's own name to 127.0.1.1."""
+    return not is_loopback(host) and any(map(is_loopback, resolve(host)))
+
+
 def is_local(host: str) -> bool:
     """Return whether a host leads each machine to itself, as a loopback or a wildcard address does."""
     return is_loopback(host) or host in ("0.0.0.0", "::")  # noqa: S104 - nothing listens here

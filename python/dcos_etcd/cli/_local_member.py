@@ -61,12 +61,16 @@ def complete_connection(connection: dict[str, Any], *, must_find: bool = True) -
 
 
 def find_examined(
-    given: dict[str, Any], completed: dict[str, Any], data_dir: str | None
+    given: dict[str, Any], completed: dict[str, Any], data_dir: str | None, unit: str | None
 ) -> MemberSetup | DiscoveryError | None:
     """Return the member that a diagnosis examines, or the reason why its settings can't be read.
 
-    It is that of `data_dir`, of this container, or the one that `complete_connection` has chosen.
+    It is that of `data_dir` or `unit`, of this container, or the one that `complete_connection` has chosen.
     """
+    if unit:
+        from dcos_etcd._machine.discovery.api import discover_member  # noqa: PLC0415 - slow, and mostly not needed
+
+        return discover_member(unit=unit)
     if not data_dir and ("endpoints" in given or given["tls"] is not None):
         return None
     from dcos_etcd._cluster.diagnose.member import find_member  # noqa: PLC0415 - slow, and mostly not needed

@@ -65,6 +65,8 @@ class MemberSetup:
         program: The path of etcd, or the image of its container. `None` if it is unknown.
         quota: Its `quota-backend-bytes`, or `None` if that is not set.
         keep_dir: Where a recovery stages new data and keeps the old, or `None` for the data directory.
+        data_doubt: Why `data_dir` is only a guess, or can't be seen from here. Empty if it is certain.
+        files: The files that have its settings.
     """
 
     kind: Kind
@@ -85,3 +87,5 @@ class MemberSetup:
     program: str | None = field(default=None, compare=False, repr=False)
     quota: int | None = field(default=None, compare=False, repr=False)
     keep_dir: Path | None = field(default=None, compare=False, repr=False)
+    data_doubt: str = field(default="", compare=False, repr=False)
+    files: tuple[Path, ...] = field(default=(), compare=False, repr=False)

@@ -15,7 +15,9 @@ use super::key_probe::probe_keys;
 use super::rules::{MIN_INDEX_LAG, are_two_servers, count_drops, is_reachable, known_members};
 use super::{DiagnoseOptions, EndpointFacts, StatusSample, TestReadResult};
 use crate::base::facts::{Alarm, Member, MemberList, MemberStatus, is_local};
-use crate::client::{Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure, open_port};
+use crate::client::{
+    Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure, is_loopback_alias, open_port,
+};
 
 /// Maximum number of endpoints that a diagnosis asks. etcd clusters rarely have more than nine members. The limit
 /// protects against a member list with a huge number of URLs.
@@ -85,6 +87,9 @@ fn is_outside(answers: &[EndpointAnswers]) -> bool {
 /// Opens a connection to the peer URLs of a member, and sends nothing.
 async fn try_peer_urls(facts: &mut EndpointFacts) {
     let urls = facts.peer_urls().iter().take(MAX_ENDPOINTS);
+    if join_all(urls.clone().map(|url| is_loopback_alias(url, PEER_TIME))).await.contains(&true) {
+        return;
+    }
     let results = join_all(urls.map(|url| open_port(url, PEER_TIME))).await;
     let is_refused = |result: &io::Result<()>| result.as_ref().is_err_and(|error| error.kind() == ConnectionRefused);
     let is_open = results.iter().any(Result::is_ok);

@@ -35,6 +35,8 @@ class Adviser(Situation):
         text, place = self._word(step)
         if self.platform.is_hosted and step.action in ("start", "stop"):
             place = None
+        elif step.action == "gather" and not self.platform.is_hosted:
+            place = next((member for member in step.unknown if member.is_hidden), None)
         is_own = step.problem.member in self.controls and step.action not in ("repair", "remove")
         warning = traits_of(step.problem.id).caution if is_own else ""
         if doubt := self._doubt_members(step):

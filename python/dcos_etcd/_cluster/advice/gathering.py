@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, is_plain
 from dcos_etcd._cluster.advice.situation import AGAIN, Situation, label
 from dcos_etcd._cluster.judge import copies
-from dcos_etcd._cluster.judge.evidence import Log, Unknown
+from dcos_etcd._cluster.judge.evidence import Evidence, Log, Unknown
 from dcos_etcd._machine.system import is_local
 
 if TYPE_CHECKING:
@@ -30,6 +30,8 @@ def advise_gathering(situation: Situation, step: Step, word_steps: Callable[[Ver
     platform, who = situation.platform, label(step.unknown)
     if situation.verdict.assumed:
         return f"Do not start or remove {who}, whose data may be the only copy. {platform.examine(who)}"
+    if hidden := [member for member in step.unknown if member.is_hidden]:
+        return _advise_hidden(situation, hidden)
     if not situation.is_local:
         return _explain_failures(situation, step)
     if situation.here in step.unknown:
@@ -48,6 +50,20 @@ def advise_gathering(situation: Situation, step: Step, word_steps: Callable[[Ver
         text += f"The safe step depends on the data of {who}. {platform.examine(who)}\n"
     cases = [_advise_case(situation, case, word_steps) for case in step.cases]
     return text + ("\n".join(cases) or _advise_looking(situation, step))
+
+
+def _advise_hidden(situation: Situation, hidden: list[Evidence]) -> str:
+    """Return the advice for data that no examination can see. It is neither called lost nor replaced."""
+    text = f"The data of {label(hidden)} can't be seen from here, so do not move, replace or restore it."
+    if situation.platform.is_hosted:
+        text += " A stopped container keeps its files: do not remove or recreate it before you have a backup."
+    else:
+        text += " To check it, repeat this diagnosis with --data-dir, or with --unit if there are several units."
+    starts = (situation.controls_of(member).start for member in hidden if not member.may_vote)
+    if commands := " && ".join(filter(None, dict.fromkeys(starts))):
+        return f"{text} Unless you know that the data is lost, start etcd:\n  {commands}\n{AGAIN}"
+    log = situation.controls_of(hidden[0]).log
+    return f"{text} Read the log of etcd{f' ({log})' if log else ''}. {AGAIN}"
 
 
 def _advise_looking(situation: Situation, step: Step) -> str:

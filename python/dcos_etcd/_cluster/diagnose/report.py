@@ -89,7 +89,7 @@ class Report:
     def _choose_problem(self, step: Step) -> Problem:
         """The problem of this machine says more than that of the cluster."""
         here = self._adviser.here
-        if here is not None and here in step.unknown and isinstance(here.database, Unknown):
+        if here is not None and here in step.unknown and isinstance(here.database, Unknown) and not here.is_hidden:
             return Problem("data-dir-unreadable", here, here.database.reason)
         own = (found for found in self._adviser.verdict.problems if found.member is here and found.id != "no-leader")
         return next((found for found in own if (found.id, here) not in self._told), step.problem)
@@ -132,12 +132,19 @@ class Report:
                 is_told = any(
                     isinstance(member.ids, Ids) and member.ids.member == subject for member in self._adviser.controls
                 )
+            if finding.id == "peer-url-unused" and self._has_fault(finding):
+                continue
             if traits_of(finding.id).is_silence and is_told:
                 continue
             if verdict.steps and (traits_of(finding.id).is_judged or not finding.advice):
                 yield replace(finding, advice=LATER)
             else:
                 yield complete(self._adviser, self._answers, finding, subject)
+
+    def _has_fault(self, finding: Finding) -> bool:
+        """Return whether the examination of a machine has found the same, together with its cause."""
+        settings = (member.settings for member in self._adviser.controls if isinstance(member.settings, Settings))
+        return any(fault.message == finding.message for found in settings for fault in found.faults)
 
     def _place(self, finding: Finding, member: Evidence | None) -> Finding:
         return place_finding(finding, member, self._adviser.here) if not self._adviser.is_local and member else finding

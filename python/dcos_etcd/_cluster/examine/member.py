@@ -43,6 +43,8 @@ class MemberExaminer:
     def add_data(self, own: Evidence) -> Evidence:
         """Add the database and the log. The pages are checked only if no etcd can change them meanwhile."""
         setup = self._setup
+        if setup.data_doubt:
+            return replace(sources.add_data(own, Unknown(setup.data_doubt)), is_hidden=True)
         try:
             if self.data is None:
                 is_idle = not own.is_running and not _core.find_users(str(setup.data_dir))
@@ -63,10 +65,10 @@ class MemberExaminer:
         # After a regular stop, the log has no cause.
         line = causes.read_log(setup) if self.is_here and process != "stopped" else None
         version = own.version if isinstance(own.version, tuple) or not self.is_here else causes.read_version(setup)
-        if self.is_here and not own.is_running and isinstance(settings, Settings):
+        if self.is_here and not (own.is_running or own.is_hidden) and isinstance(settings, Settings):
             self.findings += [*restart.check_certificates(setup), *restart.check_forcing(setup, is_alone=is_alone)]
             settings = replace(settings, faults=tuple(causes.check_machine(setup, self.data, version, line)))
-        state = f"{state}; data: {setup.data_dir}; settings: {setup.source}"
+        state = f"{state}; data: {'unknown' if own.is_hidden else setup.data_dir}; settings: {setup.source}"
         is_alive = process in ("running", "starting")
         if self.is_here and is_alive and not is_alone:
             self.findings += filter(None, [restart.check_peer_name(setup)])

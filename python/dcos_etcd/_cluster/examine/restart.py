@@ -13,7 +13,7 @@ from dcos_etcd._cluster.examine.causes import check_space
 from dcos_etcd._machine.discovery.access import leads_here
 from dcos_etcd._machine.platforms.base import KEEP_RUNNING, Platform, describe_expiry
 from dcos_etcd._machine.platforms.registry import find_platform
-from dcos_etcd._machine.system import is_remote
+from dcos_etcd._machine.system import is_loopback, is_loopback_alias, is_remote, url_hosts
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Finding
 
@@ -101,8 +101,15 @@ def is_moved(setup: MemberSetup, own: Member) -> bool:
     peer = setup.peer
     if peer is None or set(own.peer_urls) & set(setup.peer_urls) or not leads_here(setup.peer_urls, peer):
         return False
+    if _is_unprovable(own):
+        return False
     # An address that is translated, or a name for it, leads here too.
     return not leads_here(own.peer_urls, peer) and all(one.id != own.id for one in _ask(setup, own).members)
+
+
+def _is_unprovable(own: Member) -> bool:
+    """Return whether a connection from here to the member's own peer URL says nothing about those of the others."""
+    return any(map(is_loopback_alias, url_hosts(own.peer_urls)))
 
 
 def _ask(setup: MemberSetup, member: Member) -> peers.Probe:
@@ -132,6 +139,8 @@ def _describe_unused(setup: MemberSetup, peer: PeerSetup, own: Member) -> Findin
 def _is_unreached(setup: MemberSetup, own: Member) -> bool:
     # The loopback address of a member with a network of its own is not that of this process.
     if setup.peer is None or not (setup.peer.listen_urls or any(map(is_remote, own.peer_urls))):
+        return False
+    if _is_unprovable(own) and not all(map(is_loopback, url_hosts(setup.peer.listen_urls))):
         return False
     return not leads_here(own.peer_urls, setup.peer) and _ask(setup, own).reach == "closed"
 

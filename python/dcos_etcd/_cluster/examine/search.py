@@ -101,10 +101,12 @@ class Search:
 def _may_be_own(setup: MemberSetup, data: DataDirInspection) -> bool:
     """Return false for the data of another member on this machine, such as that of a second cluster."""
     listed = next((member for member in data.members_at_start if member.id == data.member_id), None)
-    is_anonymous = setup.name == DEFAULTS["name"] and setup.peer_urls == (DEFAULTS[PEER_URLS],)
-    if listed is None or is_anonymous:
-        return True
-    return listed.name == setup.name or not set(listed.peer_urls).isdisjoint(setup.peer_urls)
+    if setup.name == DEFAULTS["name"] and setup.peer_urls == (DEFAULTS[PEER_URLS],):
+        # Nothing says who this member is, and the volumes of a cluster often lie side by side.
+        own, place = setup.data_dir.resolve(), data.data_dir.resolve()
+        is_nested = place.is_relative_to(own) or own.is_relative_to(place)
+        return is_nested or len(data.members_at_start or data.members) <= 1
+    return listed is None or listed.name == setup.name or not set(listed.peer_urls).isdisjoint(setup.peer_urls)
 
 
 def _describe(data: DataDirInspection, setting: Literal["data-dir", "wal-dir"], *, is_in_place: bool) -> Elsewhere:

@@ -8,12 +8,15 @@ import re
 import tarfile
 import threading
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from functools import cached_property
+from pathlib import PurePosixPath
 from typing import Any
 
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.options import option
 from dcos_etcd._cluster.fleet.runtime import LOG_LINES, Runtime, read_error
+from dcos_etcd._cluster.fleet.session import Greeting
 from dcos_etcd._machine.hosting import Container, ContainerState, Mount
 from dcos_etcd._machine.system import find_entry
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
@@ -21,6 +24,7 @@ from dcos_etcd.models import Tls
 
 _NAME = re.compile(r"[a-zA-Z0-9][\w.-]*", re.ASCII)
 _MISSING = re.compile(r"No such (?:container|object): (\S+)")
+_CONFIG_FILE = re.compile(r"""(?:-config-file[= ]|\bETCD_CONFIG_FILE=)["']?([^\s"';]+)""")
 _STOPPED = (0, 137, 143)
 """The exit statuses after `docker stop`."""
 _GRACE = 2
@@ -41,6 +45,7 @@ class Docker(Runtime):
         self._names = names
         self._found: dict[str, dict[str, Any]] = {}
         self._users: dict[str, str] = {}
+        self._on_loopback: set[str] = set()
         self._pulling, self._has_image = threading.Lock(), False
 
     def list_hosts(self) -> list[str]:
@@ -83,7 +88,7 @@ class Docker(Runtime):
         self._pull()
         limits = found["HostConfig"]
         self._users[host] = self._find_user(found)
-        flags = [f"--user={self._users[host]}", f"--network={_choose_network(found)}"]
+        flags = [f"--user={self._users[host]}", f"--network={self._choose_agent_network(host)}"]
         for flag, key in (("cap-drop", "CapDrop"), ("group-add", "GroupAdd"), ("add-host", "ExtraHosts")):
             flags += [f"--{flag}={value}" for value in limits.get(key) or ()]
         if limits.get("UsernsMode"):
@@ -91,6 +96,18 @@ class Docker(Runtime):
         # Docker would log the snapshots that pass through stdout.
         flags += ["--log-driver=none", "--security-opt=no-new-privileges", "--workdir=/"]
         return [self.program, "run", "-i", "--rm", f"--volumes-from={found['Id']}", *flags, self.image, "agent"]
+
+    def accept(self, host: str, greeting: Greeting) -> bool:
+        super().accept(host, greeting)
+        network = self._choose_agent_network(host)
+        if greeting.hosted and greeting.hosted.needs_network:
+            self._on_loopback.add(host)
+        return network == self._choose_agent_network(host)
+
+    def _choose_agent_network(self, host: str) -> str:
+        found = self._found[host]
+        can_join = host in self._on_loopback and found["State"]["Status"] == "running"
+        return f"container:{found['Id']}" if can_join else _choose_network(found)
 
     def _inspect(self, host: str) -> dict[str, Any]:
         try:
@@ -132,19 +149,31 @@ class Docker(Runtime):
         return f"{user}:{group}"
 
     def _look_up(self, found: dict[str, Any], path: str, name_or_id: str) -> list[str] | None:
+        return find_entry(self._read_file(found, path) or "", name_or_id)
+
+    def _copy_config(self, found: dict[str, Any]) -> Iterator[tuple[str, str]]:
+        """Yield the path and the text of a configuration file that the agent can't see."""
+        config = found["Config"]
+        for name in _CONFIG_FILE.findall(" ".join((*found["Args"], *(config.get("Env") or ())))):
+            path = PurePosixPath(posixpath.normpath(posixpath.join(config.get("WorkingDir") or "/", name)))
+            is_mounted = any(path.is_relative_to(mount["Destination"]) for mount in found["Mounts"])
+            if not is_mounted and (text := self._read_file(found, str(path))) is not None:
+                yield str(path), text
+
+    def _read_file(self, found: dict[str, Any], path: str) -> str | None:
         copied = self._try("cp", "--follow-link", f"{found['Id']}:{path}", "-")
         if copied.returncode != 0:
             return None
         with tarfile.open(fileobj=io.BytesIO(copied.stdout)) as archive:
             file = archive.extractfile(archive.getmembers()[0])
-            return find_entry(file.read().decode(errors="replace") if file else "", name_or_id)
+            return file.read().decode(errors="replace") if file else None
 
     def _describe(self, host: str) -> Container:
         found = self._found[host]
         config = found["Config"]
         paths = {posixpath.normpath(mount["Destination"]): mount["Type"] for mount in found["Mounts"]}
-        network = _choose_network(found)
-        return Container(
+        network = self._choose_agent_network(host)
+        container = Container(
             kind="docker",
             label=f"the container {host}",
             image=config["Image"],
@@ -157,7 +186,11 @@ class Docker(Runtime):
             stop=str(Command(self.program, "stop", host)),
             log=str(Command(self.program, "logs", host)),
             obstacles=tuple(_find_obstacles(host, found)),
+            files=tuple(self._copy_config(found)),
         )
+        if network == _choose_network(found):
+            return container
+        return replace(container, obstacles=(*container.obstacles, container.loopback_obstacle))
 
     def _read_state(self, host: str) -> ContainerState:
         found = self._inspect(host)

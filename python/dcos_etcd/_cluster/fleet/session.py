@@ -10,10 +10,17 @@ from dcos_etcd._machine.hosting import Container
 
 @dataclass(frozen=True, kw_only=True, slots=True, repr=False)
 class Hosted:
-    """What the agent of a container has found: the owner of the data, and a user of etcd in its variables."""
+    """What the agent of a container has found.
+
+    Attributes:
+        owner: The owner of the data.
+        login: A user of etcd in the container's variables.
+        needs_network: True if etcd can be reached only from its own network.
+    """
 
     owner: tuple[int, int]
     login: tuple[str, str] | None
+    needs_network: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -162,6 +162,7 @@ class Evidence:
         unreached: The peer URLs at which its connections time out or are rejected.
         refusals: The error of each connection to a peer URL that has failed.
         is_private: True if its peer port is open in a cluster that serves, and it has clients only on its own machine.
+        is_hidden: True if its machine was examined, but its data directory is unknown or out of sight.
         is_gone: True if the operator says that the machine will not come back.
         refuses_login: True if its machine has answered, but has not let the diagnosis in.
         damage: The defects of its data, as text.
@@ -189,6 +190,7 @@ class Evidence:
     unreached: tuple[str, ...] = ()
     refusals: tuple[str, ...] = ()
     is_private: bool = False
+    is_hidden: bool = False
     is_gone: bool = False
     refuses_login: bool = False
     damage: str = ""

@@ -130,6 +130,8 @@ def _check_process(member: Evidence, members: Sequence[Evidence], cluster: Ids |
         return "member-is-learner", "nothing promotes a learner by itself"
     if partition := _describe_partition(member, members):
         return "partition", partition
+    if member.is_hidden and isinstance(member.database, Unknown) and not member.answers_clients:
+        return "local-etcd-silent", f"{member.state}; {member.database.reason}"
     if not member.is_examined:
         return _check_unexamined(member, cluster)
     return ("no-leader" if member.answer == "no-quorum" else "local-etcd-silent"), _describe_silence(member)

@@ -63,6 +63,8 @@ def discover_member(root: StrPath = "/", *, unit: str | None = None) -> MemberSe
         return chosen
     chosen = replace(chosen, others=tuple(other.source for other in others))
     obstacle = _name_several(members, copies=pods.find_copies(chosen))
+    if all(member.unit for member in members) and process.find_holder(chosen.data_dir) is None:
+        chosen = replace(chosen, data_doubt=obstacle)
     return replace(chosen, obstacles=(*chosen.obstacles, obstacle))
 
 
@@ -115,9 +117,7 @@ def _list_members(machine: Machine) -> list[MemberSetup]:
     found += systemd.find_units(machine, only_running=bool(found or with_data or pods.find_misplaced(machine)))
     # A distribution without data uses another database, such as the etcd of a unit.
     members = with_data + found or managed
-    if len({one.kind for one in members}) > 1:
-        members.sort(key=lambda one: process.find_holder(one.data_dir) is None)
-    return members
+    return sorted(members, key=lambda one: process.find_holder(one.data_dir) is None)
 
 
 def _name_several(members: list[MemberSetup], copies: list[str]) -> str:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import dropwhile
 from pathlib import Path
 
@@ -28,11 +28,21 @@ _STATE_NAME = ".dcos-etcd"
 _MACHINE = Machine(Path("/"))
 
 
+@dataclass(frozen=True)
+class _WithCopies(Machine):
+    """The files of the agent, and those that the coordinator has copied out of etcd's container."""
+
+    copies: Mapping[str, str]
+
+    def read_bytes(self, name: str, limit: int) -> bytes | None:
+        return self.copies[name].encode()[:limit] if name in self.copies else super().read_bytes(name, limit)
+
+
 def describe_hosted(container: Container) -> MemberSetup:
     """Return the member with the URL that it has in its own network.
 
     Raises:
-        DiscoveryError: The container runs no etcd, or its configuration file is not on a volume.
+        DiscoveryError: The container runs no etcd, or its configuration file can't be read.
     """
     start = _to_launch(container)
     launch = _find_command(start)
@@ -42,9 +52,7 @@ def describe_hosted(container: Container) -> MemberSetup:
         urls = [url for url in settings.urls("listen-client-urls") if not all(map(is_loopback, url_hosts([url])))]
         settings = replace(settings, values=settings.values | {"listen-client-urls": ",".join(urls)})
         if not urls:
-            obstacles.append(
-                f"{container.label} serves clients only on its loopback; add 0.0.0.0 to listen-client-urls"
-            )
+            obstacles.append(container.loopback_obstacle)
     setup = describe(_MACHINE, settings, container.kind, container.label)
     if setup.peer and not container.shares_network:
         setup = replace(setup, peer=replace(setup.peer, listen_urls=()))
@@ -54,7 +62,9 @@ def describe_hosted(container: Container) -> MemberSetup:
             f"{container.label} keeps {setup.data_dir} outside of a volume, or in an emptyDir or tmpfs, so its data "
             "ends with it; take a backup, give it a lasting volume, and then recover from the backup"
         )
-        return replace(setup, obstacles=(reason, *obstacles))
+        # Each container gets a tmpfs of its own, but those of a pod share an emptyDir.
+        doubt = f"{container.label} keeps {setup.data_dir} in a tmpfs" if volume and container.kind == "docker" else ""
+        return replace(setup, obstacles=(reason, *obstacles), data_doubt=setup.data_doubt or doubt)
     setup = replace(setup, keep_dir=_choose_keep_dir(setup.data_dir, volume))
     if os.geteuid() != 0:
         setup = replace(setup, owner=(os.geteuid(), os.getegid()))
@@ -109,7 +119,9 @@ def _guess_command(start: Launch) -> Launch:
 
 def _read_settings(container: Container, launch: Launch, *, is_guess: bool) -> Settings:
     """Leave to the data what only a script computes."""
-    settings = read_settings(_MACHINE, launch)
+    copies = dict(container.files)
+    launch = replace(launch, mounts={**launch.mounts, **{path: path for path in copies}})
+    settings = read_settings(_WithCopies(_MACHINE.root, copies), launch)
     values = dict(settings.values)
     if UNKNOWN in settings["data-dir"] or (is_guess and "data-dir" not in values):
         found = list(_list_data(container))

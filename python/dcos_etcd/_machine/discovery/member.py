@@ -58,7 +58,17 @@ def describe(machine: Machine, settings: Settings, kind: Kind, starter: str) -> 
         wal_dir=machine.path(_printable(wal_dir)) if wal_dir else None,
         program=_printable(launch.image if launch.in_container else launch.words[0]) or None,
         quota=int(quota) if re.fullmatch(r"-?[0-9]{1,18}", quota := settings["quota-backend-bytes"]) else None,
+        data_doubt=_doubt_data(launch, inner, source),
+        files=tuple(map(machine.path, files)),
     )
+
+
+def _doubt_data(launch: Launch, data_dir: str, source: str) -> str:
+    if UNKNOWN in data_dir:
+        return f"the etcd of {source} gets its data-dir only when it starts"
+    if launch.host_path(data_dir) is None:
+        return f"the etcd of {source} keeps {data_dir} in its container, outside of any volume"
+    return ""
 
 
 def _printable(text: str) -> str:

@@ -72,7 +72,8 @@ def read_settings(machine: Machine, launch: Launch) -> Settings:
         document = machine.read_yaml(path) if path else None
         if document is None:
             shown = (path or config).replace(UNKNOWN, "...")
-            raise DiscoveryError(f"etcd starts with the configuration file {shown}, which is missing; put it back")
+            reason = "is missing; put it back" if path else "can't be seen outside of its container; mount it there"
+            raise DiscoveryError(f"etcd starts with the configuration file {shown}, which {reason}")
         return Settings(values=flatten_config(document), launch=launch, file=path, stray=stray)
     shadowed = tuple(f"ETCD_{name.upper().replace('-', '_')}" for name in flags if name in from_variables)
     return Settings(values=values, launch=launch, stray=stray, shadowed=shadowed)

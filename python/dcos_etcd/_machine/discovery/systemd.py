@@ -26,19 +26,21 @@ DCOS_UNIT = f"{local_master.UNIT}.service"
 
 
 def find_units(machine: Machine, *, only_running: bool) -> list[MemberSetup]:
-    """Return the members of all units with `etcd` in their names, `etcd.service` first.
+    """Return the members of the units with `etcd` in their names, the likeliest first.
 
-    Units such as `etcd-backup.service` are left out, and so are masked ones if there are others.
+    Units such as `etcd-backup.service` are left out. So are masked ones and unused ones, if there are others.
     """
     found = {unit.name: unit for name in units.list_units(machine) if (unit := units.read_unit(machine, name))}
-    members: list[MemberSetup] = []
+    used: list[MemberSetup] = []
+    unused: list[MemberSetup] = []
     masked: list[MemberSetup] = []
-    for unit in sorted(found.values(), key=lambda unit: unit.name != "etcd.service"):
+    for unit in sorted(found.values(), key=lambda unit: (not unit.pid, unit.name != "etcd.service")):
         is_named = unit.name == "etcd.service" or unit.name.startswith("etcd@")
         is_running = unit.state in RUNNING
         if (is_running or not only_running) and (member := _read_member(machine, unit, is_named=is_named)):
-            (masked if unit.is_masked and not is_running else members).append(member)
-    return members or masked
+            is_enabled = unit.values.get("UnitFileState", "").startswith("enabled")
+            (used if is_running or is_enabled else masked if unit.is_masked else unused).append(member)
+    return used or unused or masked
 
 
 def read_named(machine: Machine, name: str) -> MemberSetup:
@@ -107,13 +109,16 @@ def _read_member(machine: Machine, unit: units.Unit, *, is_named: bool) -> Membe
         obstacles += _check_access(machine, unit, settings, setup)
     elif unit.commands or not unit.is_masked:
         command = " and ".join(words[0] for words in unit.commands) or "no program"
-        obstacles.append(
-            f"{unit.name} starts {command}, so the settings of etcd can't be read without running it; let "
-            f"ExecStart= start etcd itself, or {BY_HAND}"
-        )
+        unread = f"{unit.name} starts {command}, so the settings of etcd can't be read without running it"
+        obstacles.append(f"{unread}; let ExecStart= start etcd itself, or {BY_HAND}")
+        # The script may ignore the variables of its unit. Only data in the place that they name confirms them.
+        is_confirmed = "data-dir" in settings.values and machine.owner(setup.data_dir / "member")
+        setup = setup if running or is_confirmed else replace(setup, data_doubt=unread)
     stale = f"the files of {unit.name} have changes that systemd does not use before 'systemctl daemon-reload'"
     warnings = setup.warnings + (stale,) * unit.is_stale
-    return replace(setup, unit=unit.name, obstacles=tuple(obstacles), warnings=warnings)
+    unit_files = (path for name in ("FragmentPath", "DropInPaths") for path in unit.values.get(name, "").split())
+    files = (*setup.files, *map(machine.path, unit_files))
+    return replace(setup, unit=unit.name, obstacles=tuple(obstacles), warnings=warnings, files=files)
 
 
 def _check_state(machine: Machine, unit: units.Unit, setup: MemberSetup) -> Iterator[str]:

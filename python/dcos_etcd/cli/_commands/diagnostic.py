@@ -59,11 +59,13 @@ def _run(flags: argparse.Namespace) -> int:
     if containers := shared.read_container_flags(flags):
         flags.all_members = True
         remote |= containers | {"client_tls": shared.read_client_files(flags)}
-    if not flags.all_members and (given := [name for name, value in remote.items() if value]):
+    if not flags.all_members and (given := [name for name, value in remote.items() if value and name != "unit"]):
         raise UsageError(f"--{given[0].replace('_', '-')} needs --all-members")
     if flags.data_dir and (flags.all_members or flags.expect):
         raise UsageError(f"--data-dir cannot be used with {'--expect' if flags.expect else '--all-members'}")
-    master = None if flags.all_members else read_master_flags(flags, given_flags)
+    if flags.data_dir and flags.unit:
+        raise UsageError("--data-dir cannot be used with --unit")
+    master = None if flags.all_members or flags.unit else read_master_flags(flags, given_flags)
     dcos_fields = {}
     if flags.all_members:
         diagnosis = _diagnose_all(flags, connection, remote)
@@ -91,9 +93,10 @@ def _run(flags: argparse.Namespace) -> int:
 
 
 def _diagnose_here(flags: argparse.Namespace, connection: dict[str, Any]) -> Diagnosis:
-    completed = connection if flags.data_dir else complete_connection(connection, must_find=False)
-    found = find_examined(connection, completed, flags.data_dir)
-    if isinstance(found, MemberSetup) and (flags.data_dir or not is_chosen(found, completed)):
+    is_named = bool(flags.data_dir or flags.unit)
+    completed = connection if is_named else complete_connection(connection, must_find=False)
+    found = find_examined(connection, completed, flags.data_dir, flags.unit)
+    if isinstance(found, MemberSetup) and (is_named or not is_chosen(found, completed)):
         found = replace(found, tls=connection["tls"] or found.tls)
         completed = completed | {"endpoints": connection.get("endpoints", [found.client_url]), "tls": found.tls}
     with using(read_user_flags(flags, None if completed == connection else completed)):
@@ -102,7 +105,7 @@ def _diagnose_here(flags: argparse.Namespace, connection: dict[str, Any]) -> Dia
 
             access = {name: completed[name] for name in ("user", "dial_timeout", "command_timeout")}
             endpoints, expected = connection.get("endpoints", ()), to_list(",".join(flags.expect))
-            return examine(found, access, endpoints, expected, is_named=bool(flags.data_dir))
+            return examine(found, access, endpoints, expected, is_named=is_named)
         diagnosis = api.diagnose(expected_members=",".join(flags.expect), **completed)
     if found is None:
         return diagnosis

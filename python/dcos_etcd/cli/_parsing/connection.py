@@ -129,5 +129,5 @@ def read_user_flags(flags: argparse.Namespace, found: Mapping[str, Any] | None =
         endpoints=",".join(found.get("endpoints", ()) if found else given("endpoints") or ()),
         login={name: value if value is True else os.fspath(value) for name, value in login.items() if value},
         # `recover` finds the certificates on the members.
-        members=(f"--user={user}",) if user else (),
+        members=(*([f"--user={user}"] if user else ()), *(("--unit", unit) if (unit := given("unit")) else ())),
     )
