@@ -31,7 +31,7 @@ pub use membership::{MemberChange, change_members};
 pub use peer::{PeerProbe, Reach, probe_peer};
 pub(crate) use peer::{is_loopback_alias, open_port};
 pub use probe::{MemberProbe, probe_member};
-pub use requests::{ClusterMetadata, hash_kv, member_list};
+pub use requests::{ClusterMetadata, count_keys, hash_kv, member_list};
 pub use snapshot_stream::{SnapshotOpenError, SnapshotStream};
 pub use transaction::{ClusterWriter, ConditionalWrite, TransactionOutcome, WriteAction};
 pub use upkeep::{Space, Upkeep, largest_prefixes, live_size, read_space, request_upkeep};

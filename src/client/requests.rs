@@ -103,6 +103,15 @@ pub async fn hash_kv(access: &ClusterAccess, revision: i64) -> Result<HashKv> {
     Box::pin(request).await.map_err(|failure| failure.into_error(endpoint))
 }
 
+/// Returns the number of keys that the first answering endpoint has, even without a quorum.
+pub async fn count_keys(access: &ClusterAccess) -> Result<i64> {
+    let request = |connection: Connection| async move {
+        let options = GetOptions::new().with_all_keys().with_count_only().with_serializable();
+        Ok(connection.range("counting the keys", b"", options).await?.count())
+    };
+    try_endpoints(access, request).await
+}
+
 /// Connects to the first endpoint that answers a read of `readable_key`, which can be any key that the user may read.
 /// Returns the connection and the newest revision.
 ///

@@ -48,6 +48,14 @@ pub(super) fn request_hash_kv(access: PyAccess, revision: i64) -> Result<PyStart
     Ok(PyStartableTask::with_runtime(Duration::ZERO, work))
 }
 
+/// Creates a task that counts the keys of a member.
+#[pyfunction]
+#[pyo3(signature = (*, access))]
+pub(super) fn request_key_count(access: PyAccess) -> Result<PyStartableTask> {
+    let access = access.into_access()?;
+    Ok(PyStartableTask::with_runtime(Duration::ZERO, |_| async move { crate::client::count_keys(&access).await }))
+}
+
 /// Creates a task that requests the state of the member at the first endpoint.
 #[pyfunction]
 #[pyo3(signature = (*, access))]

@@ -54,7 +54,9 @@ mod _core {
     #[pymodule_export]
     use super::defrag::{find_largest_prefixes, find_saved_revision, measure_live_keys, request_space, request_upkeep};
     #[pymodule_export]
-    use super::diagnose::{diagnose_cluster, request_hash_kv, request_member_list, request_peer, request_status};
+    use super::diagnose::{
+        diagnose_cluster, request_hash_kv, request_key_count, request_member_list, request_peer, request_status,
+    };
     #[pymodule_export]
     use super::discovery::{
         certificate_has_name, check_peer_certificate, decode_text, find_lock_pid, is_signed_by, parse_yaml,

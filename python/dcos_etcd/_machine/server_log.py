@@ -39,7 +39,7 @@ _DATA_ERRORS = re.compile(
     r"unexpected type/flags|checksum error|"
     # The keys
     r"unexpected smaller revision|(failed to|cannot) unmarshal (mvccpb|event|lease)|failed to find revision pair|"
-    r"range cannot find rev|store\.keyindex: |found data inconsistency"
+    r"range cannot find rev|store\.keyindex: "
 )
 """The errors that only bad data causes. etcd also panics about settings, versions and the machine."""
 _TEXT_LINE = re.compile(r"\S+ \S+ ([CEW]) \| (.*)")
@@ -122,6 +122,11 @@ def is_crash(line: str | None, last_index: int = 0) -> bool:
     # After a start in a wrong, empty directory, the error stays in the log when the right data is back.
     crashed_at = re.search(r"lastIndex\((\d+)\)", line)
     return crashed_at is None or int(crashed_at[1]) >= last_index
+
+
+def is_hash_mismatch(line: str | None) -> bool:
+    """Return whether etcd has failed its initial check. That ends the member which starts, whichever one is corrupt."""
+    return line is not None and "found data inconsistency" in line
 
 
 def list_pod_logs(since: float) -> list[Path]:

@@ -9,12 +9,12 @@ from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM, USER_FLAGS, Command, Need, etcdctl, using
 from dcos_etcd._cluster.advice.gathering import NEVER_START, advise_gathering
 from dcos_etcd._cluster.advice.means import ByHand, Means, WithAgents
-from dcos_etcd._cluster.advice.situation import AGAIN, Situation, explain, label
+from dcos_etcd._cluster.advice.situation import AGAIN, Situation, describe_copies, explain, label
 from dcos_etcd._cluster.findings import traits_of
 from dcos_etcd._cluster.judge.copies import Gap
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from dcos_etcd._cluster.judge.evidence import Evidence
     from dcos_etcd._cluster.judge.verdict import Action, Step, Verdict
@@ -43,6 +43,16 @@ class Adviser(Situation):
             own = self.controls_of(self.here) if self.is_local else None
             text = f"{doubt} {self.platform.ask_unlisted(own)}\nOnly if not: {text}"
         return Advice(f"{warning} {text}".lstrip(), place)
+
+    def advise_empty_start(self, member: Evidence) -> str:
+        """Return the advice for a cluster that works again, and in which the judge has found no copy from before."""
+        has_peers = self.controls_of(member).may_have_peers
+        first = "If the cluster has other members, run this diagnosis on them first. " if has_peers else ""
+        return (
+            f"{first}Unless other members had the keys, all writes from before are lost. Only if keys are missing, "
+            "stop the clients. If the data-dir setting has changed or a volume is not mounted, correct that. Otherwise "
+            f"restore a BACKUP. {self._choose_means().restore('BACKUP')}"
+        )
 
     def _word(self, step: Step) -> Advice:
         for_cluster: dict[Action, Callable[[Step], str]] = {
@@ -251,10 +261,22 @@ class Adviser(Situation):
         if member.is_gone:
             place = "in a new container" if self.platform.is_hosted else "on a new machine"
             text = f"Set up etcd {place} NEW_HOST, and give it the place of {member.name}."
+        text += f" {self._carry_out(lambda means: means.replace(member, step.loss))}"
+        if step.rival is not None:
+            text = self._offer_both(step.rival, self.verdict.serving, text)
         if isinstance(step.loss, Gap):
             text = f"The cluster lacks writes of {member.name}: {step.loss.evidence}. {text}"
-        steps = self._carry_out(lambda means: means.replace(member, step.loss))
-        return Advice(f"{text} {steps}", self._place_by_hand(member))
+        return Advice(text, self._place_by_hand(member))
+
+    def _offer_both(self, rival: Evidence, kept: Sequence[Evidence], steps: str) -> str:
+        """Let the operator choose between the copy with the higher revision, and the `steps` that drop it."""
+        other_way = self._carry_out(lambda means: means.spread(rival, None))
+        return (
+            f"Only you can say which copy is right: {describe_copies([rival, *kept])}. 'dcos-etcdctl diff A B' "
+            "compares two client URLs or data directories.\n"
+            f"Only if the keys of {rival.name} are the correct ones: Give them to all members. {other_way}\n"
+            f"Only if the keys of {', '.join(member.name for member in kept)} are the correct ones: {steps}"
+        )
 
     def _back_up(self, _: Step, member: Evidence) -> Advice:
         controls = self.controls_of(member)
@@ -282,8 +304,10 @@ class Adviser(Situation):
             text += " It lacks the last writes if it lagged behind."
         elif step.loss is not None:
             text += f" It may lack the last writes: {step.loss.reason}."
-        steps = self._carry_out(lambda means: means.spread(survivor, step.loss))
-        return Advice(f"{text} {steps}", self._place_by_hand(survivor))
+        text += f" {self._carry_out(lambda means: means.spread(survivor, step.loss))}"
+        if step.rival is not None:
+            text = self._offer_both(step.rival, [survivor], text)
+        return Advice(text, self._place_by_hand(survivor))
 
     def _restore(self, _: Step) -> str:
         text = (
@@ -305,7 +329,11 @@ class Adviser(Situation):
 
     def _choose(self, _: Step) -> str:
         steps = self._carry_out(lambda means: means.choose())
-        return f"No majority has the same keys, and no copy shows corruption. So the correct data is unknown. {steps}"
+        copies = describe_copies(member for member in self.verdict.members if member.has_keys)
+        return (
+            "No majority has the same keys, and no copy shows corruption. So the correct data is unknown: "
+            f"{copies}. {steps}"
+        )
 
     # Parts of commands
 

@@ -67,10 +67,11 @@ class WithAgents:
         return f"{self._introduce()}:\n  {Command(PROGRAM, 'recover', file, *self._hosts(), Need.MEMBERS)}"
 
     def choose(self) -> str:
-        text = f"Stop the clients, and find the right member with 'dcos-etcdctl diff URL URL'. {self._introduce()}."
-        for member in self._verdict.members:
-            if member.answer == "serves":
-                text += f"\nOnly if {member.name} has the correct keys:\n  {self._recovery(member)}"
+        text = f"Stop the clients, and find the right member with 'dcos-etcdctl diff'. {self._introduce()}."
+        members = self._verdict.members
+        serving = [member for member in members if member.answer == "serves"]
+        for member in serving or [member for member in members if member.has_keys]:
+            text += f"\nOnly if {member.name} has the correct keys:\n  {self._recovery(member)}"
         return text
 
     def _introduce(self) -> str:

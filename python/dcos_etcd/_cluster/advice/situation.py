@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base.output.formats import format_count
 from dcos_etcd._cluster.judge.copies import Gap
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.platforms.unknown import NO_CONTROLS
@@ -64,6 +65,15 @@ def label(members: Iterable[Evidence | None]) -> str:
         has_both = member.name and member.host and member.name != member.host
         labels.append(f"{member.name} ({member.host})" if has_both else member.name or member.host)
     return ", ".join(labels)
+
+
+def describe_copies(members: Iterable[Evidence]) -> str:
+    texts = []
+    for member in members:
+        revision = f"revision {member.revision}" if isinstance(member.revision, int) else "an unknown revision"
+        keys = format_count(member.key_count, "key") if isinstance(member.key_count, int) else "uncounted keys"
+        texts.append(f"{member.name} has {revision} and {keys}")
+    return "; ".join(texts)
 
 
 def explain(loss: Gap | Unknown) -> str:

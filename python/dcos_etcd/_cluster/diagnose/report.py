@@ -45,6 +45,8 @@ class Report:
             for problem in (*problems, *_list_symptoms(member)):
                 if (problem.id, member) not in self._told and problem.id != "no-leader":
                     findings.append(replace(self._describe(problem), advice=later))
+            if member.empty_start and member.is_running and not member.elsewhere:
+                findings.append(self._describe_empty_start(member))
         findings += [*others, *(replace(finding, host=host) for finding in self._list_rest())]
         findings.sort(key=lambda finding: SEVERITIES.index(finding.severity))
         findings = put_outage_first(verdict, findings)
@@ -55,6 +57,16 @@ class Report:
             ]
         is_healthy = self._answers.diagnosis.healthy and all(finding.severity != "critical" for finding in findings)
         return replace(self._answers.diagnosis, findings=tuple(findings), healthy=is_healthy)
+
+    def _describe_empty_start(self, member: Evidence) -> Finding:
+        finding = Finding(
+            id="started-empty",
+            severity="warning",
+            message="etcd has started without its data, although this member had run before",
+            evidence=member.empty_start,
+            advice=LATER if self._adviser.verdict.steps else self._adviser.advise_empty_start(member),
+        )
+        return self._place(finding, member)
 
     def _awaits_promotion(self, findings: list[Finding]) -> bool:
         """Return whether the only fault is a running learner on a machine that was not examined."""

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import PROGRAM, Command, Need
+from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._cluster.examine import peers
 from dcos_etcd._cluster.examine.sources import parse_version
@@ -86,7 +86,8 @@ def check_stored_alarm(data: DataDirInspection) -> Finding | None:
     )
 
 
-def check_new_start(setup: MemberSetup, own: Evidence, search: Search) -> Finding | None:
+def find_empty_start(setup: MemberSetup, own: Evidence, search: Search) -> str | None:
+    """Return what shows that the member has lately started without the data that it had before."""
     if not isinstance(own.ids, Ids):
         return None
     is_new_single = len(own.ids.members) == 1 and own.has_restored_revisions is False
@@ -97,22 +98,7 @@ def check_new_start(setup: MemberSetup, own: Evidence, search: Search) -> Findin
         found = search.find_data(newer_than=own.known_revision, reads_log=False)
         is_outdone = any(data.member == own.ids.member and data.revision for data in found)
         evidence = f"it has only revision {own.revision} in {setup.data_dir}" if is_outdone else None
-    if evidence is None:
-        return None
-    controls = platform.read_controls(setup)
-    first = "If the cluster has other members, run this diagnosis on them first. " if controls.may_have_peers else ""
-    restore = f"This only prints its plan until you add --yes:\n  {Command(PROGRAM, 'recover', 'BACKUP', Need.MEMBERS)}"
-    if not platform.is_driven:
-        restore = platform.restore(controls, "BACKUP", "")
-    return Finding(
-        id="started-empty",
-        severity="warning",
-        message="etcd has started without its data, although this member had run before",
-        evidence=evidence,
-        advice=f"{first}Unless other members had the keys, all writes from before are lost. Only if keys are missing, "
-        f"stop the clients. If the data-dir setting has changed or a volume is not mounted, correct that. Otherwise "
-        f"restore a BACKUP. {restore}",
-    )
+    return evidence
 
 
 def check_stored_members(setup: MemberSetup, own: Evidence) -> Finding | None:

@@ -9,11 +9,12 @@ import warnings
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd._calls.tasks import run_quietly
+from dcos_etcd._cluster.judge.evidence import NOT_ASKED, Unknown
 from dcos_etcd._commands import read
 from dcos_etcd._commands.compare import compare
 from dcos_etcd._commands.verify import verify
 from dcos_etcd.exceptions import EtcdError, SnapshotError, SnapshotWarning, UnsupportedStorageVersionError
-from dcos_etcd.models import Entry
+from dcos_etcd.models import Entry, HashKv
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -29,6 +30,8 @@ class Reading(NamedTuple):
     is_read: bool
     damage: str | None = None
     is_held: bool = False
+    key_count: int | Unknown = NOT_ASKED
+    hash: HashKv | Unknown = NOT_ASKED
 
 
 def read_keys(data: DataDirInspection, endpoints: Sequence[str], access: Mapping[str, Any]) -> Reading:
@@ -41,9 +44,9 @@ def read_keys(data: DataDirInspection, endpoints: Sequence[str], access: Mapping
                 warnings.simplefilter("ignore", SnapshotWarning)
                 if data.in_use:
                     verify(data.data_dir, skip_hash_check=True)
-                    return Reading(is_read=True)
                 with read.open(data.data_dir) as snapshot:
-                    return Reading(is_read=True, is_held=bool(endpoints) and _is_held(snapshot, endpoints, access))
+                    is_held = bool(endpoints) and not data.in_use and _is_held(snapshot, endpoints, access)
+                    return Reading(is_read=True, is_held=is_held, key_count=len(snapshot), hash=snapshot.hash_kv())
         except UnsupportedStorageVersionError:
             raise
         except SnapshotError as error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -15,7 +16,6 @@ from dcos_etcd._cluster.examine import causes, identity, restart, sources
 from dcos_etcd._cluster.examine.answers import ask_cluster
 from dcos_etcd._cluster.examine.member import MemberExaminer
 from dcos_etcd._cluster.examine.neighbours import Neighbours
-from dcos_etcd._cluster.examine.search import Search
 from dcos_etcd._cluster.examine.sources import NO_ANSWERS, Answers
 from dcos_etcd._cluster.findings import traits_of
 from dcos_etcd._cluster.judge import copies
@@ -25,6 +25,7 @@ from dcos_etcd._machine.discovery.process import find_holder
 from dcos_etcd._machine.platforms.base import Condition, Controls, read_login
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.system import is_remote
+from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import Finding, Member, MemberSetup
 
 if TYPE_CHECKING:
@@ -39,9 +40,6 @@ _JOIN_TIME = 10.0
 _PATIENCE = 10.0
 """The seconds after which an etcd that runs counts as silent, and not as slow."""
 _TIMEOUTS = ("dial_timeout", "command_timeout")
-
-_SMALL_SIZE = 64 << 20
-"""Only for a smaller database, the log is searched for a start without data."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -78,7 +76,6 @@ class Examiner:
         self._setup, self._connection, self._wanted = setup, connection, wanted
         self._platform = find_platform(setup)
         self._neighbours = Neighbours(setup, connection["dial_timeout"])
-        self._search = Search(setup)
         self.member = MemberExaminer(setup, root)
         self._is_here = self.member.is_here
         self._findings: list[Finding] = []
@@ -89,10 +86,9 @@ class Examiner:
         urls = [url for url in dict.fromkeys((self._setup.client_url, *endpoints)) if url not in self._strangers]
         if not urls:
             return NO_ANSWERS
-        arguments = (self._connection[name] for name in ("user", "dial_timeout", "command_timeout"))
-        access, user = ClusterAccess(urls, self._setup.tls, *arguments), USER_FLAGS.get()
+        user = USER_FLAGS.get()
         with using(user._replace(endpoints=",".join(urls[1:]) or user.endpoints)):
-            return ask_cluster(access, self._wanted, "--expect", quota=self._setup.quota)
+            return ask_cluster(self._access(urls), self._wanted, "--expect", quota=self._setup.quota)
 
     def identify(self, answers: Answers) -> Answers:
         """Find the member of a volume among the answers by its ids, and leave out unrelated servers.
@@ -164,6 +160,10 @@ class Examiner:
         )
 
     # The cluster
+
+    def _access(self, urls: Sequence[str]) -> ClusterAccess:
+        arguments = (self._connection[name] for name in ("user", "dial_timeout", "command_timeout"))
+        return ClusterAccess(urls, self._setup.tls, *arguments)
 
     def _find_own(self, answers: Answers) -> Evidence:
         own = sources.from_setup(self._setup)
@@ -244,9 +244,6 @@ class Examiner:
         self._findings += filter(
             None, [*restart.check(setup, answers.diagnosis), causes.check_stored_members(setup, own)]
         )
-        size = next((facts.db_size for facts in answers.diagnosis.endpoints if facts.endpoint == own.endpoint), None)
-        if size is not None and size < _SMALL_SIZE:
-            self._findings += filter(None, [causes.check_new_start(setup, own, self._search)])
 
     def _add_data(self, own: Evidence) -> Evidence:
         own = self.member.add_data(own)
@@ -271,6 +268,14 @@ class Examiner:
         endpoints = [other.endpoint for other in serving if isinstance(other.ids, Ids) and own.find_in(other.ids)]
         own = self.member.add_keys(own, endpoints, {**self._connection, "tls": setup.tls})
         self._findings += self.member.findings
+        data, endpoint_facts = self.member.data, answers.diagnosis.endpoints
+        size = next((facts.db_size for facts in endpoint_facts if facts.endpoint == own.endpoint), None)
+        own = self.member.add_empty_start(own, size or (data.database_size if data else None))
+        return self._add_key_count(own) if data and own.answers_clients else own
+
+    def _add_key_count(self, own: Evidence) -> Evidence:
+        with suppress(EtcdError):
+            return replace(own, key_count=run_raw(_core.request_key_count(access=self._access([own.endpoint]))))
         return own
 
     def _add_search(self, own: Evidence) -> Evidence:
@@ -278,20 +283,18 @@ class Examiner:
         data = self.member.data
         if not self._is_here or own.database == "deleted":
             return own
-        warning = next((finding for finding in self._findings if finding.id == "started-empty"), None)
+        has_begun_anew = bool(own.empty_start) and own.is_running
         found: tuple[Elsewhere, ...] = ()
         if data and any(defect.code in ("wal-missing", "wal-behind-database") for defect in data.defects):
-            found = tuple(self._search.find_wal())
+            found = tuple(self.member.search.find_wal())
         # With a separate WAL, a new data directory looks like a lost or an outdated database.
         is_split = self._setup.wal_dir is not None and (own.is_damaged or own.has_crashed)
-        if not found and (warning or is_split or (own.is_blank and own.answer != "serves")):
-            found = self._search.find_data(newer_than=1 if is_split else max(own.known_revision, 1))
-        if warning and found:
-            self._findings.remove(warning)
-            if own.answer == "serves" and not found[0].is_in_place:  # the operator may have wanted a new start
-                self._findings.append(replace(warning, evidence=f"{warning.evidence}; {found[0]}"))
-                return own
-        return replace(own, elsewhere=found, unsearched=tuple(self._search.unread))
+        if not found and (has_begun_anew or is_split or (own.is_blank and own.answer != "serves")):
+            found = self.member.search.find_data(newer_than=1 if is_split else max(own.known_revision, 1))
+        # The operator may have wanted a new start.
+        if has_begun_anew and found and own.answer == "serves" and not found[0].is_in_place:
+            return replace(own, empty_start=f"{own.empty_start}; {found[0]}")
+        return replace(own, elsewhere=found, unsearched=tuple(self.member.search.unread))
 
     def _read_controls(self, own: Evidence) -> Controls:
         setup = self._setup

@@ -13,6 +13,7 @@ from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._cluster.examine import causes, restart, sources
+from dcos_etcd._cluster.examine.search import Search
 from dcos_etcd._cluster.judge.evidence import Evidence, Process, Settings, Unknown
 from dcos_etcd._machine import data_dir, server_log, system
 from dcos_etcd._machine.discovery.process import find_holder
@@ -24,12 +25,16 @@ from dcos_etcd.models import DataDirInspection, Finding, MemberSetup
 _START_TIME, _START_RATE = 20.0, 30 << 20
 """The seconds that a start may take, and the bytes of the database that make it one second longer."""
 
+_SMALL_SIZE = 64 << 20
+"""Only for a smaller database, the log is searched for a start without data."""
+
 
 class MemberExaminer:
     """Adds to the evidence that the answer of etcd has given.
 
     Attributes:
         data: The data directory, if it was read.
+        search: The search for data in other directories.
         findings: What was found besides the evidence.
         is_here: False for a mounted file system, about which users, disks and ports say nothing.
     """
@@ -38,6 +43,7 @@ class MemberExaminer:
         self._setup, self._root = setup, root
         self.is_here = root == Path("/")
         self.data: DataDirInspection | None = None
+        self.search = Search(setup)
         self.findings: list[Finding] = []
 
     def add_data(self, own: Evidence) -> Evidence:
@@ -80,6 +86,7 @@ class MemberExaminer:
             version=version,
             settings=settings,
             has_crashed=not is_alive and server_log.is_crash(line, own.log_end[1]),
+            differs_at_start=not own.is_running and server_log.is_hash_mismatch(line),
             state=f"{state}; its log says: {line}" if line else state,
         )
 
@@ -99,7 +106,17 @@ class MemberExaminer:
         reading = read_keys(self.data, serving, access)
         if reading.damage is not None:
             return replace(own, database="damaged", damage=own.damage or reading.damage)
-        return replace(own, database="whole" if reading.is_read else own.database, is_held=reading.is_held)
+        if not reading.is_read:
+            return own
+        return replace(
+            own, database="whole", is_held=reading.is_held, key_count=reading.key_count, stored_hash=reading.hash
+        )
+
+    def add_empty_start(self, own: Evidence, database_size: int | None) -> Evidence:
+        """Add the sign of a recent start without data."""
+        if not self.is_here or self._setup.data_doubt or database_size is None or database_size >= _SMALL_SIZE:
+            return own
+        return replace(own, empty_start=causes.find_empty_start(self._setup, own, self.search) or "")
 
     def read_process(self, *, is_answering: bool) -> tuple[Process, str]:
         state, text = find_platform(self._setup).read_state(self._setup, self._root)

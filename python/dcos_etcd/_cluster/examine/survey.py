@@ -370,7 +370,7 @@ def _examine(setup: MemberSetup, own: Evidence, data: DataDirInspection | None, 
     if not is_for_plan:
         return own if own.is_running else replace(own, version=read_version(setup))
     own = examiner.add_process(own, is_alone=data is None or len(data.members_at_start) <= 1)
-    return examiner.add_keys(own, (), {})
+    return examiner.add_keys(examiner.add_empty_start(own, data.database_size if data else None), (), {})
 
 
 def to_log(data: DataDirInspection | None) -> Log | None:

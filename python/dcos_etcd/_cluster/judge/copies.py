@@ -5,10 +5,11 @@ A quorum proves nothing about this, because a member that has lost its data vote
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd._cluster.judge.evidence import Ids, Keys, Log, Unknown
+from dcos_etcd.models import HashKv
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -41,7 +42,8 @@ def find_gap(member: Evidence, other: Evidence) -> Gap | Unknown | None:
         return None
     # A cluster that began empty reuses the ids, terms and indexes of the old one, so its log can look newer.
     if began_empty(other, member):
-        reason = f"{other.name} has never heard from {member.name}, so its cluster has begun again without data"
+        sign = "was created again" if other.empty_start else f"has never heard from {member.name}"
+        reason = f"{other.name} {sign}, so its cluster has begun again without data"
         return Gap(reason, is_fork=True)
     # Equal positions in the logs of two clusters are chance.
     if isinstance(member.ids, Ids) and isinstance(other.ids, Ids) and member.ids.cluster != other.ids.cluster:
@@ -202,6 +204,8 @@ def began_empty(member: Evidence, real: Evidence) -> bool:
 
     That cluster has a quorum and looks healthy. If `real` joined it, the only copy of the data would be overwritten.
     """
+    if member.empty_start and not real.empty_start and _has_only_other_writes(member, real):
+        return True
     if not (isinstance(member.ids, Ids) and may_be_empty(member)) or real.answer == "serves" or not real.has_keys:
         return False
     listed = real.find_at(member.ids)
@@ -216,6 +220,41 @@ def began_empty(member: Evidence, real: Evidence) -> bool:
     # etcd derives the id from the settings. So the empty cluster has the first id, even after recoveries with others.
     is_related = member.ids.cluster in (real.ids.cluster, *real.ids.former)
     return has_run and is_related
+
+
+def _has_only_other_writes(member: Evidence, real: Evidence) -> bool:
+    """Return whether `member` has none of the writes of `real`. After an empty start, a leader may have sent them."""
+    if not (isinstance(member.ids, Ids) and isinstance(real.ids, Ids) and real.has_keys):
+        return False
+    log, real_log = member.log, real.log
+    if not (isinstance(log, Log) and isinstance(real_log, Log)) or member.has_restored_revisions:
+        return False
+    # A snapshot from a leader has no mark, and can stand for any writes.
+    marks = {run.mark for run in log.runs}
+    if None in marks or member.ids.cluster not in (real.ids.cluster, *real.ids.former):
+        return False
+    is_shared = any(run.mark and run.mark in marks for run in real_log.runs)
+    return not is_shared and isinstance(_compare_logs(real, real_log, member, log), Gap)
+
+
+def find_outvoting(member: Evidence, members: Sequence[Evidence]) -> list[Evidence]:
+    """Return the majority among the copies of the same revision, if it has another hash. They need not run."""
+    own = member.stored_hash
+    if not isinstance(own, HashKv):
+        return []
+    by_hash: dict[int, list[Evidence]] = {}
+    for other in members:
+        theirs = other.stored_hash
+        is_comparable = isinstance(theirs, HashKv) and replace(theirs, hash=own.hash) == own
+        # Two timelines can reach one revision. Neither is corrupt then.
+        if isinstance(theirs, HashKv) and is_comparable and not isinstance(find_gap(member, other), Gap):
+            by_hash.setdefault(theirs.hash, []).append(other)
+    largest = max(by_hash.values(), key=len, default=[])
+    return largest if member not in largest and 2 * len(largest) > sum(map(len, by_hash.values())) else []
+
+
+def describe_outvoting(member: Evidence, majority: Sequence[Evidence]) -> str:
+    return f"{', '.join(other.name for other in majority)} agree, and {member.name} differs"
 
 
 def find_groups(members: Sequence[Evidence]) -> list[list[Evidence]]:
@@ -356,20 +395,21 @@ def choose_survivor(members: Sequence[Evidence]) -> Evidence | None:
             copies.append(member)
     current = []
     for copy in copies:
-        # These two kinds can have the longest log, although their keys are not those of the cluster.
+        # These kinds can have the longest log, although their keys are not those of the cluster.
         is_outdated = any(is_left_out(copy, real) for real in copies)
         is_emptied = any(began_empty(copy, real) for real in copies)
-        if not is_outdated and not is_emptied:
+        if not (is_outdated or is_emptied or find_outvoting(copy, copies)):
             current.append(copy)
     return max(current or copies, key=lambda copy: _rank(copy, current), default=None)
 
 
 def find_ahead(survivor: Evidence, members: Sequence[Evidence]) -> dict[Evidence, Gap]:
     """Return the members with writes that the survivor lacks, and that a client may have got an answer for."""
-    hidden: dict[Evidence, Gap] = {}
+    majority = find_outvoting(survivor, members)
+    hidden = {member: Gap(describe_outvoting(survivor, majority), is_fork=True) for member in majority}
     ahead: dict[Evidence, Gap] = {}
     for member in members:
-        if member is survivor:
+        if member is survivor or survivor in find_outvoting(member, members):
             continue
         if fork := find_hidden_fork(member, survivor):
             hidden[member] = fork

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, NoReturn
 
-from dcos_etcd.models import Finding, Member
+from dcos_etcd.models import Finding, HashKv, Member
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -157,6 +157,10 @@ class Evidence:
         version: The version of its program, which need not run.
         revision: The revision that etcd reports, or else an upper limit from its data.
         applied: The raft index that its database has.
+        key_count: The number of its keys.
+        stored_hash: The hash of the keys in its files, at their last revision.
+        empty_start: What shows that it has lately started without the data that it had before.
+        differs_at_start: True if etcd has ended because a peer has another hash. Either side can be the wrong one.
         is_held: True if the members that serve were found to have its last writes.
         has_crashed: True if etcd has ended with a known error of its storage or of raft.
         unreached: The peer URLs at which its connections time out or are rejected.
@@ -185,6 +189,10 @@ class Evidence:
     revision: int | Unknown = NOT_ASKED
     applied: int | Unknown = NOT_ASKED
     keys: Keys | Unknown = NOT_ASKED
+    key_count: int | Unknown = NOT_ASKED
+    stored_hash: HashKv | Unknown = NOT_ASKED
+    empty_start: str = ""
+    differs_at_start: bool = False
     is_held: bool = False
     has_crashed: bool = False
     unreached: tuple[str, ...] = ()

@@ -6,7 +6,15 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from dcos_etcd._cluster.findings import traits_of
-from dcos_etcd._cluster.judge.copies import Gap, are_together, find_gap_in, have_different_keys, is_majority
+from dcos_etcd._cluster.judge.copies import (
+    Gap,
+    are_together,
+    describe_outvoting,
+    find_gap_in,
+    find_outvoting,
+    have_different_keys,
+    is_majority,
+)
 from dcos_etcd._cluster.judge.evidence import Ids, Unknown
 
 if TYPE_CHECKING:
@@ -32,6 +40,7 @@ class Problem:
 def find_problem(member: Evidence, members: Sequence[Evidence], serving: Sequence[Evidence]) -> Problem | None:
     cluster = serving[0].ids if serving else None
     found = _check_place(member, serving) or _check_data(member, serving) or _check_identity(member, members)
+    found = found or _check_hash(member, members, serving)
     if found is None and isinstance(cluster, Ids) and member not in serving:
         is_unlisted = isinstance(member.ids, Unknown) and member.find_in(cluster) is None and not member.is_examined
         if is_unlisted and is_majority(serving, members):
@@ -66,6 +75,15 @@ def _check_data(member: Evidence, serving: Sequence[Evidence]) -> tuple[str, str
     return None
 
 
+def _check_hash(member: Evidence, members: Sequence[Evidence], serving: Sequence[Evidence]) -> tuple[str, str] | None:
+    if member in serving:
+        return None
+    # The others have gone on since its failed start, so only its log still shows the difference.
+    is_refused = member.differs_at_start and len(serving) > 1 and not have_different_keys(members)
+    majority = serving if is_refused else find_outvoting(member, members)
+    return ("key-space-mismatch", describe_outvoting(member, majority)) if majority else None
+
+
 def _check_identity(member: Evidence, members: Sequence[Evidence]) -> tuple[str, str] | None:
     if not (member.is_examined and isinstance(member.ids, Ids)):
         return None
@@ -97,7 +115,7 @@ def _check_membership(member: Evidence, serving: Sequence[Evidence], cluster: Id
     if member.has_leader and are_together(member, serving[0]):
         # Only other keys keep a member of the same cluster that serves out of `serving`.
         differs = is_serving or have_different_keys([member, *serving])
-        return ("key-space-mismatch", f"{others} agree, and {member.name} differs") if differs else None
+        return ("key-space-mismatch", describe_outvoting(member, serving)) if differs else None
     # At its start, the leader would overwrite these writes without a trace.
     gap = find_gap_in(member, serving)
     if isinstance(gap, Gap) and gap.is_committed:

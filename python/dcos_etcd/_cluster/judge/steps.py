@@ -119,7 +119,22 @@ def _is_split_open(verdict: Verdict) -> bool:
 def _complete(verdict: Verdict, step: Step) -> Step:
     if step.fallback is not None:
         return replace(step, fallback=_complete(verdict, step.fallback))
-    return _add_cases(verdict, step) if step.action == "gather" else step
+    return _add_cases(verdict, step) if step.action == "gather" else replace(step, rival=_find_rival(verdict, step))
+
+
+def _find_rival(verdict: Verdict, step: Step) -> Evidence | None:
+    """Return the copy with writes of its own that a step would drop, although its revision is or may be higher."""
+    if step.member is None or not isinstance(step.loss, Gap):
+        return None
+    if step.action == "replace":
+        kept, dropped = verdict.serving, {step.member: step.loss}
+    elif step.action in ("recover", "salvage"):
+        kept, dropped = [step.member], copies.find_ahead(step.member, verdict.members)
+    else:
+        return None
+    revision = max((member.known_revision for member in kept), default=0)
+    rivals = (member for member, gap in dropped.items() if not (gap.is_given_up or gap.is_overruled))
+    return next((rival for rival in rivals if not isinstance(rival.revision, int) or rival.revision > revision), None)
 
 
 def _add_cases(verdict: Verdict, gather: Step) -> Step:

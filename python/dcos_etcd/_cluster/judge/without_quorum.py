@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd._cluster.judge import copies
@@ -42,6 +43,9 @@ def list_steps(verdict: Verdict) -> list[Step]:
     if writing:
         is_proven = problem.id in _DIVERGED or any(found.needs_data for found in verdict.problems)
         return _rebuild(verdict, writing, problem) if is_proven else [Step("investigate", problem, writing[0])]
+    # The members refuse each other's keys, and no majority shows whose are wrong. Each further start would fail too.
+    if any(member.differs_at_start for member in members) and not any(found.needs_data for found in verdict.problems):
+        return [Step("choose", replace(problem, id="key-space-mismatch"))]
     return _revive(verdict, survivor, problem) if survivor else [Step("restore", problem)]
 
 
@@ -70,13 +74,14 @@ def _revive(verdict: Verdict, best: Evidence, problem: Problem) -> list[Step]:
 def _rebuild(verdict: Verdict, writing: Sequence[Evidence], problem: Problem) -> list[Step]:
     """Return the steps towards a new cluster, in which all members have the data of one copy."""
     members, survivor = verdict.members, verdict.survivor
-    if survivor is None or survivor.is_blank:
+    if survivor is None or (survivor.is_blank and not _is_rightly_blank(verdict, survivor)):
         return [Step("restore", problem)]
     # No examined copy can show that this cluster began empty. Its few keys must not be taken for all data.
     if survivor in verdict.assumed and copies.may_be_empty(survivor):
         return [Step("restore", problem)]
     # Nothing shows which of several intact copies has the correct keys, so a choice here would be a guess.
     intact = [member for member in writing if not (member.is_damaged or member.is_blank)]
+    intact = [member for member in intact if not copies.find_outvoting(member, members)]
     if problem.id == "key-space-mismatch" and copies.have_different_keys(intact):
         return [Step("choose", problem)]
     # A recovery reads files, and the stop of this etcd would lose its keys.
@@ -87,12 +92,21 @@ def _rebuild(verdict: Verdict, writing: Sequence[Evidence], problem: Problem) ->
         stopping = [member for member in writing if member is not survivor] or [survivor]
         # The corruption of a member that serves is looked for only while another one has other keys. If an intact
         # member stopped first, the corrupt ones would look healthy at the next diagnosis.
-        stopping.sort(key=lambda member: not member.is_damaged)
+        stopping.sort(key=lambda member: not (member.is_damaged or copies.find_outvoting(member, members)))
         return [Step("stop", problem, member) for member in stopping]
     loss: Gap | Unknown | None = next(iter(copies.find_ahead(survivor, members).values()), None)
     if loss is None and (uncompared := copies.find_uncompared(survivor, members)):
         loss = Unknown(f"the logs of {', '.join(uncompared)} are lost, or could not be compared")
     return [Step("salvage" if survivor.is_damaged else "recover", problem, survivor, loss=loss)]
+
+
+def _is_rightly_blank(verdict: Verdict, survivor: Evidence) -> bool:
+    """Return whether a member has no keys because its cluster had none: it has heard from all that are silent now."""
+    return (
+        bool(verdict.assumed)
+        and survivor.answers_clients
+        and not (copies.may_be_empty(survivor) or survivor.empty_start)
+    )
 
 
 def _start_majority(verdict: Verdict, fit: Sequence[Evidence], quorum: int, problem: Problem) -> list[Step]:
