@@ -96,6 +96,7 @@ FINDINGS = {
     "member-not-examined": Traits(),
     "member-private": Traits(is_silence=True),
     "member-removed": Traits("the cluster does not have {} any more", needs_data=True),
+    "member-restarts": Traits(),
     "member-slow": Traits(),
     "member-unreachable": Traits("{} can't be reached", is_judged=True, is_silence=True),
     "member-unstarted": Traits("{} is in the member list but has never started"),
@@ -136,6 +137,7 @@ FINDINGS = {
     "unit-masked": Traits(),
     "version-loses-data": Traits(),
     "volume-not-mounted": Traits(),
+    "wal-of-older-etcd": Traits(),
 }
 
 

@@ -86,6 +86,7 @@ class ContainerState:
     Attributes:
         name: `active` if etcd runs, or will be started without anybody's doing.
         is_running: True only while its process exists. A container that waits for its next start is `active` too.
+        started_at: When that process began, as RFC 3339 in UTC.
         address: The address at which an agent with another network reaches it. Empty while it is stopped.
         log: The last lines of its log, if they were asked for.
     """
@@ -93,6 +94,7 @@ class ContainerState:
     name: Literal["active", "inactive", "failed"]
     text: str
     is_running: bool = False
+    started_at: str = ""
     restarts: int = 0
     address: str = ""
     log: tuple[str, ...] = ()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -13,6 +14,7 @@ from dcos_etcd._machine.system import read_unit_log
 
 _PODS = Path("/var/log/pods")
 _MAX_LINES, _MAX_BYTES, _MAX_LENGTH = 1000, 1 << 20, 400
+_SHOWN_WARNINGS = 3
 
 _WARNING, _ERROR, _MANAGER, _FATAL = 1, 2, 3, 4
 _RANKS = {"fatal": _FATAL, "panic": _FATAL, "C": _FATAL, "error": _ERROR, "E": _ERROR, "warn": _WARNING, "W": _WARNING}
@@ -79,7 +81,11 @@ def _choose_cause(parsed: list[tuple[int, str]]) -> str | None:
     fatal = [text for rank, _, text in ranked if rank == _FATAL][-2:]
     if fatal and fatal[-1].startswith("panic: ") and fatal[0].startswith(fatal[-1].removeprefix("panic: ")):
         return f"panic: {fatal[0]}"[:_MAX_LENGTH]
-    return max(ranked)[2][:_MAX_LENGTH] if ranked else None
+    if ranked and max(ranked)[0] > _WARNING:
+        return max(ranked)[2][:_MAX_LENGTH]
+    # etcd warns about many consequences of one cause, so the last warning says little.
+    frequent = Counter(text for *_, text in ranked).most_common(_SHOWN_WARNINGS)
+    return "; ".join(text[:_MAX_LENGTH] for text, _ in frequent) or None
 
 
 def has_begun_anew(unit: str, member_id: str, since: float, created: float | None = None) -> bool:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM, USER_FLAGS, Command, Need, etcdctl, using
+from dcos_etcd._cluster.advice.causes import describe_causes, describe_checks, describe_newer_files
 from dcos_etcd._cluster.advice.gathering import NEVER_START, advise_gathering
 from dcos_etcd._cluster.advice.means import ByHand, Means, WithAgents
 from dcos_etcd._cluster.advice.situation import AGAIN, Situation, describe_copies, explain, label
@@ -107,7 +108,7 @@ class Adviser(Situation):
         return advise_gathering(self, step, word_steps)
 
     def _log_in(self, _step: Step, _member: Evidence) -> Advice:
-        return Advice("")  # the finding has the cure
+        return Advice(describe_newer_files(self).rstrip())  # the finding has the other cures
 
     def _wait(self, _: Step, member: Evidence) -> Advice:
         return Advice(f"etcd on {label([member])} is starting or joining. Wait half a minute. {AGAIN}")
@@ -116,9 +117,7 @@ class Adviser(Situation):
         if step.problem.id == "data-of-other-member":
             text = "No other machine has this id, so keep the data. Stop etcd, and give each member its own disk back"
             return Advice(f"{text}, or its own name and URLs. {AGAIN}", member)
-        text = f"{_describe_checks(member)}, and the cause is unknown. Do not replace or restore the data."
-        if member.refusals:
-            text += " Check the network and the firewall for the connections that fail."
+        text = f"{describe_causes(self, member)}{describe_checks(member)}. Do not replace or restore the data."
         if member.answer == "hangs":
             text += f" etcd runs, but was not reached. {self.platform.reach()}"
         text += " Check what has changed in its settings, its certificates or its version, and read its log"
@@ -149,7 +148,7 @@ class Adviser(Situation):
         return Advice(text + self._word_fallback(step, "that data is an old copy, or you have set it aside"), member)
 
     def _reconnect(self, _: Step, member: Evidence) -> Advice:
-        first = "Its data needs no repair."
+        first = f"{describe_newer_files(self)}Its data needs no repair."
         if self.verdict.assumed:
             first = "Do not remove or add a member now."
             if self.verdict.serving:
@@ -181,10 +180,12 @@ class Adviser(Situation):
         # Without a manager that can be asked, a crash looks like a regular stop.
         is_state_unknown = member in self.controls and not controls.start
         has_failed = member.process != "stopped"
-        if has_failed:
+        if member.differs_at_start:
+            note += "It has ended because another member had other keys. "
+        elif has_failed:
             note += (
-                f"{_describe_checks(member)}, so do not replace or restore it. The cause is unknown. Correct what its "
-                f"log names{f' ({controls.log} shows more)' if controls.log else ''}. "
+                f"{describe_checks(member)}, so do not replace or restore it. {describe_causes(self, member)}Correct "
+                f"what its log names{f' ({controls.log} shows more)' if controls.log else ''}. "
             )
         elif is_state_unknown:
             note = f"No corruption was found in its data. {note}"
@@ -371,10 +372,6 @@ class Adviser(Situation):
         login = _login(self.controls[place]) if place is not None else user.login
         with using(user._replace(endpoints=",".join(other.endpoint for other in staying), login=login)):
             return str(etcdctl("member", verb, listed.id if listed else "ID", *flags)), place
-
-
-def _describe_checks(member: Evidence) -> str:
-    return "Its data has passed its checks" if member.database == "whole" else "No corruption was found in its data"
 
 
 def _login(controls: Controls) -> dict[str, str | bool]:

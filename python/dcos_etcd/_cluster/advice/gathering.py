@@ -94,11 +94,19 @@ def _find_comparison(situation: Situation) -> Command | None:
 
 
 def _describe_timeouts(step: Step) -> str:
-    who = label(member for member in step.unknown if member.answer == "times-out")
+    silent = [member for member in step.unknown if member.answer == "times-out"]
+    if who := label(filter(_is_unresolved, silent)):
+        return f"The name of {who} can't be resolved. Check the network's DNS, and /etc/hosts. "
+    who = label(silent)
     return who and (
         f"No packet comes back from {who}: the network is partitioned, or the machine is off. Switch it on, or check "
         "the network. "
     )
+
+
+def _is_unresolved(member: Evidence) -> bool:
+    reason = member.database.reason if isinstance(member.database, Unknown) else ""
+    return "failed to lookup address" in reason or "Could not resolve hostname" in reason
 
 
 def _explain_failures(situation: Situation, step: Step) -> str:

@@ -6,7 +6,6 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from dcos_etcd import _core
 from dcos_etcd._cluster.advice.adviser import Adviser
 from dcos_etcd._cluster.examine.sources import Answers, from_answers
 from dcos_etcd._cluster.judge import resizing
@@ -106,8 +105,7 @@ def _list_members(answers: Answers) -> list[Evidence]:
 def _find_hint(verdict: Verdict) -> Controls:
     """Return the controls of this machine if it is one of the members, because they show the platform."""
     urls = {url for member in verdict.members for url in member.peer_urls if is_remote(url)}
-    # The search runs programs. In a call from Python, that could block an event loop.
-    if not urls or _core.names_arguments():
+    if not urls:
         return NO_CONTROLS
     from dcos_etcd._machine.discovery.api import discover_member  # noqa: PLC0415 - slow
 

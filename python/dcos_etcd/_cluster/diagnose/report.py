@@ -84,7 +84,7 @@ class Report:
         else:
             finding = self._describe(step.problem)
         text, place = adviser.advise(step)
-        advice = " ".join(filter(None, (finding.advice, text)))
+        advice = " ".join(filter(None, (text, finding.advice) if step.action == "log-in" else (finding.advice, text)))
         evidence = "; ".join(filter(None, (finding.evidence, self._describe_others(step))))
         return replace(finding, evidence=evidence, advice=advice, host=self._host(place))
 

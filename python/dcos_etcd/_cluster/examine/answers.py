@@ -31,20 +31,19 @@ class DiagnosisTask(Task[R]):
 
     def run(self) -> R:
         __tracebackhide__ = True
-        result = StartableTask(self.core_task, lambda result: result).run()
-        return self.build_result(self._confirm(result) if _has_private(result) else result)
+        return self._finish(StartableTask(self.core_task, lambda result: result).run())
 
     async def run_async(self) -> R:
         result = await StartableTask(self.core_task, lambda result: result).run_async()
+        # The advice depends on the platform, and the search for that runs programs.
+        return await BlockingTask(lambda: self._finish(result)).run_async()
+
+    def _finish(self, result: DiagnosisResult) -> R:
         if _has_private(result):
-            return self.build_result(await BlockingTask(lambda: self._confirm(result)).run_async())
+            from dcos_etcd._cluster.examine import private  # noqa: PLC0415 - slow, and mostly not needed
+
+            result = private.confirm(result, self.timeout)
         return self.build_result(result)
-
-    def _confirm(self, result: DiagnosisResult) -> DiagnosisResult:
-        from dcos_etcd._cluster.examine import private  # noqa: PLC0415 - slow, and mostly not needed
-
-        confirmed: DiagnosisResult = private.confirm(result, self.timeout)
-        return confirmed
 
 
 def _has_private(result: DiagnosisResult) -> bool:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import Command
+from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._cluster.examine import peers
 from dcos_etcd._cluster.examine.sources import parse_version
@@ -37,6 +37,7 @@ _NEWER_DATA = re.compile(
     r"invalid downgrade|cannot be downgraded|unsupported storage schema|is not supported by etcd|"
     r"version \S+ is not supported"
 )
+_V2_REQUEST = "unmarshal should never fail"
 _V2_DATA = re.compile(r"illegal v2store content|disallowed (custom content|v2)|[vV]2 ?(store )?(request|entr)")
 
 
@@ -73,16 +74,18 @@ def check_mount(setup: MemberSetup, own: Evidence) -> Finding | None:
     return None
 
 
-def check_stored_alarm(data: DataDirInspection) -> Finding | None:
+def check_stored_alarm(data: DataDirInspection, own: Evidence) -> Finding | None:
     if "NOSPACE" not in data.alarms:
         return None
+    compact = Command(PROGRAM, "recover", "--from-member", own.name, "--compact", Need.MEMBERS)
     return Finding(
         id="alarm-nospace",
         severity="critical",
         message="the data has the alarm NOSPACE, so etcd will reject writes after its start",
         evidence=f"the database in {data.data_dir} has {format_size(data.database_size or 0)}",
         advice="When etcd runs, this diagnosis prints how to free space. If an application embeds etcd and exits on "
-        "the alarm, 'dcos-etcdctl restore --compact' writes a smaller copy of this data directory without the alarm.",
+        f'the alarm, "{compact}" plans a smaller copy of its data without the alarm. By hand, '
+        "'dcos-etcdctl restore --compact' does the same.",
     )
 
 
@@ -163,6 +166,8 @@ def check_machine(
             advice="The data is not corrupt, and a recovery would drop these keys. Install etcd 3.5 again. Before the "
             "next upgrade, move the keys to the v3 API and delete them; 'etcdutl check v2store' shows if any are left.",
         )
+    if line and _V2_REQUEST in line and not (isinstance(version, tuple) and version < (3, 7)):
+        yield _describe_v2_request(setup, line)
     stored = parse_version(data.storage_version if data else None)
     # etcd 3.5 stores no version. The log still has the line after the newer program is back.
     needed = stored[:2] if isinstance(stored, tuple) else (3, 5)
@@ -175,6 +180,20 @@ def check_machine(
             evidence=f"its log says: {line}",
             advice=f"Install {newer} again. A downgrade needs 'etcdctl downgrade' while the newer one runs.",
         )
+
+
+def _describe_v2_request(setup: MemberSetup, line: str) -> Finding:
+    """Up to 3.5, etcd announces its members and its version by v2 requests. 3.7 can't replay them."""
+    recover = Command(PROGRAM, "recover", "--from-member", setup.name, Need.MEMBERS)
+    return Finding(
+        id="wal-of-older-etcd",
+        severity="critical",
+        message="etcd 3.7 and later can't replay a WAL that still has entries of etcd 3.5 or older",
+        evidence=f"its log says: {line}",
+        advice="No key is lost. Run etcd 3.6 once more with snapshot-count set to 1, until a new .snap file is in "
+        f'member/snap; then undo that setting, and upgrade. If you cannot go back to 3.6, "{recover}" plans to give '
+        "all members these keys with a new WAL.",
+    )
 
 
 def check_space(setup: MemberSetup, database_size: int) -> Finding | None:

@@ -260,7 +260,7 @@ class Examiner:
             is_strict=setup.peer is None or setup.peer.is_strict,
         )
         own = replace(own, settings=settings, unreached=neighbours.unreached(), refusals=neighbours.refusals())
-        own = self.member.add_process(own, is_alone=not others)
+        own = self.member.add_clues(self.member.add_process(own, is_alone=not others))
         if self._is_here and own.is_running and listed is not None:
             self._findings += restart.check_peer_urls(setup, answers.diagnosis, listed, has_moved=settings.is_moved)
         # Equal keys in a cluster that does not list this member say nothing about its writes.

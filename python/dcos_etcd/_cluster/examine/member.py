@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from dcos_etcd import _core
-from dcos_etcd._cluster.examine import causes, restart, sources
+from dcos_etcd._cluster.examine import causes, clues, restart, sources
 from dcos_etcd._cluster.examine.search import Search
 from dcos_etcd._cluster.judge.evidence import Evidence, Process, Settings, Unknown
 from dcos_etcd._machine import data_dir, server_log, system
@@ -87,6 +87,7 @@ class MemberExaminer:
             settings=settings,
             has_crashed=not is_alive and server_log.is_crash(line, own.log_end[1]),
             differs_at_start=not own.is_running and server_log.is_hash_mismatch(line),
+            has_logged=line is not None,
             state=f"{state}; its log says: {line}" if line else state,
         )
 
@@ -95,8 +96,9 @@ class MemberExaminer:
         if self.data is None:
             return own
         self.findings += filter(None, [causes.check_cut_write(self.data)])
-        if not (own.is_running or serving):
-            self.findings += filter(None, [causes.check_stored_alarm(self.data)])
+        if not (own.is_running or serving) and (alarm := causes.check_stored_alarm(self.data, own)):
+            self.findings.append(alarm)
+            own = replace(own, clues=(*own.clues, alarm))
         is_doubted = own.answer != "serves" or not isinstance(own.keys, Unknown)
         # An etcd that starts is replaying its WAL, so its files would look inconsistent.
         if own.database not in ("whole", "unchecked") or not is_doubted or own.process == "starting":
@@ -111,6 +113,18 @@ class MemberExaminer:
         return replace(
             own, database="whole", is_held=reading.is_held, key_count=reading.key_count, stored_hash=reading.hash
         )
+
+    def add_clues(self, own: Evidence) -> Evidence:
+        """Add what can be measured while etcd runs, whether it answers or not."""
+        setup = self._setup
+        if not (self.is_here and own.is_running):
+            return own
+        found = [None if setup.data_doubt else clues.check_sync(setup)]
+        if (age := find_platform(setup).read_age(setup)) is not None:
+            found.append(clues.check_restarts(setup, age))
+            own = replace(own, newer_files=tuple(clues.list_newer_files(setup, age)))
+        self.findings += filter(None, found)
+        return replace(own, clues=(*own.clues, *filter(None, found)))
 
     def add_empty_start(self, own: Evidence, database_size: int | None) -> Evidence:
         """Add the sign of a recent start without data."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import tempfile
 import time
 from typing import TYPE_CHECKING
 
@@ -25,15 +24,12 @@ if TYPE_CHECKING:
 _NOTICE = 30 * 24 * 3600
 """Seconds before the end of a certificate from which on it is reported."""
 
-_SLOW_SYNC = 0.25
-"""Seconds that each of three syncs must exceed. etcd needs 0.01."""
-
 
 def check(setup: MemberSetup, diagnosis: Diagnosis) -> Iterator[Finding]:
     """Check the member that answers at the client URL of `setup`."""
     facts = _find_facts(setup, diagnosis)
     yield from check_certificates(setup)
-    yield from filter(None, [check_space(setup, (facts and facts.db_size) or 1), _check_sync(setup)])
+    yield from filter(None, [check_space(setup, (facts and facts.db_size) or 1)])
     yield from check_forcing(setup, is_alone=len(diagnosis.members) == 1)
 
 
@@ -173,26 +169,3 @@ def _check_peers(setup: MemberSetup, diagnosis: Diagnosis) -> Iterator[Finding]:
             evidence=". ".join(faults),
             advice=f"{KEEP_RUNNING} Run this diagnosis on the other members too.",
         )
-
-
-def _check_sync(setup: MemberSetup) -> Finding | None:
-    """Sync a file that has no name. One fast sync is enough."""
-    times: list[float] = []
-    try:
-        with tempfile.TemporaryFile(dir=setup.data_dir, buffering=0) as file:
-            while len(times) < 3 and min(times, default=_SLOW_SYNC) >= _SLOW_SYNC:  # noqa: PLR2004
-                file.write(bytes(512))
-                started = time.monotonic()
-                os.fdatasync(file.fileno())
-                times.append(time.monotonic() - started)
-    except OSError:
-        return None
-    if min(times) < _SLOW_SYNC:
-        return None
-    return Finding(
-        id="disk-slow",
-        severity="warning",
-        message="the disk of etcd on this machine is slow, which causes timeouts and elections",
-        evidence=f"the fastest of three syncs in {setup.data_dir} took {min(times):.2f} s; etcd needs 0.01 s",
-        advice="Give etcd a faster disk, or one that no other program keeps busy.",
-    )

@@ -204,6 +204,7 @@ class Docker(Runtime):
                 name="active",
                 text=state["Status"],
                 is_running=not state.get("Restarting"),
+                started_at=state.get("StartedAt", ""),
                 restarts=found["RestartCount"],
                 address=network.get("IPAddress", ""),
             )

@@ -113,7 +113,11 @@ class Pod:
         if self.held_image in (None, self.etcd["image"]):
             text = f"{phase} ({details['reason']})" if "reason" in details else phase
             return ContainerState(
-                name="active", text=text, is_running=is_running, restarts=status.get("restartCount", 0)
+                name="active",
+                text=text,
+                is_running=is_running,
+                started_at=details.get("startedAt") or "",
+                restarts=status.get("restartCount", 0),
             )
         # Until the kubelet reports the other image, it may start etcd once more.
         images = (self.etcd["image"], self.find_status(agent).get("image"))

@@ -171,6 +171,9 @@ class Evidence:
         refuses_login: True if its machine has answered, but has not let the diagnosis in.
         damage: The defects of its data, as text.
         state: What its manager and its log say, as text.
+        has_logged: True if `state` quotes an error or a warning of etcd.
+        clues: What was measured on its machine, and can explain a failure.
+        newer_files: The settings and certificates that are newer than its process.
         elsewhere: What a search has found of the data that its directory lacks, the likeliest first.
         unsearched: The directories that this search could not read.
     """
@@ -203,6 +206,9 @@ class Evidence:
     refuses_login: bool = False
     damage: str = ""
     state: str = ""
+    has_logged: bool = False
+    clues: tuple[Finding, ...] = ()
+    newer_files: tuple[str, ...] = ()
     elsewhere: tuple[Elsewhere, ...] = ()
     unsearched: tuple[str, ...] = ()
 

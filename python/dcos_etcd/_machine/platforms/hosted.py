@@ -9,6 +9,7 @@ import time
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 from functools import cache
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -61,6 +62,15 @@ class Hosted(Platform):
     def read_state(self, setup: MemberSetup, root: Path) -> ServiceState:
         state = hosting.current().control("state")
         return ServiceState(state.name, f"{setup.source} is {state.text}")
+
+    def read_age(self, setup: MemberSetup) -> float | None:
+        with suppress(ValueError):
+            started = datetime.fromisoformat(f"{hosting.current().control('state').started_at[:19]}+00:00")
+            return time.time() - started.timestamp()
+        return None
+
+    def count_restarts(self, setup: MemberSetup) -> int:
+        return hosting.current().control("state").restarts
 
     def read_log(self, setup: MemberSetup, since: float) -> str | None:
         return server_log.find_output_cause(hosting.current().control("log").log)

@@ -52,6 +52,10 @@ class Kubeadm(Platform):
         pod = self.service(setup)
         return ServiceState("active" if pod.is_started() else "inactive", pod.describe())
 
+    def count_restarts(self, setup: MemberSetup) -> int:
+        """The kubelet names each log after the number of restarts before it."""
+        return next((int(log.stem) for log in server_log.list_pod_logs(0)[-1:] if log.stem.isdecimal()), 0)
+
     def read_log(self, setup: MemberSetup, since: float) -> str | None:
         return server_log.find_pod_cause(since)
 

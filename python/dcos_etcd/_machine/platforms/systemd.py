@@ -61,6 +61,9 @@ class Systemd(Platform):
             f"this member should run, remove the mask:\n  {Command('systemctl', 'unmask', *flags, unit)}",
         )
 
+    def count_restarts(self, setup: MemberSetup) -> int:
+        return _read_restarts(self.unit(setup)) or 0
+
     def read_log(self, setup: MemberSetup, since: float) -> str | None:
         return server_log.find_unit_cause(self.unit(setup), since)
 
@@ -134,8 +137,8 @@ class Unit:
         return restarts - self._first_restarts >= MAX_RESTARTS or _state(self._name) == "failed"
 
     def _count_restarts(self) -> int:
-        if (count := "".join(_show(self._name, "NRestarts"))).isdecimal():
-            return int(count)
+        if (count := _read_restarts(self._name)) is not None:
+            return count
         # systemd 219 has no counter. The first two processes can be the one that was stopped, and the regular start.
         self._main_pids.update(_show(self._name, "ExecMainPID"))
         return max(len(self._main_pids) - 2, 0)
@@ -184,6 +187,11 @@ def _request(verb: str, units: Iterable[str]) -> None:
     for unit in units:
         with suppress(DiscoveryError):
             systemctl(Path("/"), verb, "--no-block", "--", unit)
+
+
+def _read_restarts(unit: str) -> int | None:
+    count = "".join(_show(unit, "NRestarts"))
+    return int(count) if count.isdecimal() else None
 
 
 def _is_up(unit: str) -> bool:
