@@ -198,6 +198,8 @@ def _describe_v2_request(setup: MemberSetup, line: str) -> Finding:
 
 def check_space(setup: MemberSetup, database_size: int) -> Finding | None:
     """Report a full disk. With the size of the database, also one on which etcd could not defragment or receive it."""
+    if setup.data_doubt:
+        return None
     try:
         space = shutil.disk_usage(directory := nearest_dir(setup.data_dir))
     except OSError:

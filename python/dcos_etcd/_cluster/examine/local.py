@@ -6,7 +6,7 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import DIAGNOSE, USER_FLAGS, UserFlags, using
@@ -62,6 +62,15 @@ class Examination:
     unfinished: Finding | None = None
 
 
+class _View(NamedTuple):
+    """The members, as one round of answers shows them."""
+
+    answers: Answers
+    expected: Sequence[Member]
+    own: Evidence
+    others: tuple[Evidence, ...]
+
+
 class Examiner:
     """Reads the data and the log only if something is wrong.
 
@@ -78,6 +87,7 @@ class Examiner:
         self._neighbours = Neighbours(setup, connection["dial_timeout"])
         self.member = MemberExaminer(setup, root)
         self._is_here = self.member.is_here
+        self._is_in_doubt = False
         self._findings: list[Finding] = []
         self._strangers: set[str] = set()
 
@@ -115,29 +125,35 @@ class Examiner:
 
     def run(self, answers: Answers, expected: Sequence[Member] = ()) -> Examination:
         """`expected` are the members that the platform wants, whatever the lists say."""
-        setup, own = self._setup, self._find_own(answers)
-        if self._is_here and not own.is_running and self._platform.wait_for_manager(setup):
+        setup = self._setup
+        if self._is_here and not self._find_own(answers).is_running and self._platform.wait_for_manager(setup):
             answers = self._ask_again(answers)
-            own = self._find_own(answers)
-        if own.is_running and self._is_here:
-            self._check_running(own, answers)
-        is_gone = own.is_running and self._is_here and data_dir.is_missing(setup.data_dir / "member/snap/db")
-        if own.answer != "serves" or not answers.diagnosis.healthy or is_gone or self._neighbours.find_split(own):
-            own = self._add_data(own)
-            answers = self._ask_others(own, answers, expected)
-            own = self._add_data(self._find_own(answers))
-        others = self._neighbours.list_others(own, answers, expected)
-        if _may_be_election(own, others):
-            answers = self._ask_again(answers)
-            own = self._add_data(self._find_own(answers))
-            others = self._neighbours.list_others(own, answers, expected)
-        if self._is_hanging(own, others):
-            answers = self._ask_patiently(own, answers)
-            own = self._add_data(self._find_own(answers))
-            others = self._neighbours.list_others(own, answers, expected)
-        own = self._add_search(self._add_machine(own, others, answers))
-        if self._is_joining(own, others):
+        self._check_running(answers)
+        view = self._look(answers, expected)
+        # Each of these has a reason to ask the cluster again, or returns `None`.
+        for ask_again in (self._ask_others, self._ask_after_election, self._ask_patiently):
+            if newer := ask_again(view):
+                view = self._look(newer, expected)
+        own = self._add_search(self._add_machine(view.own, view.others, view.answers))
+        if self._is_joining(own, view.others):
             own = replace(own, process="starting")
+        return self._conclude(own, view.others, view.answers)
+
+    def _look(self, answers: Answers, expected: Sequence[Member]) -> _View:
+        own = self._find_own(answers)
+        self._is_in_doubt = self._is_in_doubt or not self._seems_healthy(own, answers)
+        if self._is_in_doubt:
+            own = self._add_data(own)
+        return _View(answers, expected, own, self._neighbours.list_others(own, answers, expected))
+
+    def _seems_healthy(self, own: Evidence, answers: Answers) -> bool:
+        is_gone = self._is_here and data_dir.is_missing(self._setup.data_dir / "member/snap/db")
+        is_serving = own.answer == "serves" and answers.diagnosis.healthy
+        return is_serving and not is_gone and not self._neighbours.find_split(own)
+
+    def _conclude(self, own: Evidence, others: tuple[Evidence, ...], answers: Answers) -> Examination:
+        """Add the checks of the platform, and give the faults among all findings to the judge."""
+        setup = self._setup
         faults = [finding for finding in self._findings if traits_of(finding.id).is_fault]
         hosts = tuple(sorted({member.host for member in (own, *others)}))
         checks = list(self._platform.check(setup, Condition(own.is_running, own.answer == "serves", hosts)))
@@ -178,19 +194,28 @@ class Examiner:
         given = [facts.endpoint for facts in answers.diagnosis.endpoints if facts.given]
         return self.ask([*given, *more])
 
-    def _ask_others(self, own: Evidence, answers: Answers, expected: Sequence[Member]) -> Answers:
-        urls, asked = self._neighbours.find_endpoints(own, answers, expected), answers.diagnosis.endpoints
-        if expected or set(urls) <= {facts.endpoint for facts in asked}:
-            return answers
-        return self._ask_again(answers, urls)
+    def _ask_others(self, view: _View) -> Answers | None:
+        """Ask the members whose client URLs only their peer ports have shown."""
+        if not self._is_in_doubt:
+            return None
+        urls = self._neighbours.find_endpoints(view.own, view.answers, view.expected)
+        if view.expected or set(urls) <= {facts.endpoint for facts in view.answers.diagnosis.endpoints}:
+            return view.answers  # the peers may have listed further members
+        return self._ask_again(view.answers, urls)
+
+    def _ask_after_election(self, view: _View) -> Answers | None:
+        return self._ask_again(view.answers) if _may_be_election(view.own, view.others) else None
 
     def _is_hanging(self, own: Evidence, others: Sequence[Evidence]) -> bool:
         """Return whether etcd runs without an answer, although it is not starting, and does not wait for a quorum."""
         is_open = not own.is_running and self.member.read_process(is_answering=False)[0] == "running"
         return is_open and (not others or any(member.answer == "serves" for member in others))
 
-    def _ask_patiently(self, own: Evidence, answers: Answers) -> Answers:
-        """Return the answers of a member that is only slow, and else those that there are."""
+    def _ask_patiently(self, view: _View) -> Answers | None:
+        """Give a member that hangs more time. It may only be slow, or about to end."""
+        own, answers = view.own, view.answers
+        if not self._is_hanging(own, view.others):
+            return None
         limits = {name: max(to_seconds(name, self._connection[name]), _PATIENCE) for name in _TIMEOUTS}
         access = ClusterAccess([own.endpoint or self._setup.client_url], self._setup.tls, None, *limits.values())
         holder, deadline = find_holder(self._setup.data_dir), time.monotonic() + _PATIENCE
@@ -237,8 +262,10 @@ class Examiner:
 
     # This machine
 
-    def _check_running(self, own: Evidence, answers: Answers) -> None:
-        setup = self._setup
+    def _check_running(self, answers: Answers) -> None:
+        setup, own = self._setup, self._find_own(answers)
+        if not (own.is_running and self._is_here):
+            return
         if isinstance(own.ids, Ids) and len(own.ids.members) == 1:
             self._neighbours.add_unlisted()
         self._findings += filter(
