@@ -102,7 +102,7 @@ class Diagnostic(ReportDisplay):
     def _printable(self) -> PrintableReport:
         masters = f"{', '.join(self.masters) or 'not known'} (from {self.masters_source})"
         local = self.local._printable().blocks if self.local else ()
-        return self.diagnosis._printable(FieldList([("masters", masters)]), *local)
+        return self.diagnosis._printable(FieldList([("masters", masters)]), *local, lists_members=True)
 
 
 @hide_frames

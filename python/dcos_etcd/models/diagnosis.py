@@ -103,14 +103,21 @@ class Diagnosis(TabularReport):
         """
         return plot_database_sizes(self, ax)
 
-    def _printable(self, *extra_blocks: ReportBlock) -> PrintableReport:
-        """Show the findings, the members, and at last the verdict again, because the first lines can scroll away."""
-        findings, ending = _finding_blocks(self), (*extra_blocks, _conclusion(self))
-        return PrintableReport(
-            f"Diagnosis of {', '.join(facts.endpoint for facts in self.endpoints)}",
-            (*findings, *_tables(self, is_brief=False), *ending),
-            terminal_blocks=(*findings, *_tables(self, is_brief=not self.healthy), *ending),
-        )
+    def _printable(self, *extra_blocks: ReportBlock, lists_members: bool = False) -> PrintableReport:
+        """Begin with the verdict, and end with the most important finding, where it can't scroll away."""
+        title = f"Diagnosis of {', '.join(facts.endpoint for facts in self.endpoints)}"
+        verdict, highlight = _verdict(self)
+        groups = _group_findings(self)
+        ending = FieldList((), f"verdict: {verdict}", highlight)
+        if not self.healthy:
+            ending = _finding_fields(self, groups.pop(0), f"verdict: {verdict}")
+
+        def arrange(*, has_borders: bool) -> tuple[ReportBlock, ...]:
+            members = _member_tables(self, has_borders=has_borders) if self.healthy or lists_members else []
+            tables = (*members, *_endpoint_tables(self, has_borders=has_borders), *extra_blocks)
+            return (FieldList((), verdict, highlight), *_finding_blocks(self, groups), *tables, ending)
+
+        return PrintableReport(title, arrange(has_borders=True), terminal_blocks=arrange(has_borders=self.healthy))
 
 
 def _verdict(diagnosis: Diagnosis) -> tuple[str, Highlight]:
@@ -122,36 +129,27 @@ def _verdict(diagnosis: Diagnosis) -> tuple[str, Highlight]:
     return f"unhealthy: {cause.message} [{cause.id}]", cause.severity
 
 
-def _conclusion(diagnosis: Diagnosis) -> FieldList:
-    """Repeat the verdict, with the first step of the advice. A later command can be a last resort, and is left out."""
-    verdict, highlight = _verdict(diagnosis)
-    first_step = [] if diagnosis.healthy else _advice_fields(diagnosis.findings[:1])[:2]
-    steps: list[tuple[str, str]]
-    if commands := [(label, text) for label, text in first_step if isinstance(text, ShellLine)]:
-        # The advice can have conditions, warnings and further steps, so the command must not seem to be all of it.
-        steps = [("next", "read the advice of the first finding; its first command is:"), commands[0]]
-    else:
-        steps = [("next", text) for _, text in first_step[:1] if text]
-        if len(first_step) > 1:
-            steps.append(("then", "read the rest of the advice of the first finding"))
-    return FieldList(steps, f"verdict: {verdict}", highlight)
-
-
-def _finding_blocks(diagnosis: Diagnosis) -> list[FieldList]:
-    """Show the verdict, each problem once with its advice, and then a line for each consequence."""
+def _group_findings(diagnosis: Diagnosis) -> list[list[Finding]]:
+    """Join the findings with the same advice. That a member is silent says nothing new after its cause."""
     groups: dict[object, list[Finding]] = {}
+    explained = set()
     for finding in diagnosis.findings:
-        groups.setdefault((finding.id, finding.severity, finding.advice), []).append(finding)
-    verdict, highlight = _verdict(diagnosis)
-    blocks = [FieldList((), verdict, highlight)] if diagnosis.healthy else []
+        if not (finding.id == "local-etcd-silent" and finding.advice == LATER and finding.endpoint in explained):
+            groups.setdefault((finding.id, finding.severity, finding.advice), []).append(finding)
+        explained.add(finding.endpoint)
+    return list(groups.values())
+
+
+def _finding_blocks(diagnosis: Diagnosis, groups: list[list[Finding]]) -> list[FieldList]:
+    """Show each problem once with its advice, and then a line for each consequence."""
+    blocks = []
     consequences: list[tuple[str, str]] = []
-    for group in groups.values():
+    for group in groups:
         first = group[0]
-        if blocks and _is_consequence(diagnosis, first):
+        if _is_consequence(diagnosis, first):
             consequences += [(first.severity, line) for line in _summarize(diagnosis, group)]
         else:
-            heading = f"{first.severity}: {first.message} [{first.id}]" if blocks else verdict
-            blocks.append(_finding_fields(diagnosis, group, heading))
+            blocks.append(_finding_fields(diagnosis, group, f"{first.severity}: {first.message} [{first.id}]"))
     return [*blocks, FieldList(consequences)] if consequences else blocks
 
 
@@ -230,26 +228,18 @@ def _finding_fields(diagnosis: Diagnosis, group: list[Finding], heading: str) ->
     return FieldList([*fields, *_advice_fields(group)], heading, first.severity)
 
 
-def _tables(diagnosis: Diagnosis, *, is_brief: bool) -> list[ReportTable]:
-    """Show members and endpoints. The brief form has no borders, and lists the members only if one is silent."""
-    answering = {facts.member_id for facts in diagnosis.endpoints if facts.reachable}
+def _member_tables(diagnosis: Diagnosis, *, has_borders: bool) -> list[ReportTable]:
     members = sorted(diagnosis.members, key=lambda member: member.name)
-    is_redundant = is_brief and all(member.id in answering for member in members)
-    tables = []
-    if members and not is_redundant:
-        rows = (
-            (member.name, member.id, ",".join(member.peer_urls), ",".join(member.client_urls)) for member in members
-        )
-        columns = ("NAME", "ID", "PEER ADDRS", "CLIENT ADDRS")
-        tables.append(ReportTable("members", columns, rows, has_borders=not is_brief))
-    # If no endpoint answers, the findings already contain everything that is known.
-    if answering:
-        tables.append(_endpoint_table(diagnosis, has_borders=not is_brief))
-    return tables
+    rows = ((member.name, member.id, ",".join(member.peer_urls), ",".join(member.client_urls)) for member in members)
+    columns = ("NAME", "ID", "PEER ADDRS", "CLIENT ADDRS")
+    return [ReportTable("members", columns, rows, has_borders=has_borders)] if members else []
 
 
-def _endpoint_table(diagnosis: Diagnosis, *, has_borders: bool) -> ReportTable:
+def _endpoint_tables(diagnosis: Diagnosis, *, has_borders: bool) -> list[ReportTable]:
     """Show the state of each endpoint. Only JSON output contains the raft indexes."""
+    # If no endpoint answers, the findings already contain everything that is known.
+    if not any(facts.reachable for facts in diagnosis.endpoints):
+        return []
     names = {member.id: member.name for member in diagnosis.members}
     columns = ("ENDPOINT", "STATE", "VERSION", "DB SIZE", "IN USE", "REVISION", "READ")
 
@@ -268,7 +258,7 @@ def _endpoint_table(diagnosis: Diagnosis, *, has_borders: bool) -> ReportTable:
         )
         for endpoint in sorted(diagnosis.endpoints, key=endpoint_label)
     )
-    return ReportTable("endpoints", columns, rows, right_aligned=columns[2:], has_borders=has_borders)
+    return [ReportTable("endpoints", columns, rows, right_aligned=columns[2:], has_borders=has_borders)]
 
 
 def _endpoint_state(endpoint: EndpointFacts) -> str:
