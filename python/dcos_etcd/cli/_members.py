@@ -7,19 +7,33 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
+from dcos_etcd import api
 from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._calls.progress import clear_progress_line
 from dcos_etcd._cluster.fleet.access import TIMEOUT
 from dcos_etcd._cluster.fleet.progress import open_progress
-from dcos_etcd.cli._output import print_warnings, write_line
+from dcos_etcd._cluster.fleet.target import NAMED_CLUSTER, NamedCluster
+from dcos_etcd.cli._output import UsageError, print_warnings, write_line
 from dcos_etcd.cli._parsing import shared
-from dcos_etcd.cli._parsing.connection import read_user
+from dcos_etcd.cli._parsing.connection import read_endpoints, read_user
+from dcos_etcd.cli._parsing.env_file import FROM_FILES
+from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import RecoveryProgress
+
+_VARIABLE = "ETCDCTL_ENDPOINTS"
+_PATIENCE = 2.0
 
 
 def add_member_flags(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument_group("flags for the members").add_argument
     shared.add_transport_flags(add)
+    add(
+        "--endpoints",
+        metavar="URL,...",
+        action="append",
+        default=argparse.SUPPRESS,
+        help="stop if another cluster than that of the members answers there",
+    )
     add("--skip-peer-check", action="store_true", help="do not check that the members can reach each other")
     add_secret = partial(add, default=argparse.SUPPRESS)
     add_secret("--user", metavar="NAME[:PASSWORD]", help="user of etcd with the role root, if it has authentication")
@@ -42,10 +56,37 @@ def read_access(flags: argparse.Namespace) -> dict[str, Any]:
     access = {name: getattr(flags, name) for name in ("ssh", "remote_command", "timeout")}
     if containers := shared.read_container_flags(flags):
         access |= containers | {"client_tls": shared.read_client_files(flags)}
-    else:
+    elif not hasattr(flags, "endpoints"):
         given = (name for name in ("cacert", "cert", "key") if hasattr(flags, name))
         print_warnings(f"--{name} is ignored: the members have their own certificates" for name in given)
     return access | {"hosts": ",".join(flags.hosts) if flags.hosts else None, "user": read_user(flags, os.environ)}
+
+
+@contextmanager
+def guard_target(flags: argparse.Namespace, user: tuple[str, str] | None) -> Generator[None]:
+    """Let the plans of a `with` block compare their machines with the cluster at the user's endpoints."""
+    token = NAMED_CLUSTER.set(_ask_named_cluster(flags, user))
+    try:
+        yield
+    finally:
+        NAMED_CLUSTER.reset(token)
+
+
+def _ask_named_cluster(flags: argparse.Namespace, user: tuple[str, str] | None) -> NamedCluster | None:
+    if not (hasattr(flags, "endpoints") or os.environ.get(_VARIABLE)):
+        return None
+    source = "--endpoints" if hasattr(flags, "endpoints") else "--env-file" if _VARIABLE in FROM_FILES else _VARIABLE
+    try:
+        endpoints, tls = read_endpoints(flags, os.environ)
+        listed = api.member_list(endpoints, tls=tls, user=user, dial_timeout=_PATIENCE, command_timeout=_PATIENCE)
+    except (EtcdError, OSError, UsageError) as error:
+        # In an outage, it is normal that nothing answers.
+        if source == "--endpoints":
+            print_warnings([f"--endpoints is ignored, so check the hosts of the plan: {error}"])
+        return None
+    return NamedCluster(
+        source=source, is_inherited=source == _VARIABLE, cluster_id=listed.header.cluster_id, members=listed.members
+    )
 
 
 @contextmanager

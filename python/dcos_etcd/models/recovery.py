@@ -53,6 +53,8 @@ class RecoveryRisk:
             checks are missing. `loss-unknown`: members whose logs are lost or unreadable may have had more writes.
             `other-history`: the survivor is the best copy, but another member has writes of its own.
             `lock-moved`: a key with a lease has another holder now. `lock-unknown`: that could not be checked.
+            `keys-dropped`: `prefix` drops all other keys. `other-target`: on the command line, an inherited
+            `ETCDCTL_ENDPOINTS` names another cluster.
         message: The evidence, and the other choice.
     """
 
@@ -67,6 +69,8 @@ class RecoveryRisk:
         "other-history",
         "lock-moved",
         "lock-unknown",
+        "keys-dropped",
+        "other-target",
     ]
     message: str
 

@@ -11,6 +11,7 @@ from dcos_etcd._calls.arguments import check_pair, to_list, to_seconds
 from dcos_etcd._cluster.examine.local import to_flags
 from dcos_etcd._cluster.fleet.hosts import Access, Fleet
 from dcos_etcd._cluster.fleet.runtime import Runtime
+from dcos_etcd._cluster.fleet.target import NAMED_CLUSTER
 from dcos_etcd._cluster.fleet.transport import Transport, check_host, split_command
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Tls
@@ -57,7 +58,9 @@ def check_access(
 ) -> Access:
     transport = Transport(split_command("ssh", ssh), split_command("remote_command", remote_command))
     login, seconds = check_pair("user", user, str, '("name", "password")'), to_seconds("timeout", timeout)
-    return Access((choice and _choose_runtime(choice, transport, seconds)) or transport, login, seconds)
+    return Access(
+        (choice and _choose_runtime(choice, transport, seconds)) or transport, login, seconds, NAMED_CLUSTER.get()
+    )
 
 
 def _choose_runtime(choice: Choice, ssh: Transport, timeout: float) -> Runtime | None:

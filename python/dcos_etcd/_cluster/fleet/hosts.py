@@ -20,6 +20,7 @@ from dcos_etcd._base.output.options import option
 from dcos_etcd._calls import log
 from dcos_etcd._cluster.fleet import session
 from dcos_etcd._cluster.fleet.runtime import Runtime
+from dcos_etcd._cluster.fleet.target import refuse_hosts
 from dcos_etcd._cluster.fleet.transport import SSH_FAILED, is_refusal
 from dcos_etcd._cluster.fleet.wire import (
     CHUNK_SIZE,
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._calls.job import Caller
     from dcos_etcd._cluster.fleet.signatures import Call
+    from dcos_etcd._cluster.fleet.target import NamedCluster
     from dcos_etcd._cluster.fleet.transport import Transport
 
 P = ParamSpec("P")
@@ -63,6 +65,7 @@ class Access:
     transport: Transport | Runtime
     user: tuple[str, str] | None
     timeout: float
+    named: NamedCluster | None = None
 
     @property
     def runtime(self) -> Runtime | None:
@@ -75,6 +78,7 @@ class Access:
         return self.user or (self.runtime.login if self.runtime else None)
 
     def choose_hosts(self, given: list[str] | None) -> list[str] | None:
+        refuse_hosts(self.named, given or (), are_peer_addresses=False)
         return self.runtime.list_hosts() if self.runtime else given
 
     def flags(self) -> tuple[str, ...]:

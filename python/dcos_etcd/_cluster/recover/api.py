@@ -18,7 +18,8 @@ from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
 from dcos_etcd._cluster.fleet.membership import find_own_member, refuse_server
 from dcos_etcd._cluster.fleet.progress import open_progress
-from dcos_etcd._cluster.recover import coordinator, loss, past
+from dcos_etcd._cluster.fleet.target import check_members
+from dcos_etcd._cluster.recover import changes, coordinator, loss, past
 from dcos_etcd._cluster.recover.forward import warn_about_left_out
 from dcos_etcd._cluster.recover.pending import find_pending
 from dcos_etcd._cluster.recover.planning import Request, make_draft
@@ -64,6 +65,8 @@ class RecoveryPlan(TabularReport):
         replaced: The members and the cluster whose other timeline is replaced, as text, or `None`.
         salvage: How the data of a corrupt member was saved, or `None` without `salvage`.
         leased_keys: The keys of a new recovery that have a lease, by prefix.
+        changes: A line for each option that changes the data of a new recovery.
+        dropped_keys: The number of its keys that `prefix` and `exclude_prefix` leave out.
     """
 
     action: Literal["recover", "resume", "undo"]
@@ -80,6 +83,8 @@ class RecoveryPlan(TabularReport):
     replaced: str | None = None
     salvage: Salvage | None = None
     leased_keys: tuple[LeasedKeys, ...] = ()
+    changes: tuple[str, ...] = ()
+    dropped_keys: int = 0
     _work: Callable[[Caller], RecoveryReport] = field(repr=False, compare=False, metadata={"json": False})
 
     @property
@@ -108,7 +113,10 @@ class RecoveryPlan(TabularReport):
             *(("risk", risk.message if is_complete else risk.code) for risk in self.risks),
             *([fields[0], ("was from", self.source)] if self.action == "undo" else fields),
             lost_field(self.lost_revisions, self.replaced, is_exact=is_exact),
+            *(("change", line) for line in self.changes),
+            *([("dropped keys", self.dropped_keys)] if self.dropped_keys else []),
             *leased_fields(self.leased_keys),
+            ("target", ", ".join(member.host for member in self.members)),
             ("plan", self.summary),
             *(stopping if any(member.dependents for member in self.members) else ()),
         ]
@@ -192,7 +200,6 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
     if salvage and from_member is None:
         raise InvalidArgumentError(f"{switch('salvage')} needs {option('from_member')}, the corrupt member")
     kept, excluded = choose_prefixes(prefix, exclude_prefix, prefixes, exclude_prefixes)
-    changes = Rewrite.check(kept, excluded, compact, disable_auth, drop_leases)
     request = Request(
         path=path,
         survivor=from_member,
@@ -200,7 +207,7 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
         without=to_list(without),
         unit=unit,
         choice=choice,
-        changes=changes,
+        changes=Rewrite.check(kept, excluded, compact, disable_auth, drop_leases),
         skip_peer_check=skip_peer_check,
         salvage=check_salvage(salvage),
     )
@@ -350,6 +357,8 @@ def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
     with planning(access, caller, request.unit) as fleet:
         draft = make_draft(fleet, request)
         draft.recovery = past.check_timeline(fleet, draft)
+        selection = changes.count_keys(request.changes, draft.export, draft.file)
+        draft.risks += changes.check_prefixes(request.changes, selection)
     work = partial(coordinator.carry_out, access, draft)
     weakref.finalize(work, draft.file.close)
     summary = "send the data to all members while etcd runs; then stop etcd, swap the data, and start it"
@@ -360,6 +369,8 @@ def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
         plan,
         risks=tuple(draft.risks),
         warnings=tuple(warnings),
+        changes=tuple(changes.describe(request.changes)),
+        dropped_keys=selection.dropped,
         salvage=draft.export.salvage,
         leased_keys=draft.export.leased_keys,
     )
@@ -380,12 +391,13 @@ def _prepare(
     def plan(caller: Caller) -> RecoveryPlan:
         with planning(access, caller) as fleet:
             pending = find_pending(fleet, access.choose_hosts(listed), skipped, recovery_id, unit, is_undo=is_undo)
-        work, warnings = partial(coordinator.go_on, access, pending), [*pending.warnings]
+            surveys = pending.surveys or pending.released
+            risks = check_members(access.named, surveys)
+        work = partial(coordinator.go_on, access, pending)
+        warnings = [*(risk.message for risk in risks), *pending.warnings]
         warnings += [pending.describe_released()] * bool(pending.released) + warn_about_absent(pending.absent)
         action: Literal["resume", "undo"] = "resume" if pending.is_forward else "undo"
-        return _build_plan(
-            action, pending.summarize(), pending.recovery, pending.surveys or pending.released, warnings, work
-        )
+        return replace(_build_plan(action, pending.summarize(), pending.recovery, surveys, warnings, work), risks=risks)
 
     return plan
 

@@ -1,7 +1,8 @@
 """Writes the data for a whole cluster into one archive, from which every member is restored."""
 
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Generator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import IO, TYPE_CHECKING
@@ -17,6 +18,7 @@ from dcos_etcd.models import LeasedKeys, Member, Salvage
 from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
+    from dcos_etcd._commands.read import Snapshot
     from dcos_etcd._core_types import Data, MemberExportOptions, SnapshotExportOptions
 
 
@@ -142,14 +144,21 @@ def export_member(
     return StartableTask(task, lambda result: build_model(Export, result), progress)
 
 
-def list_root_users(file: IO[bytes]) -> set[str]:
-    """Return the users with the role root in an exported archive."""
+@contextmanager
+def open_export(file: IO[bytes]) -> Generator["Snapshot"]:
+    """Open an exported archive. The export has given its warnings already."""
     from dcos_etcd._commands import read  # noqa: PLC0415 - slow, and mostly not needed
 
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", SnapshotWarning)
         with read.open(_fd_path(file)) as snapshot:
-            return {user.name for user in snapshot.users if "root" in user.roles}
+            yield snapshot
+
+
+def list_root_users(file: IO[bytes]) -> set[str]:
+    """Return the users with the role root in an exported archive."""
+    with open_export(file) as snapshot:
+        return {user.name for user in snapshot.users if "root" in user.roles}
 
 
 def _fd_path(file: IO[bytes]) -> str:

@@ -19,6 +19,7 @@ from dcos_etcd._cluster.fleet.calls import expect
 from dcos_etcd._cluster.fleet.hosts import describe_failures
 from dcos_etcd._cluster.fleet.signatures import OTHER_RELEASE
 from dcos_etcd._cluster.fleet.surveys import ask_peer, check_agents, check_peers, survey_hosts
+from dcos_etcd._cluster.fleet.target import check_members, refuse_hosts
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Ids
@@ -120,6 +121,7 @@ class _Planner:
         else:
             survivor = self._find_survivor(request.survivor, has_hosts=hosts is not None)
             export = self._export_survivor(survivor)
+        target_risks = check_members(self._fleet.access.named, self._surveys)
         targets = membership.choose_targets(self._surveys)
         self._surveys = {target.host: self._surveys[target.host] for target in targets}
         left_out = self._leave_out(export.members)
@@ -129,7 +131,7 @@ class _Planner:
         verdict = self._judge()
         source = next((one for one in verdict.members if one.host == survivor), None)
         uncompared = loss.find_uncompared(verdict, source)
-        found = [*self._find_risks(export, verdict, source), *risks.check_loss(uncompared)]
+        found = [*target_risks, *self._find_risks(export, verdict, source), *risks.check_loss(uncompared)]
         targets = tuple(loss.compare_target(one, self._surveys, export, verdict, source) for one in targets)
         seen = max(
             export.revision, export.highest_revision or 0, *(one.seen_revision for one in self._surveys.values())
@@ -174,6 +176,8 @@ class _Planner:
 
     def _add_hosts(self, hosts: Iterable[str]) -> None:
         request, hosts = self._request, list(hosts)
+        if request.hosts is None and not self._surveys:
+            refuse_hosts(self._fleet.access.named, hosts, are_peer_addresses=request.survivor is None)
         for host in hosts:
             self._fleet.caller.report(RecoveryProgress(host=host, step="checking"))
         surveys, failures = survey_hosts(self._fleet, hosts, request.unit)

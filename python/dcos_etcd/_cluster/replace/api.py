@@ -13,8 +13,9 @@ from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.plans import apply_at_once
 from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
-from dcos_etcd._cluster.fleet.membership import find_own_member
+from dcos_etcd._cluster.fleet.membership import find_own_member, host_of
 from dcos_etcd._cluster.fleet.progress import open_progress
+from dcos_etcd._cluster.fleet.target import check_members, refuse_hosts
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.replace import checks
 from dcos_etcd._cluster.replace.finding import Finder, Request, refuse_managed
@@ -45,7 +46,7 @@ class ReplacementPlan(TabularReport):
         summary: What `apply` does, as text.
         members: The machine of the new member, and those of the members that serve.
         warnings: The warnings, which begin with the messages of `risks`. Read them before you apply the plan.
-        risks: The checks that are missing, because a member has an older release.
+        risks: The choices that are dangerous, and the checks that are missing because of an older release.
     """
 
     name: str
@@ -165,10 +166,14 @@ replace_member = apply_at_once(
 def _plan(access: Access, request: Request, caller: Caller) -> ReplacementPlan:
     request = replace(request, hosts=access.choose_hosts(request.hosts))
     if request.hosts is None:
-        refuse_managed(find_own_member(request.unit).setup, request.name)
+        setup, data, _ = find_own_member(request.unit)
+        refuse_managed(setup, request.name)
+        listed = [host_of(member) for member in (data.members_at_start if data else ())]
+        refuse_hosts(access.named, listed, are_peer_addresses=True)
     with planning(access, caller, request.unit) as fleet:
         scene = Finder(fleet, request).find()
-        warnings = checks.check(fleet, request, scene)
+        target_risks = check_members(access.named, scene.surveys)
+        warnings = [*(risk.message for risk in target_risks), *checks.check(fleet, request, scene)]
     rest = "start it as a learner, promote it, and compare the hashes"
     is_joining = checks.is_joining(scene)
     return ReplacementPlan(
@@ -180,6 +185,6 @@ def _plan(access: Access, request: Request, caller: Caller) -> ReplacementPlan:
         summary=f"go on with the new member: {rest}" if is_joining else f"stop etcd, and move its data aside; {rest}",
         members=tuple(survey.describe(host, "") for host, survey in scene.surveys.items()),
         warnings=tuple(warnings),
-        risks=checks.find_risks(scene),
+        risks=(*target_risks, *checks.find_risks(scene)),
         _work=partial(carry_out, access, request, scene),
     )

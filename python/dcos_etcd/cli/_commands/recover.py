@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from dcos_etcd._cluster.recover.api import RecoveryPlan, plan_recovery, plan_resume, plan_undo
-from dcos_etcd.cli._members import add_member_flags, read_access, show_progress
+from dcos_etcd.cli._members import add_member_flags, guard_target, read_access, show_progress
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, failure_note, print_json, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.rewrite import CHANGE_FLAGS, PREFIX_FLAGS, add_change_flags
@@ -91,17 +91,20 @@ def _make_plan(flags: argparse.Namespace, progress: Callable[[RecoveryProgress],
     if not (flags.resume or flags.undo):
         if flags.id is not None:
             raise UsageError("--id needs --undo or --resume")
-        return plan_recovery(flags.path, without=without, progress=progress, **new, **access)
+        with guard_target(flags, access["user"]):
+            return plan_recovery(flags.path, without=without, progress=progress, **new, **access)
     if unused := [name for name, value in new.items() if value and name not in ("unit", "skip_peer_check")]:
         flag = f"--{unused[0].replace('_', '-').replace('prefixes', 'prefix')}"
         raise UsageError(f"{flag} cannot be used with {given[0]}", "the members already have the data; omit the flag")
-    return (plan_undo if flags.undo else plan_resume)(without=without, recovery_id=flags.id, unit=flags.unit, **access)
+    plan = plan_undo if flags.undo else plan_resume
+    with guard_target(flags, access["user"]):
+        return plan(without=without, recovery_id=flags.id, unit=flags.unit, **access)
 
 
 SPEC = Spec(
     _add_args,
     _run,
     without_backup=("from_member", "resume", "undo"),
-    ignores_endpoints="reaches the members over SSH; name them with --hosts",
+    ignores_endpoints=None,
     dry_run="print the plan and change nothing, even with --yes",
 )

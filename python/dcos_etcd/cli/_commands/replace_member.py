@@ -3,7 +3,7 @@
 import argparse
 
 from dcos_etcd._cluster.replace.api import plan_replacement
-from dcos_etcd.cli._members import add_member_flags, read_access, show_progress
+from dcos_etcd.cli._members import add_member_flags, guard_target, read_access, show_progress
 from dcos_etcd.cli._output import DONE, failure_note, print_json, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
@@ -24,8 +24,9 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 def _run(flags: argparse.Namespace) -> int:
     options = {name: getattr(flags, name) for name in ("host", "drop_writes", "unit", "skip_peer_check")}
-    with show_progress(flags) as progress:
-        plan = plan_replacement(flags.name, progress=progress, **options, **read_access(flags))
+    access = read_access(flags)
+    with guard_target(flags, access["user"]), show_progress(flags) as progress:
+        plan = plan_replacement(flags.name, progress=progress, **options, **access)
     print_warnings(printed := plan.warnings)
     as_json = flags.write_out == "json"
     if not as_json:
@@ -52,6 +53,6 @@ SPEC = Spec(
     _add_args,
     _run,
     has_repository=False,
-    ignores_endpoints="reaches the members over SSH; name them with --hosts",
+    ignores_endpoints=None,
     dry_run="print the plan and change nothing, even with --yes",
 )

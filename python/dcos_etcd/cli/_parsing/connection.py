@@ -33,9 +33,18 @@ def read_connection(flags: argparse.Namespace, environment: Mapping[str, str]) -
         "dial_timeout": values.get("dial_timeout", DIAL_TIMEOUT),
         "command_timeout": values.get("command_timeout", COMMAND_TIMEOUT),
     }
-    if endpoints := values.get("endpoints"):
-        arguments["endpoints"] = to_list(endpoints if isinstance(endpoints, str) else ",".join(endpoints))
-    return arguments
+    return arguments | {"endpoints": _list_endpoints(values)} if values.get("endpoints") else arguments
+
+
+def read_endpoints(flags: argparse.Namespace, environment: Mapping[str, str]) -> tuple[list[str], Tls | None]:
+    """Return only the arguments `endpoints` and `tls` of `read_connection`. The endpoints must be given."""
+    values = _read_values(flags, environment)
+    return _list_endpoints(values), _build_tls(values)
+
+
+def _list_endpoints(values: Mapping[str, Any]) -> list[str]:
+    endpoints = values["endpoints"]
+    return to_list(endpoints if isinstance(endpoints, str) else ",".join(endpoints))
 
 
 def read_user(flags: argparse.Namespace, environment: Mapping[str, str]) -> tuple[str, str] | None:

@@ -16,6 +16,9 @@ from dcos_etcd.cli._parsing.defaults import REPOSITORY, warn_about_typos
 _MAX_SIZE = 64 << 10
 _TOKENS = ("AWS_SESSION_TOKEN", "AWS_SECURITY_TOKEN", "AWS_TOKEN")
 
+FROM_FILES: set[str] = set()
+"""The variables that the files of the current command have set."""
+
 
 def add_env_flag(parser: argparse.ArgumentParser) -> None:
     """Add `--env-file`. Only the help of the program lists it, because all commands have it."""
@@ -34,8 +37,10 @@ def load_env_files(paths: Sequence[str]) -> Generator[None]:
     before = {name: os.environ.get(name) for name in changes}
     try:
         _apply(changes)
+        FROM_FILES.update(changes)
         yield
     finally:
+        FROM_FILES.clear()
         _apply(before)
 
 
