@@ -43,7 +43,8 @@ from dcos_etcd import _core, api
 from dcos_etcd._calls.arguments import as_local_path, core_path
 from dcos_etcd._calls.moments import locate
 from dcos_etcd._calls.tasks import hide_frames, run_task
-from dcos_etcd._machine.dcos import liveness, local_master, master_lists, restore_lock, start_files
+from dcos_etcd._machine.data_dir import inspect
+from dcos_etcd._machine.dcos import docker_network, liveness, local_master, master_lists, restore_lock, start_files
 from dcos_etcd._machine.dcos.master_lists import name_masters
 from dcos_etcd._machine.dcos.start_file import StartFile
 from dcos_etcd._machine.lock import is_held
@@ -127,12 +128,18 @@ def restore(
             owner=hooks.owner,
             **options,
         )
+        loses_network = docker_network.has_calico(master.root) or _has_v2_keys(master.data_dir)
         report = restore_data_dir(dry_run=True) if dry_run else hooks.run(partial(restore_data_dir, move_hooks=hooks))
-        warnings = (*master_list.warnings, *report.warnings)
+        warnings = (*master_list.warnings, *report.warnings, *[docker_network.WARNING] * loses_network)
         if report.snapshot_members > len(master_list.addresses):
             warnings = (*warnings, _count_warning(report, master_list))
         last_step = f"write {master.initial_nodes_path} and {master.initial_state_path} for the start script"
         return dataclasses.replace(report, steps=(*report.steps, last_step), warnings=warnings)
+
+
+def _has_v2_keys(data_dir: Path) -> bool:
+    data = inspect(data_dir)
+    return data is not None and data.has_v2_keys
 
 
 def _count_warning(report: RestoreReport, master_list: master_lists.MasterList) -> str:
