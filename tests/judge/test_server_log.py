@@ -46,7 +46,7 @@ def test_the_last_failure_counts_and_only_a_panic_about_the_data_is_a_crash(line
     [
         ("panic: freepages: failed to get all reachable pages (page 3: multiple references)", True),
         ("panic: 8e9e05c52164694d state.commit 9 is out of range [0, 3]", True),
-        ("discovery failed: 8e9e05c52164694d found data inconsistency with peers", True),
+        ("discovery failed: 8e9e05c52164694d found data inconsistency with peers", False),
         ("panic: illegal v2store content: detected disallowed custom content in v2store", False),
         ("panic: runtime error: index out of range [0] with length 0", False),
         ("panic: unrecognized level: loud", False),
@@ -62,6 +62,14 @@ def test_the_log_of_a_pod_under_docker_is_read(tmp_path, monkeypatch):
     monkeypatch.setattr(server_log, "list_pod_logs", lambda _: [log])
 
     assert server_log.find_pod_cause(0) == OUT_OF_RANGE
+
+
+def test_of_mere_warnings_the_three_most_frequent_are_shown():
+    messages = ["slow fdatasync"] * 4 + ["took too long"] * 3 + ["heartbeat"] * 2 + ["request stats"]
+
+    cause = server_log.find_output_cause(json.dumps({"level": "warn", "msg": text}) for text in messages)
+
+    assert cause == "slow fdatasync; took too long; heartbeat"
 
 
 def test_a_crash_on_a_shorter_raft_log_was_about_other_data():

@@ -82,6 +82,8 @@ class Operator:
 
     def choose(self, finding):
         """Return the commands to run."""
+        if "Only you can say which copy is right" in finding["advice"]:  # the judge's own choice comes last
+            return list_unconditional(finding["advice"].rpartition("Only if the keys of")[2])
         # No test can give a machine its old address back.
         return list_unconditional(finding["advice"].rpartition("Only if the listed addresses are wrong")[2])
 

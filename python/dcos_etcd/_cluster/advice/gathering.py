@@ -95,7 +95,7 @@ def _find_comparison(situation: Situation) -> Command | None:
 
 def _describe_timeouts(step: Step) -> str:
     silent = [member for member in step.unknown if member.answer == "times-out"]
-    if who := label(filter(_is_unresolved, silent)):
+    if who := label(member for member in silent if _is_unresolved(member)):
         return f"The name of {who} can't be resolved. Check the network's DNS, and /etc/hosts. "
     who = label(silent)
     return who and (

@@ -69,7 +69,7 @@ def check_restarts(setup: MemberSetup, age: float) -> Finding | None:
 
 def list_newer_files(setup: MemberSetup, age: float) -> Iterator[str]:
     """Yield the settings and certificates that have changed since etcd was started, `age` seconds ago."""
-    for path in dict.fromkeys(map(Path, (*setup.files, *(setup.peer.certificates if setup.peer else ())))):
+    for path in dict.fromkeys((*setup.files, *map(Path, setup.peer.certificates if setup.peer else ()))):
         with suppress(OSError):
             # A copy can keep the old time of its content, but not that of its inode.
             if path.stat().st_ctime > time.time() - age + _CLOCK_ERROR:

@@ -148,8 +148,6 @@ def _check_process(member: Evidence, members: Sequence[Evidence], cluster: Ids |
         return "member-is-learner", "nothing promotes a learner by itself"
     if partition := _describe_partition(member, members):
         return "partition", partition
-    if member.is_hidden and isinstance(member.database, Unknown) and not member.answers_clients:
-        return "local-etcd-silent", f"{member.state}; {member.database.reason}"
     if not member.is_examined:
         return _check_unexamined(member, cluster)
     return ("no-leader" if member.answer == "no-quorum" else "local-etcd-silent"), _describe_silence(member)
@@ -180,6 +178,9 @@ def _describe_partition(member: Evidence, members: Sequence[Evidence]) -> str | 
 
 
 def _check_unexamined(member: Evidence, cluster: Ids | None) -> tuple[str, str]:
+    if member.is_hidden and isinstance(member.database, Unknown):
+        name = "no-leader" if member.answers_clients else "local-etcd-silent"
+        return name, f"{member.state}; {member.database.reason}"
     listed = member.find_in(cluster) if cluster else None
     if cluster and listed and listed.id in cluster.unstarted:
         return "member-unstarted", f"the cluster has never heard from it at {', '.join(listed.peer_urls)}"

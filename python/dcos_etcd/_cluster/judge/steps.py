@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd._cluster.judge import assumptions, copies, with_quorum, without_quorum
 from dcos_etcd._cluster.judge.copies import Gap
-from dcos_etcd._cluster.judge.evidence import Ids, Settings, list_unexamined
+from dcos_etcd._cluster.judge.evidence import Ids, Settings, Unknown, list_unexamined
 from dcos_etcd._cluster.judge.problems import Problem, find_problem
 from dcos_etcd._cluster.judge.verdict import Action, Case, Step, Verdict
 
@@ -75,7 +75,26 @@ def _decide(members: Sequence[Evidence], assumed: Sequence[Evidence] = ()) -> Ve
         verdict = _assess(members, [], assumed)
         steps = without_quorum.list_steps(verdict)
     steps = list(_repair(verdict, steps)) or steps or _compare_stuck(verdict)
-    return replace(verdict, steps=steps if assumed else _relocate(verdict, steps) or steps)
+    return replace(
+        verdict, steps=steps if assumed else _relocate(verdict, steps) or _hold_back(verdict, steps) or steps
+    )
+
+
+def _hold_back(verdict: Verdict, steps: Sequence[Step]) -> list[Step]:
+    """No data is given up while an examination has left open what a copy has, or to which cluster it belongs."""
+    unclear = [member for member in verdict.members if member.is_examined and _is_unclear(member)]
+    moves = [step for step in steps if step.action in _MOVE_DATA]
+    return [Step("investigate", moves[0].problem, unclear[0])] if unclear and moves else []
+
+
+def _is_unclear(member: Evidence) -> bool:
+    """Return whether a fact is unknown although no corruption or deletion of the files explains that."""
+    facts: list[object] = [member.settings, member.answer]
+    if member.database != "none" and not member.is_damaged:
+        facts += [member.ids, member.revision]
+    if member.database in ("whole", "damaged"):
+        facts.append(member.log)
+    return any(isinstance(fact, Unknown) for fact in facts)
 
 
 def _clear_doubts(verdict: Verdict) -> list[Step]:

@@ -43,15 +43,15 @@ def list_steps(verdict: Verdict) -> list[Step]:
     if writing:
         is_proven = problem.id in _DIVERGED or any(found.needs_data for found in verdict.problems)
         return _rebuild(verdict, writing, problem) if is_proven else [Step("investigate", problem, writing[0])]
-    # The members refuse each other's keys, and no majority shows whose are wrong. Each further start would fail too.
-    if any(member.differs_at_start for member in members) and not any(found.needs_data for found in verdict.problems):
-        return [Step("choose", replace(problem, id="key-space-mismatch"))]
     return _revive(verdict, survivor, problem) if survivor else [Step("restore", problem)]
 
 
 def _revive(verdict: Verdict, best: Evidence, problem: Problem) -> list[Step]:
     """Return the steps for a cluster without a leader. It is rebuilt only if its data can't give a majority."""
     members = verdict.members
+    # The members refuse each other's keys, and no majority shows whose are wrong. Each further start would fail too.
+    if any(member.differs_at_start for member in members) and not any(found.needs_data for found in verdict.problems):
+        return [Step("choose", replace(problem, id="key-space-mismatch"))]
     intact = [member for member in members if _has_fit_data(member, verdict.problem_of(member), best)]
     intact.sort(key=lambda member: member.log_end, reverse=True)
     voters = best.ids.voters if isinstance(best.ids, Ids) else ()

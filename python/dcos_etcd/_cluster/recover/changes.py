@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 _EFFECTS = {
     "compact": "drops all old versions of the keys",
     "disable_auth": "turns authentication off",
-    "drop_leases": "drops the keys that have a lease",
+    "drop_leases": "drops all leases, so their keys never expire",
 }
 
 
