@@ -86,6 +86,12 @@ struct Turn {
     history: Option<HistoryId>,
 }
 
+impl Turn {
+    fn is_timeline_of(&self, other: &Self) -> bool {
+        self.cluster_id == other.cluster_id && self.history.zip(other.history).is_none_or(|(own, theirs)| own == theirs)
+    }
+}
+
 /// A cluster with the same keys that has taken turns with this one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Twin {

@@ -134,7 +134,7 @@ impl Past {
         // The undo of a recovery also brings an id back, but only once, and its restart raises the raft term.
         let other = match turns.as_slice() {
             [.., a, other, b] if a == b => Some(other),
-            [.., a, b, other, d] if a.cluster_id == other.cluster_id && b.cluster_id == d.cluster_id => Some(other),
+            [.., a, b, other, d] if a.cluster_id == other.cluster_id && b.is_timeline_of(d) => Some(other),
             _ => None,
         };
         let found = other.filter(|_| has_changed).map(|other| other.cluster_id.clone());
