@@ -429,6 +429,8 @@ FOR_THE_EYE = {
     "get": {"encryption_config", "show_secrets"},
     "log": {"endpoints"},
 }
+# These commands reach no endpoint for their work. The flag only stops a user who believes that they do.
+GUARDS = {"recover": {"endpoints"}, "replace-member": {"endpoints"}}
 
 
 @pytest.mark.parametrize("command", sorted(set(COMMANDS) - {"completion"}))
@@ -437,6 +439,7 @@ def test_each_flag_has_a_counterpart(command):
     shown = [action for one in groups for action in one._group_actions if action.help != argparse.SUPPRESS]
     long = (next((flag for flag in action.option_strings if flag.startswith("--")), None) for action in shown)
     flags = {flag[2:].replace("-", "_") for flag in long if flag} - OF_THE_SHELL - FOR_THE_EYE.get(command, set())
+    flags -= GUARDS.get(command, set())
     offered = {parameter for name in COUNTERPARTS[command].split() for parameter in PARAMETERS[name]}
     # `--password` is a part of `user`.
     offered |= {"password"} if "user" in offered else set()

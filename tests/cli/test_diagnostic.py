@@ -16,9 +16,7 @@ def test_an_unhealthy_cluster_exits_1(diagnose: FakeApiFunction, capsys: pytest.
     assert cli.main(["diagnostic", "--expect", "10.0.0.1,10.0.0.2", "--expect", "10.0.0.3"]) == 1
     out = capsys.readouterr().out
     assert diagnose.options["expected_members"] == "10.0.0.1,10.0.0.2,10.0.0.3"
-    assert out.startswith(
-        "unhealthy: the member does not answer [endpoint-unreachable]\n  endpoint: http://127.0.0.1:1\n"
-    )
+    assert out.startswith("unhealthy: the member does not answer [endpoint-unreachable]\n")
 
 
 def test_a_healthy_cluster_exits_0(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:

@@ -77,26 +77,26 @@ def test_a_table_breaks_no_word() -> None:
 def test_a_diagnosis_ends_with_the_command_and_its_machine() -> None:
     lines = show_findings(replace(FINDING, advice=f"Start it:\n  {COMMAND}", host="10.0.0.2"))
 
-    assert lines[-4] == f"verdict: {lines[0]}"
+    assert lines[-5] == f"verdict: {lines[0]}"
     assert lines[-2:] == ["  run on 10.0.0.2:", f"    {COMMAND}"]
 
 
-def test_a_last_resort_is_not_the_next_command() -> None:
+def test_a_last_resort_is_printed_once_after_its_condition() -> None:
     lines = show_findings(replace(FINDING, advice=f"Start it.\nOnly if its data is lost:\n  {COMMAND}"))
 
-    assert lines[-2] == "  next: Start it."
+    assert (lines[-2], "".join(lines).count(COMMAND)) == ("  advice:   Only if its data is lost:", 1)
 
 
 def test_merged_findings_keep_evidence_that_differs() -> None:
     lines = show_findings(FINDING, replace(FINDING, message="m3 is down", evidence="timeout"))
 
-    assert lines[1:4] == ["  evidence: refused", "  also:     m3 is down: timeout", "  advice:   Start it."]
+    assert lines[-3:] == ["  evidence: refused", "  also:     m3 is down: timeout", "  advice:   Start it."]
 
 
 def test_a_consequence_has_one_line() -> None:
     lines = show_findings(FINDING, replace(FINDING, id="effect", advice=FOLLOW_FIRST))
 
-    assert lines[3:6] == ["", "critical: m2 is down [effect]", ""]
+    assert lines[1:4] == ["", "critical: m2 is down [effect]", ""]
 
 
 def test_three_full_members_fit_30_lines() -> None:
@@ -110,7 +110,7 @@ def test_three_full_members_fit_30_lines() -> None:
     lines = terminal.remove_styles(shown).splitlines()
     assert (status, lines[0].split()[0]) == (1, "unhealthy:")
     assert len(lines) <= 30, shown
-    assert lines[-1].startswith("    dcos-etcdctl defrag ")
+    assert "    dcos-etcdctl defrag " in "\n".join(lines).partition("\nverdict: ")[2]
 
 
 def test_the_step_after_a_restore_is_wrapped_except_for_its_arguments(tmp_path) -> None:

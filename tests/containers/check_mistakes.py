@@ -166,3 +166,17 @@ def test_a_member_with_a_loopback_url_on_a_shared_network_is_replaced(host):
         steps.follow_advice(set_up, "replace-member")
 
         assert etcdctl(host, ports["h2"], "get", "mark", "--print-value-only") == steps.LATER
+
+
+def test_what_the_agent_cannot_see_is_not_missing(host):
+    """The container has no volume, has its configuration file inside, and listens only on its loopback."""
+    with by_hand(host, "hidden") as set_up:
+        host.machine.run_checked("sh", "-c", "echo 'data-dir: /inside' >/root/etcd.yaml")
+        host.docker("create", "--name=hidden", *ETCD[:2], "--config-file", "/etcd.yaml")
+        host.docker("cp", "/root/etcd.yaml", "hidden:/etcd.yaml")
+        host.docker("start", "hidden")
+
+        assert "verdict: healthy" in set_up.run("diagnostic")
+        set_up.run("backup", f"{set_up.directory}/backup.db")
+        host.docker("stop", "hidden")
+        assert list_commands(set_up.run("diagnostic", status=1)) == ["docker start hidden"]

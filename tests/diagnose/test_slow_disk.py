@@ -5,8 +5,8 @@ import time
 
 import pytest
 
-from dcos_etcd._cluster.examine import restart
-from dcos_etcd.models import Diagnosis, MemberSetup
+from dcos_etcd._cluster.examine import clues
+from dcos_etcd.models import MemberSetup
 
 
 @pytest.mark.parametrize(("seconds", "is_slow"), [([0.4, 0.5, 0.4], True), ([0.4, 0.01], False), ([0.01], False)])
@@ -14,11 +14,10 @@ def test_only_three_slow_syncs_are_reported(seconds, is_slow, tmp_path, monkeypa
     setup = MemberSetup(
         kind="systemd", source="", name="a", data_dir=tmp_path, peer_urls=(), client_url="", tls=None, owner=(0, 0)
     )
-    diagnosis = Diagnosis(header=None, members=(), endpoints=(), findings=(), healthy=True)
     passed, left = [], list(seconds)
     monkeypatch.setattr(os, "fdatasync", lambda _: passed.append(left.pop(0)))
     monkeypatch.setattr(time, "monotonic", lambda: sum(passed))
 
-    found = [one.id for one in restart.check(setup, diagnosis)]
+    found = clues.check_sync(setup)
 
-    assert ("disk-slow" in found, left, list(tmp_path.iterdir())) == (is_slow, [], [])
+    assert (found is not None, left, list(tmp_path.iterdir())) == (is_slow, [], [])

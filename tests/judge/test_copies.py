@@ -8,9 +8,9 @@ from dcos_etcd._cluster.advice.adviser import Adviser
 from dcos_etcd._cluster.judge.evidence import Log, Run
 from dcos_etcd._cluster.judge.steps import judge
 from dcos_etcd.models import Finding, HashKv
+from judge.cases import LENIENT, list_steps, see
 from judge.model import World
 from judge.operators import read_controls
-from judge.test_steps import LENIENT, list_steps, see
 from recover.following import list_unconditional
 
 

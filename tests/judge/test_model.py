@@ -13,19 +13,11 @@ from dcos_etcd._cluster.judge import resizing
 from dcos_etcd._cluster.judge.copies import Gap
 from dcos_etcd._cluster.judge.steps import judge
 from dcos_etcd._cluster.judge.verdict import Action
+from judge.cases import list_cases
 from judge.model import OLD_WRITES, RARE_STATES, STATES, World
 from judge.operators import COMMANDS, HandOperator, read_controls, take
 
 STRICT, LENIENT = (3, 4, 23), (3, 6, 16)
-
-
-def list_cases(size):
-    """The order of the members only breaks ties, so each combination has one, by chance."""
-    dice = random.Random(size)
-    cases = list(itertools.combinations_with_replacement(STATES, size))
-    for states in cases if size < 5 else dice.sample(cases, 400):
-        if set(states) != {"gone"}:
-            yield dice.sample(states, size), dice.choice((STRICT, LENIENT))
 
 
 def repair(world, kind=None):

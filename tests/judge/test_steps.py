@@ -16,17 +16,8 @@ from dcos_etcd._cluster.judge.steps import can_replace, judge
 from dcos_etcd._machine.platforms.base import Controls
 from dcos_etcd.models import Member
 from dcos_etcd.models._convert import build_model
+from judge.cases import LENIENT, STRICT, list_steps, see
 from judge.model import World
-
-STRICT, LENIENT = (3, 5, 29), (3, 5, 30)
-
-
-def see(*states, version=LENIENT):
-    return World.create(states, version).see_all()
-
-
-def list_steps(members, **options):
-    return [(step.action, step.member and step.member.name) for step in judge(members, **options).steps]
 
 
 def test_an_unknown_part_is_neither_true_nor_false():

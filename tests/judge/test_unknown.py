@@ -6,8 +6,8 @@ import pytest
 
 from dcos_etcd._cluster.judge.evidence import Evidence, Unknown
 from dcos_etcd._cluster.judge.steps import judge
+from judge.cases import list_cases
 from judge.model import World
-from judge.test_model import list_cases
 
 FACTS = [field.name for field in fields(Evidence) if isinstance(field.default, Unknown)]
 

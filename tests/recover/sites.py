@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 Kind = Literal["systemd", "debian", "kubespray", "hardway", "rhel", "dcos", "enterprise"]
 Member = ManagedMachine | Master
 
+OTHER = f"{TEMPORARY}/other.tar.zst"
 BACKUP = f"{TEMPORARY}/etcd.tar.zst"
 """The backup. Only the workstation has it."""
 
@@ -265,3 +266,27 @@ def count_agents(host: Host) -> int:
         with suppress(OSError):
             count += path.read_bytes().endswith(b"\0dcos_etcd\0agent\0")
     return count
+
+
+def list_risks(plan):
+    assert plan["warnings"][: len(plan["risks"])] == [risk["message"] for risk in plan["risks"]]
+    return [risk["code"] for risk in plan["risks"]]
+
+
+def split_off(site: Site, member) -> None:
+    """Make a member the only one of another cluster with one key. It gets another peer URL, and keeps its name."""
+    lose_data(member)
+    url = f"https://{member.ip}:2390"
+    member.configure(
+        {"initial-cluster": f"{member.name}={url}", "listen-peer-urls": url, "initial-advertise-peer-urls": url}
+    )
+    member.systemctl("start", "etcd")
+    member.connect().put(b"other cluster", b"value")
+    member.machine.run_checked("dcos-etcdctl", "backup", OTHER)
+    member.host_path(OTHER).rename(site.workstation.host_path(OTHER))
+    site.workstation.machine.run_checked("chown", "admin:", OTHER)
+
+
+def stop_all(site):
+    for member in site.members:
+        member.systemctl("stop", member.unit)

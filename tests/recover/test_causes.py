@@ -242,6 +242,27 @@ def test_data_of_a_newer_etcd_is_named(own_site):
     check_whole(own_site)
 
 
+def test_the_panic_of_etcd_3_7_at_an_old_wal_is_named_and_repaired(own_site):
+    member = make_single(own_site)
+    lose_data(member)
+    member.configure({"initial-cluster-state": "new"})
+    for line in ("3.5", "3.6", "3.7"):
+        stop(member)
+        shutil.copy(find_etcd(line).etcd, member.host_path(f"/root/etcd-{line}"))
+        member.run(f"mount --bind /root/etcd-{line} /usr/bin/etcd; systemctl reset-failed; systemctl start etcd; true")
+        if line != "3.7":
+            member.connect().put(line.encode(), b"value")
+            wait_until(lambda line=line: f'"cluster-version":"{line}' in member.run("journalctl -u etcd -n 60 -o cat"))
+
+    command = find(member, "wal-of-older-etcd")["advice"].split('"')[1]
+    member.run(f"{command} --yes")
+
+    assert member.run("dcos-etcdctl backup -q /root/b.db && dcos-etcdctl get /root/b.db 3.5").split() == [
+        "3.5",
+        "value",
+    ]
+
+
 def test_a_changed_address_is_written_into_the_list(own_site):
     member = own_site.members[2]
     url = f"https://{member.ip}:2390"
@@ -350,3 +371,22 @@ def test_certificates_that_break_the_next_restart_are_named(own_site):
     assert "peer.crt is valid until" in find(member, "certificate-expired")["evidence"]
     issue(own_site.members[0].ip, 99)
     assert member.ip in find(member, "peers-would-fail")["evidence"]
+
+
+def test_a_crash_loop_is_a_warning(new_site):
+    member = make_single(new_site)
+    for count in (1, 2, 3):
+        member.systemctl("kill", "--signal=KILL", member.unit)
+        wait_until(lambda count=count: f"={count}" in member.systemctl("show", "--property=NRestarts", member.unit))
+        new_site.wait([member])
+
+    assert "member-restarts" in [finding["id"] for finding in diagnose(member)]
+    assert Operator(new_site).diagnose(member, f"dcos-etcdctl diagnostic --unit {member.unit}") is None
+
+
+def test_an_unused_unit_is_ignored(new_site):
+    member = new_site.members[0]
+    member.run("printf '[Service]\\nExecStart=/usr/bin/etcd\\n' >/etc/systemd/system/a-etcd.service")
+
+    assert diagnose(member) == []
+    new_site.succeed("--from-member=m1", new_site.hosts)

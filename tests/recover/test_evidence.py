@@ -11,31 +11,20 @@ from contextlib import suppress
 import pytest
 
 from recover.coordinators import Coordinator, Point
-from recover.sites import BACKUP, SAVED, Site, build_command, check_error, lose_data, wait_for_view
+from recover.sites import (
+    BACKUP,
+    OTHER,
+    SAVED,
+    Site,
+    build_command,
+    check_error,
+    list_risks,
+    lose_data,
+    split_off,
+    wait_for_view,
+)
 from support.etcd.gateway import GatewayError, encode_base64
-from support.machines.hosts import TEMPORARY
 from support.waiting import wait_until
-
-OTHER = f"{TEMPORARY}/other.tar.zst"
-
-
-def list_risks(plan):
-    assert plan["warnings"][: len(plan["risks"])] == [risk["message"] for risk in plan["risks"]]
-    return [risk["code"] for risk in plan["risks"]]
-
-
-def split_off(site: Site, member) -> None:
-    """Make a member the only one of another cluster with one key. It gets another peer URL, and keeps its name."""
-    lose_data(member)
-    url = f"https://{member.ip}:2390"
-    member.configure(
-        {"initial-cluster": f"{member.name}={url}", "listen-peer-urls": url, "initial-advertise-peer-urls": url}
-    )
-    member.systemctl("start", "etcd")
-    member.connect().put(b"other cluster", b"value")
-    member.machine.run_checked("dcos-etcdctl", "backup", OTHER)
-    member.host_path(OTHER).rename(site.workstation.host_path(OTHER))
-    site.workstation.machine.run_checked("chown", "admin:", OTHER)
 
 
 def test_equal_names_make_neither_a_host_nor_a_backup_ours(new_site: Site) -> None:

@@ -3,6 +3,7 @@
 import re
 
 from recover.following import DIAGNOSTIC, Operator
+from recover.sites import stop_all
 from support.machines.hosts import OPERATOR_HOME
 from support.waiting import repeat_until
 
@@ -18,11 +19,6 @@ def wait_for_finding(site, name, command=ALL_MEMBERS):
         return finding
 
     return repeat_until(diagnose, lambda finding: finding and finding["id"] == name)
-
-
-def stop_all(site):
-    for member in site.members:
-        member.systemctl("stop", member.unit)
 
 
 def restart_with(site, settings):

@@ -5,8 +5,7 @@ import pytest
 import dcos_etcd
 from dcos_etcd._cluster.fleet.target import NamedCluster, refuse_hosts
 from dcos_etcd.models import Member
-from recover.sites import BACKUP, check_error
-from recover.test_evidence import list_risks, split_off
+from recover.sites import BACKUP, check_error, list_risks, split_off
 
 STAGING = NamedCluster(
     source="--endpoints",

@@ -88,6 +88,16 @@ def test_warns_if_the_same_archive_is_restored_again(machine: FakeMaster, archiv
     assert machine.list_old_data_dirs() == []
 
 
+def test_says_how_dockers_network_comes_back_if_calico_is_enabled(machine: FakeMaster, archive: Path) -> None:
+    without = restore_on_master(machine, archive)
+    (settings := machine.root / "opt/mesosphere/etc/calico").mkdir()
+    (settings / "calico_enabled").touch()
+
+    reports = (without, restore_on_master(machine, archive, discard_old=True))
+
+    assert ["docker network create" in " ".join(report.warnings) for report in reports] == [False, True]
+
+
 def test_warns_if_the_revision_goes_back(machine: FakeMaster, archive: Path) -> None:
     restore_on_master(machine, archive, bump_revision=3_000_000_000, mark_compacted=True)
 

@@ -11,8 +11,8 @@ from dcos_etcd._cluster.fleet import membership
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.recover import identity
 from dcos_etcd._machine.data_dir import inspect
-from dcos_etcd._machine.dcos import docker_network
 from dcos_etcd._machine.discovery.member import V2_WARNING
+from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.models import RecoveryRisk
 
@@ -130,12 +130,12 @@ def warn_about_v2_keys(surveys: Mapping[str, Survey], source: StrPath | None = N
             f"a recovery drops the keys of the v2 API, and the old data of {', '.join(holders)} has some. They do not "
             "count as lost revisions. To read them, run etcd 3.5 or older with --enable-v2 on a copy of the old data"
         )
-    # Data that is lost may have had the network too.
-    if any(survey.setup.kind == "dcos" for survey in surveys.values()) and (holders or _is_unsearched(surveys)):
-        yield docker_network.WARNING
+    if holders or _is_unsearched(surveys):
+        yield from filter(None, {find_platform(survey.setup).v2_warning for survey in surveys.values()})
 
 
 def _is_unsearched(surveys: Mapping[str, Survey]) -> bool:
+    """Return whether the data that may have had keys of the v2 API is lost on all members."""
     return all(survey.has_v2_keys is None or not survey.has_keys for survey in surveys.values())
 
 

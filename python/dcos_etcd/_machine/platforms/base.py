@@ -146,6 +146,9 @@ class Platform:
     restarts_kubelet = False
     """True if a start of etcd through `service` also restarts the kubelet of the machine."""
 
+    v2_warning = ""
+    """What the platform itself loses with the keys of the v2 API, and how that comes back."""
+
     # Examining the member of this machine
 
     def connect(self, setup: MemberSetup) -> MemberSetup:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import BUMP_FLAGS, PROGRAM, Command, quote
 from dcos_etcd._machine.data_dir import is_missing
+from dcos_etcd._machine.dcos import docker_network
 from dcos_etcd._machine.dcos.local_master import INITIAL_NODES, INITIAL_STATE, UNIT, build_initial_cluster
 from dcos_etcd._machine.dcos.start_file import StartFile
 from dcos_etcd._machine.platforms.systemd import Systemd
@@ -34,6 +35,7 @@ class Dcos(Systemd):
 
     may_be_unused = False
     ssh = "possible"
+    v2_warning = docker_network.WARNING
 
     def peer_access(self, setup: MemberSetup) -> PeerSetup | None:
         """DC/OS has one certificate for clients and members."""
