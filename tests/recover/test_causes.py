@@ -249,7 +249,7 @@ def test_the_panic_of_etcd_3_7_at_an_old_wal_is_named_and_repaired(own_site):
     for line in ("3.5", "3.6", "3.7"):
         stop(member)
         shutil.copy(find_etcd(line).etcd, member.host_path(f"/root/etcd-{line}"))
-        member.run(f"mount --bind /root/etcd-{line} /usr/bin/etcd; systemctl reset-failed; systemctl start etcd; true")
+        member.run(f"mount --bind /root/etcd-{line} /usr/bin/etcd; systemctl reset-failed; systemctl start etcd || :")
         if line != "3.7":
             member.connect().put(line.encode(), b"value")
             wait_until(lambda line=line: f'"cluster-version":"{line}' in member.run("journalctl -u etcd -n 60 -o cat"))
