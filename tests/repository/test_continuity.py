@@ -171,6 +171,13 @@ def test_the_alert_after_a_recorded_deletion_points_to_the_later_writes(site):
         site.repository.backup(keep_last=1, recipients=KEYS[0].public, **site.cluster.access)
 
 
+def test_a_sample_in_an_unknown_form_leaves_the_backup_good(site):
+    manifest = site.before.path.with_name(f"{site.before.name}.json")
+    manifest.write_text(manifest.read_text().replace('"sample"', '"later_sample"'))
+
+    assert (site.repository.list().snapshots[-1].problem, site.run_job()) == (None, [])
+
+
 def test_no_file_shows_a_name_or_a_value(site):
     stored = b"".join(path.read_bytes() for path in site.before.path.parent.iterdir())
 

@@ -12,7 +12,7 @@ mod past;
 mod review;
 mod sample;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 pub use self::judge::{NewBackup, Observation};
 pub use self::past::Past;
@@ -69,6 +69,11 @@ pub struct Continuity {
 }
 
 impl Continuity {
+    /// Reads the key of a manifest. A backup must stay usable if a later release has stored it in another form.
+    pub fn read_leniently<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<Self>>, D::Error> {
+        Ok(serde_json::from_value(serde_json::Value::deserialize(deserializer)?).ok())
+    }
+
     /// Returns whether `other` is of a cluster that took a turn during this one, and that this backup has not seen. That
     /// happens if a clone runs the job at the same moment as its original.
     pub fn has_overlooked(&self, other: &Self) -> bool {

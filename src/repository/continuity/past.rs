@@ -45,7 +45,8 @@ pub(in crate::repository) struct StoredManifest {
     check: Option<DatabaseCheck>,
     /// `None` for releases up to 0.4.0.
     pub(super) recipients: Option<Vec<String>>,
-    continuity: Option<Continuity>,
+    #[serde(default, deserialize_with = "Continuity::read_leniently")]
+    continuity: Option<Box<Continuity>>,
 }
 
 /// An earlier backup that has a sample.
@@ -126,7 +127,7 @@ impl Past {
 
     fn sampled(&self, position: usize) -> Option<Sampled<'_>> {
         let (name, manifest) = (&self.backups.get(position)?.name, self.manifest(position)?.ok()?);
-        Some(Sampled { position, name, manifest, continuity: manifest.continuity.as_ref()? })
+        Some(Sampled { position, name, manifest, continuity: manifest.continuity.as_deref()? })
     }
 }
 

@@ -61,6 +61,7 @@ pub struct ManifestFile {
     #[serde(default)]
     pub(super) history: Option<Box<HistoryEntry>>,
     pub(super) recipients: Option<Vec<String>>,
+    #[serde(default, deserialize_with = "Continuity::read_leniently")]
     continuity: Option<Box<Continuity>>,
 }
 
