@@ -92,7 +92,7 @@ impl<'a> Step<'a> {
         self.continues()
             || self.keys.is_earlier_state()
             || self.has_outgrown_sample()
-            || (self.is_tiny() && self.keys.has_any() && self.is_inherited())
+            || (self.is_tiny() && self.keys.has_any() && self.has_new_id() && !self.is_behind())
             || self.ancestors().any(|step| step.continues() || step.is_return())
     }
 
