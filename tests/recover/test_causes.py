@@ -390,3 +390,11 @@ def test_an_unused_unit_is_ignored(new_site):
 
     assert diagnose(member) == []
     new_site.succeed("--from-member=m1", new_site.hosts)
+
+
+def test_a_changed_data_dir_is_a_warning_before_the_restart(new_site):
+    member = new_site.members[0]
+
+    member.configure({"data-dir": "/var/lib/etcd/new"})
+
+    assert [(one["id"], one["severity"]) for one in diagnose(member)] == [("settings-changed", "warning")]

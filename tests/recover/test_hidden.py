@@ -19,6 +19,9 @@ systemctl daemon-reload"""
 
 HIDING = {
     "settings": START_SCRIPT,
+    "data-dir": START_SCRIPT.replace(". /etc/etcd.vars", "%s\\nETCD_DATA_DIR=$(echo $ETCD_DATA_DIR)").replace(
+        '"$(tr', '"$(cat /etc/etcd.vars)" "$(tr'
+    ),
     "log": "mount --bind /bin/false /usr/bin/journalctl",
     "other machines": "mount --bind /bin/false /usr/bin/ssh",
     "manager": "cp /usr/bin/systemctl /usr/local/bin/ && mount --bind /bin/false /usr/bin/systemctl",
@@ -49,4 +52,5 @@ def test_hidden_evidence_never_leads_to_other_data(new_site, source):
 
     harm = "^data-dir-(missing|elsewhere|damaged)|dcos-etcdctl (recover|replace-member|restore)|member remove \\w"
     assert stopped
+    assert not any("Remove the cause of the error" in text for text in healthy)
     assert [text for text in (*healthy, *stopped) if re.search(harm, text.partition("\nOnly if")[0])] == []

@@ -20,7 +20,7 @@ def test_only_addresses_that_prove_another_cluster_are_refused_before_a_login():
         refuse_hosts(STAGING, hosts, are_peer_addresses=False)
 
     for host, is_peer_address in (("192.0.2.9", False), ("198.51.100.1", True)):
-        with pytest.raises(dcos_etcd.RecoveryError, match=f"on 192.0.2.1, but this command would change {host}"):
+        with pytest.raises(dcos_etcd.RecoveryError, match=f"would change another one, on {host}"):
             refuse_hosts(STAGING, [host], are_peer_addresses=is_peer_address)
 
 

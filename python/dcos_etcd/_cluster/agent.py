@@ -264,6 +264,7 @@ class Agent:
         launcher = hosted.container.launcher if (hosted := hosting.find()) else ()
         with using(to_flags(setup, self._user)._replace(members=tuple(flags), launcher=launcher)):
             examiner = Examiner(setup, {"user": self._user, **timeouts})
+            examiner.ignore_guessed_url()
             found = examiner.run(examiner.ask())
             self._has_examined = True
             return replace(found, unfinished=find_unfinished(found.answers.diagnosis))

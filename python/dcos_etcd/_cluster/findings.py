@@ -128,6 +128,7 @@ FINDINGS = {
     "requests-time-out": Traits("{} applies no write in time"),
     "runtime-down": Traits(),
     "serializable-read-failed": Traits(),
+    "settings-changed": Traits(),
     "settings-unreadable": Traits(),
     "several-manifests": Traits(),
     "slow-read": Traits(),

@@ -36,6 +36,14 @@ LATER = f"{FOLLOW_FIRST} Then run this diagnosis again."
 _FIXED_WITH_NOSPACE = ("database-near-quota", "database-fragmented")
 # Their evidence is the size of a database, which the table of endpoints shows for each member.
 _ABOUT_SIZE = ("alarm-nospace", *_FIXED_WITH_NOSPACE)
+# The findings that qualify the verdict "healthy", the gravest first.
+_RESERVATIONS = {
+    "started-empty": "a member has started without its data",
+    "member-restarts": "a member has restarted several times",
+    "members-missing": "this member is alone, and its settings list others",
+    **dict.fromkeys(("peers-would-fail", "settings-changed"), "this member may not rejoin the others after a restart"),
+    **dict.fromkeys(("facts-incomplete", "member-not-examined", "member-private"), "some checks are missing"),
+}
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -185,17 +193,10 @@ def _summarize(diagnosis: Diagnosis, group: list[Finding]) -> list[str]:
 
 def _missing_checks(diagnosis: Diagnosis) -> str | None:
     """Return what the verdict does not cover."""
-    if any(one.id == "started-empty" for one in diagnosis.findings):
-        return "a member has started without its data"
-    if not diagnosis.keys_compared:
+    ids = {finding.id for finding in diagnosis.findings}
+    if not diagnosis.keys_compared and "started-empty" not in ids:
         return "the keys of the members were not compared"
-    if any(one.id == "members-missing" for one in diagnosis.findings):
-        return "this member is alone, and its settings list others"
-    if any(one.id == "peers-would-fail" for one in diagnosis.findings):
-        return "this member may not rejoin the others after a restart"
-    if any(one.id in ("facts-incomplete", "member-not-examined", "member-private") for one in diagnosis.findings):
-        return "some checks are missing"
-    return None
+    return next((reason for finding_id, reason in _RESERVATIONS.items() if finding_id in ids), None)
 
 
 def _advice_fields(group: Sequence[Finding]) -> list[tuple[str, str]]:

@@ -66,6 +66,7 @@ class MemberSetup:
         quota: Its `quota-backend-bytes`, or `None` if that is not set.
         keep_dir: Where a recovery stages new data and keeps the old, or `None` for the data directory.
         data_doubt: Why `data_dir` is only a guess, or can't be seen from here. Empty if it is certain.
+        drift: How the etcd that runs differs from these settings, or an empty text.
         files: The files that have its settings.
     """
 
@@ -88,4 +89,5 @@ class MemberSetup:
     quota: int | None = field(default=None, compare=False, repr=False)
     keep_dir: Path | None = field(default=None, compare=False, repr=False)
     data_doubt: str = field(default="", compare=False, repr=False)
+    drift: str = field(default="", compare=False, repr=False)
     files: tuple[Path, ...] = field(default=(), compare=False, repr=False)

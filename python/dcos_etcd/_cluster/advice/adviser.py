@@ -12,6 +12,7 @@ from dcos_etcd._cluster.advice.gathering import NEVER_START, advise_gathering
 from dcos_etcd._cluster.advice.means import ByHand, Means, WithAgents
 from dcos_etcd._cluster.advice.situation import AGAIN, Situation, describe_copies, explain, label
 from dcos_etcd._cluster.findings import traits_of
+from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.copies import Gap
 
 if TYPE_CHECKING:
@@ -271,11 +272,15 @@ class Adviser(Situation):
 
     def _offer_both(self, rival: Evidence, kept: Sequence[Evidence], steps: str) -> str:
         """Let the operator choose between the copy with the higher revision, and the `steps` that drop it."""
-        other_way = self._carry_out(lambda means: means.spread(rival, None))
+        if any(copies.began_empty(rival, member) for member in kept):
+            # `recover --from-member` refuses such a member.
+            other_way = f"{rival.name} has started empty. For its new keys, take a backup there, and recover from that."
+        else:
+            spread = self._carry_out(lambda means: means.spread(rival, None))
+            other_way = f"Only if the keys of {rival.name} are the correct ones: Give them to all members. {spread}"
         return (
             f"Only you can say which copy is right: {describe_copies([rival, *kept])}. 'dcos-etcdctl diff A B' "
-            "compares two client URLs or data directories.\n"
-            f"Only if the keys of {rival.name} are the correct ones: Give them to all members. {other_way}\n"
+            f"compares two client URLs or data directories.\n{other_way}\n"
             f"Only if the keys of {', '.join(member.name for member in kept)} are the correct ones: {steps}"
         )
 
@@ -297,7 +302,9 @@ class Adviser(Situation):
 
     def _recover(self, step: Step, survivor: Evidence) -> Advice:
         text = f"{survivor.name} has the best copy of the data. Give it to all members."
-        if step.action == "salvage":
+        if step.rival is not None:
+            text = "Give them to all members."
+        elif step.action == "salvage":
             text = f"{survivor.name} has the best copy of the data, but it is corrupt. Save what is left."
         if isinstance(step.loss, Gap):
             text += f" It lacks writes of another timeline: {step.loss.evidence}."
@@ -308,6 +315,8 @@ class Adviser(Situation):
         text += f" {self._carry_out(lambda means: means.spread(survivor, step.loss))}"
         if step.rival is not None:
             text = self._offer_both(step.rival, [survivor], text)
+        if empty := label(member for member in self.verdict.members if copies.began_empty(member, survivor)):
+            text = f"First check that the data volume is mounted on {empty}, where etcd has started empty. {text}"
         return Advice(text, self._place_by_hand(survivor))
 
     def _restore(self, _: Step) -> str:
@@ -330,10 +339,10 @@ class Adviser(Situation):
 
     def _choose(self, _: Step) -> str:
         steps = self._carry_out(lambda means: means.choose())
-        copies = describe_copies(member for member in self.verdict.members if member.has_keys)
+        found = describe_copies(member for member in self.verdict.members if member.has_keys)
         return (
             "No majority has the same keys, and no copy shows corruption. So the correct data is unknown: "
-            f"{copies}. {steps}"
+            f"{found}. {steps}"
         )
 
     # Parts of commands

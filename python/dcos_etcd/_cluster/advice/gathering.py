@@ -58,7 +58,7 @@ def _advise_hidden(situation: Situation, hidden: list[Evidence]) -> str:
     if situation.platform.is_hosted:
         text += " A stopped container keeps its files: do not remove or recreate it before you have a backup."
     else:
-        text += " To check it, repeat this diagnosis with --data-dir, or with --unit if there are several units."
+        text += " To check it, run the diagnosis there with only --data-dir. Choose one of several units with --unit."
     starts = (situation.controls_of(member).start for member in hidden if not member.may_vote)
     if commands := " && ".join(filter(None, dict.fromkeys(starts))):
         return f"{text} Unless you know that the data is lost, start etcd:\n  {commands}\n{AGAIN}"

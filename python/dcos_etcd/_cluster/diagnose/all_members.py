@@ -25,7 +25,7 @@ from dcos_etcd._cluster.fleet.surveys import check_one_cluster, survey_hosts
 from dcos_etcd._cluster.fleet.transport import is_host, is_refusal
 from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Log, Unknown
 from dcos_etcd._cluster.judge.steps import can_replace, judge
-from dcos_etcd._machine.system import is_local, url_hosts
+from dcos_etcd._machine.system import is_local, resolve, url_hosts
 from dcos_etcd._machine.unfinished import WAIT_FOR_REPLACEMENT, put_first
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Finding, RecoveryProgress, Tls
@@ -126,6 +126,7 @@ class _Cluster:
             self._found.values(),
             key=lambda one: (one.own.answer == "serves", sum(it.reachable for it in one.answers.diagnosis.endpoints)),
         )
+        self._found = {host: _add_identity(one, main) for host, one in self._found.items()}
         owns = self._refresh({host: _add_keys(one.own, main) for host, one in self._found.items()})
         absent = list(self._list_absent(main))
         here = next((one for one in owns.values() if one.peer_urls == self._here), None)
@@ -297,6 +298,17 @@ def _add_unfinished(finding: Finding, own: Evidence, verdict: Verdict, diagnosis
 
 def _read_ids(own: Evidence) -> tuple[str, str] | None:
     return (own.ids.cluster, own.ids.member) if isinstance(own.ids, Ids) else None
+
+
+def _add_identity(found: Examination, main: Examination) -> Examination:
+    """A member whose settings are unknown is the one that the others list on its machine."""
+    if not found.own.is_hidden or isinstance(found.own.ids, Ids):
+        return found
+    host = found.own.host.rpartition("@")[2]
+    listed = [other for other in main.others if host == other.host or resolve(host) & resolve(other.host)]
+    if len(listed) != 1:
+        return found
+    return replace(found, own=replace(found.own, name=listed[0].name, peer_urls=listed[0].peer_urls))
 
 
 def _add_keys(own: Evidence, main: Examination) -> Evidence:

@@ -93,13 +93,15 @@ def examine(
 ) -> Diagnosis:
     """Do the work of `diagnose_member`. `endpoints` are those of other members, and `expected` is from `--expect`.
 
-    `is_named` is true if the user has named the data directory.
+    `is_named` is true if the user has named the data directory or the unit.
     """
     flags = USER_FLAGS.get()
     if _core.names_arguments():  # the command line has set the flags of its user
         flags = to_flags(setup, ClusterAccess(setup.client_url, setup.tls, **connection).user)
     with using(flags):
         examiner = Examiner(setup, connection, wanted=expected)
+        if is_named:
+            examiner.ignore_guessed_url()
         answers = examiner.ask(endpoints)
         if find_platform(setup).is_found_by_variables:
             answers = examiner.identify(answers)

@@ -66,7 +66,7 @@ class Report:
             evidence=member.empty_start,
             advice=LATER if self._adviser.verdict.steps else self._adviser.advise_empty_start(member),
         )
-        return self._place(finding, member)
+        return replace(self._place(finding, member), host=None)
 
     def _awaits_promotion(self, findings: list[Finding]) -> bool:
         """Return whether the only fault is a running learner on a machine that was not examined."""

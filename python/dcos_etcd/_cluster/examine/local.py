@@ -100,6 +100,12 @@ class Examiner:
         with using(user._replace(endpoints=",".join(urls[1:]) or user.endpoints)):
             return ask_cluster(self._access(urls), self._wanted, "--expect", quota=self._setup.quota)
 
+    def ignore_guessed_url(self) -> None:
+        """Do not take whatever answers at a guessed URL for a member that is known to be stopped."""
+        setup = self._setup
+        if setup.data_doubt and self._platform.read_state(setup, Path("/")).name in system.STOPPED:
+            self._strangers.add(setup.client_url)
+
     def identify(self, answers: Answers) -> Answers:
         """Find the member of a volume among the answers by its ids, and leave out unrelated servers.
 

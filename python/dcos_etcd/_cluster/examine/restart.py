@@ -31,6 +31,14 @@ def check(setup: MemberSetup, diagnosis: Diagnosis) -> Iterator[Finding]:
     yield from check_certificates(setup)
     yield from filter(None, [check_space(setup, (facts and facts.db_size) or 1)])
     yield from check_forcing(setup, is_alone=len(diagnosis.members) == 1)
+    if setup.drift:
+        yield Finding(
+            id="settings-changed",
+            severity="warning",
+            message="the next start of etcd would use other settings",
+            evidence=setup.drift,
+            advice="Check them before etcd restarts. With another data directory, it would start without its data.",
+        )
 
 
 def _find_facts(setup: MemberSetup, diagnosis: Diagnosis) -> EndpointFacts | None:

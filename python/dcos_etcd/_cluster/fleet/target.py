@@ -33,8 +33,8 @@ class NamedCluster:
         places = ", ".join(host for member in self.members for host in url_hosts(member.peer_urls[:1]))
         return (
             f"{self.source} names the running cluster {self.cluster_id} on {places}, but this command would change "
-            f"{', '.join(hosts)}. Name the machines that you mean with --hosts; if they are right, "
-            f"leave out {self.source}"
+            f"another one, on {', '.join(hosts)}. To reach the named cluster, choose its members with --hosts, --unit "
+            f"or --containers. Only if you mean the other cluster, leave out {self.source}"
         )
 
 

@@ -55,7 +55,7 @@ def check_prefixes(changes: Rewrite, selection: Selection) -> Iterator[RecoveryR
         yield RecoveryRisk(
             code="keys-dropped",
             message=f"the cluster will have only keys that begin with {_join(changes.prefixes)}: this recovery drops "
-            f"{selection.dropped} of the {selection.total} keys of its data. To get these keys back and keep all "
+            f"{selection.dropped} of the {selection.total} keys of its data. To restore only this prefix and keep all "
             "others, use 'dcos-etcdctl put-back'",
         )
 

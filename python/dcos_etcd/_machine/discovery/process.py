@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._machine.discovery.launch import Launch
+from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
 from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.discovery.quoting import parse_assignments
 from dcos_etcd._machine.discovery.settings import PEER_URLS, read_settings
@@ -59,8 +59,10 @@ def compare(setup: MemberSetup, settings: Settings | None, main_pid: int = 0) ->
         name = "listen-client-urls"
         pairs[name] = _join(running.urls(name)), _join(settings.urls(name))
         pairs["wal-dir"] = running["wal-dir"], settings["wal-dir"]
-        if not holder:
+        if not holder and UNKNOWN not in settings.launch.absolute(settings["data-dir"]):
             pairs["data-dir"] = _data_dir(running), _data_dir(settings)
+    # A value that a script computes is shown as "...", and may be any.
+    pairs = {name: (now, then) for name, (now, then) in pairs.items() if UNKNOWN not in then and "..." not in then}
     differences = [f"{name} {now!r} instead of {then!r}" for name, (now, then) in pairs.items() if now != then]
     if differences:
         yield (

@@ -105,7 +105,8 @@ def _read_member(machine: Machine, unit: units.Unit, *, is_named: bool) -> Membe
     setup = describe(machine, settings, "systemd", unit.name)
     obstacles += _check_state(machine, unit, setup)
     if launch is not None:
-        obstacles += [*setup.obstacles, *process.compare(setup, settings, unit.pid)]
+        setup = replace(setup, drift="".join(process.compare(setup, settings, unit.pid)))
+        obstacles += filter(None, [*setup.obstacles, setup.drift])
         obstacles += _check_access(machine, unit, settings, setup)
     elif unit.commands or not unit.is_masked:
         command = " and ".join(words[0] for words in unit.commands) or "no program"
