@@ -298,7 +298,7 @@ stored-cluster: $(TOOLS) $(MODULE) etcd-binaries target/kubernetes ## Write the 
 
 # Each benchmark is a program in benches/, and some need more than etcd.
 NAME := bench
-BENCHMARKS := bench change_log compose control_plane event_loop find_change kubernetes_objects memory object_store \
+BENCHMARKS := bench change_log compose control_plane event_loop find_change job kubernetes_objects memory object_store \
 	old_python reading recovery revert salvage upkeep
 NEEDS_change_log := target/stores
 NEEDS_compose := nodes target/docker $(TEST_IMAGE)
