@@ -257,10 +257,8 @@ def test_the_panic_of_etcd_3_7_at_an_old_wal_is_named_and_repaired(own_site):
     command = find(member, "wal-of-older-etcd")["advice"].split('"')[1]
     member.run(f"{command} --yes")
 
-    assert member.run("dcos-etcdctl backup -q /root/b.db && dcos-etcdctl get /root/b.db 3.5").split() == [
-        "3.5",
-        "value",
-    ]
+    member.run("dcos-etcdctl backup /root/b.db")
+    assert {"3.5", "3.6"} <= set(member.run("dcos-etcdctl keys /root/b.db").split())
 
 
 def test_a_changed_address_is_written_into_the_list(own_site):
