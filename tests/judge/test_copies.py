@@ -11,13 +11,16 @@ from dcos_etcd.models import Finding, HashKv
 from judge.cases import LENIENT, list_steps, see
 from judge.model import World
 from judge.operators import read_controls
-from recover.following import list_unconditional
 
 
 def advise(members, kind="systemd", *, is_local=False):
     verdict = judge(members)
     controls = {member: read_controls(kind) for member in members if member.is_examined}
     return Adviser(verdict=verdict, controls=controls, here=members[0], is_local=is_local).advise(verdict.steps[0]).text
+
+
+def list_unconditional(advice):
+    return advice.partition("\nOnly if")[0].split("\n  ")[1:]
 
 
 def with_hashes(members, hashes):
