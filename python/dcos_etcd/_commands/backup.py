@@ -72,7 +72,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
 
     Each argument from `every` to `on_report` turns the backup into a *job*, which needs a repository. The job reads the
     archive back, prunes if the backup is good and a `keep_` argument is set, and checks the repository. It sends one
-    result for all steps to the metrics, `ping_url` and `on_report`, also if the backup has failed.
+    result for all steps to the metrics, `ping_url` and `on_report`, even if the backup has failed.
 
     Args:
         path: The new file, which must not exist. The extension decides what it contains: `.tar.zst`, `.tar.gz` and

@@ -18,8 +18,8 @@ from dcos_etcd._cluster.examine import peers
 from dcos_etcd._cluster.examine.sources import parse_version
 from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd._machine import system
-from dcos_etcd._machine.data_dir import WAL_SEGMENT, WAL_SPACE, is_paused, nearest_dir, read_age
-from dcos_etcd._machine.discovery.process import find_holder
+from dcos_etcd._machine.data_dir import WAL_SEGMENT, WAL_SPACE, is_paused, nearest_dir
+from dcos_etcd._machine.discovery.process import find_holder, read_holder_age
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import Finding
@@ -139,8 +139,7 @@ def read_version(setup: MemberSetup) -> tuple[int, ...] | Unknown:
 
 def read_log(setup: MemberSetup) -> str | None:
     """Return the gravest line that etcd has logged lately. If etcd runs, the end of an earlier run is no cause."""
-    pid = find_holder(setup.data_dir)
-    age = read_age(pid) if pid else None
+    age = read_holder_age(setup.data_dir)
     return find_platform(setup).read_log(setup, time.time() - (_LOG_AGE if age is None else max(age - 1, 0)))
 
 

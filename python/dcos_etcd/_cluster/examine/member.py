@@ -16,7 +16,7 @@ from dcos_etcd._cluster.examine import causes, clues, restart, sources
 from dcos_etcd._cluster.examine.search import Search
 from dcos_etcd._cluster.judge.evidence import Evidence, Process, Settings, Unknown
 from dcos_etcd._machine import data_dir, server_log, system
-from dcos_etcd._machine.discovery.process import find_holder
+from dcos_etcd._machine.discovery.process import read_holder_age
 from dcos_etcd._machine.journal import Recovery, read_journal
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import EtcdError
@@ -135,8 +135,7 @@ class MemberExaminer:
     def read_process(self, *, is_answering: bool) -> tuple[Process, str]:
         state, text = find_platform(self._setup).read_state(self._setup, self._root)
         if is_answering or (self.data and self.data.in_use):
-            pid = find_holder(self._setup.data_dir)
-            age = data_dir.read_age(pid) if pid else None
+            age = read_holder_age(self._setup.data_dir)
             limit = _START_TIME + ((self.data and self.data.database_size) or 0) / _START_RATE
             return ("starting" if age is not None and age < limit else "running"), text
         if state in system.RUNNING:

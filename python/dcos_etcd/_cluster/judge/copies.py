@@ -5,7 +5,7 @@ A quorum proves nothing about this, because a member that has lost its data vote
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd._cluster.judge.evidence import Ids, Keys, Log, Unknown
@@ -245,9 +245,11 @@ def find_outvoting(member: Evidence, members: Sequence[Evidence]) -> list[Eviden
     by_hash: dict[int, list[Evidence]] = {}
     for other in members:
         theirs = other.stored_hash
-        is_comparable = isinstance(theirs, HashKv) and replace(theirs, hash=own.hash) == own
+        if not isinstance(theirs, HashKv):
+            continue
+        is_comparable = (theirs.revision, theirs.compact_revision) == (own.revision, own.compact_revision)
         # Two timelines can reach one revision. Neither is corrupt then.
-        if isinstance(theirs, HashKv) and is_comparable and not isinstance(find_gap(member, other), Gap):
+        if is_comparable and not isinstance(find_gap(member, other), Gap):
             by_hash.setdefault(theirs.hash, []).append(other)
     largest = max(by_hash.values(), key=len, default=[])
     return largest if member not in largest and 2 * len(largest) > sum(map(len, by_hash.values())) else []

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._machine.data_dir import read_age
 from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
 from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.discovery.quoting import parse_assignments
@@ -27,6 +28,12 @@ def find_holder(data_dir: Path) -> int | None:
         return _core.find_lock_pid(str(data_dir))
     except (OSError, ValueError):
         return None
+
+
+def read_holder_age(data_dir: Path) -> float | None:
+    """Return the seconds for which the process of `find_holder` has run."""
+    pid = find_holder(data_dir)
+    return read_age(pid) if pid else None
 
 
 def read_process(pid: int) -> Settings | None:

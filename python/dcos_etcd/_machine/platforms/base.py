@@ -14,8 +14,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import BUMP_FLAGS, PROGRAM, Command, Need, etcdctl, is_plain
-from dcos_etcd._machine.data_dir import read_age
-from dcos_etcd._machine.discovery.process import find_holder
+from dcos_etcd._machine.discovery.process import read_holder_age
 from dcos_etcd.exceptions import RecoveryError
 
 if TYPE_CHECKING:
@@ -173,8 +172,7 @@ class Platform:
 
     def read_age(self, setup: MemberSetup) -> float | None:
         """Return the seconds for which the process of etcd has run, if that is known."""
-        pid = find_holder(setup.data_dir)
-        return read_age(pid) if pid else None
+        return read_holder_age(setup.data_dir)
 
     def count_restarts(self, setup: MemberSetup) -> int:
         """Return how often the manager is known to have restarted etcd by itself."""
