@@ -68,7 +68,7 @@ enum Part {
     Command(Command),
 }
 
-/// Sentences and commands. A line with commands begins with two spaces.
+/// Sentences and commands. Each command needs a connection to etcd.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Steps(Vec<Part>);
 
@@ -78,18 +78,12 @@ impl Steps {
         self.0.extend(more.into().0);
     }
 
-    /// Puts `separator` between commands.
-    pub fn join(commands: impl IntoIterator<Item = Command>, separator: &str) -> Self {
-        let parts = commands.into_iter().flat_map(|one| [Part::Text(separator.to_owned()), Part::Command(one)]);
-        Self(parts.skip(1).collect())
-    }
-
     /// Returns the text without any flag of the user.
     #[cfg(all(test, feature = "client"))]
     pub(crate) fn text(&self) -> String {
         let format = |part: &Part| match part {
             Part::Text(text) => text.clone(),
-            Part::Command(command) => format!("{} {}", command.program, command.arguments.join(" ")),
+            Part::Command(command) => format!("\n  {} {}\n", command.program, command.arguments.join(" ")),
         };
         self.0.iter().map(format).collect()
     }

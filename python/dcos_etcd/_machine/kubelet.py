@@ -17,6 +17,13 @@ from dcos_etcd._machine.discovery.pods import KUBELET_CONFIG
 from dcos_etcd._machine.processes import list_processes
 from dcos_etcd.exceptions import DiscoveryError
 from dcos_etcd.models import Finding
+from dcos_etcd.models.advice import (
+    Advice,
+    advise,
+    format_inline,
+    join,
+    on_files,
+)
 
 UNIT = "kubelet.service"
 
@@ -78,7 +85,7 @@ def check() -> Finding | None:
 
 def explain(fault: Finding) -> str:
     """Return a result of `check` as the reason for a refusal."""
-    return f"{fault.message}: {fault.evidence}. {' '.join(fault.advice.split())}"
+    return f"{fault.message}: {fault.evidence}. {format_inline(fault.steps)}"
 
 
 def _check_runtime(path: str) -> Finding | None:
@@ -90,9 +97,7 @@ def _check_runtime(path: str) -> Finding | None:
         severity="critical",
         message="the container runtime of this machine does not run, so no pod can start",
         evidence=f"nothing listens at {path}{f'; {_describe(unit)}' if unit else ''}",
-        advice=f"Correct what its log names, and start it:\n  {Command('systemctl', 'restart', unit)}"
-        if unit
-        else "Start the container runtime.",
+        **advise(_restart(unit) if unit else "Start the container runtime."),
     )
 
 
@@ -111,8 +116,12 @@ def _check_kubelet(config: dict[str, Any]) -> Finding | None:
         severity="critical",
         message="the kubelet of this machine does not run, so no pod can start",
         evidence=_describe(UNIT),
-        advice=f"Correct what its log names, and start it:\n  {Command('systemctl', 'restart', 'kubelet')}",
+        **advise(_restart("kubelet")),
     )
+
+
+def _restart(unit: str) -> Advice:
+    return join("Correct what its log names, and start it:", on_files(Command("systemctl", "restart", unit)))
 
 
 def _describe(unit: str) -> str:

@@ -8,6 +8,12 @@ from dcos_etcd._machine.hosting import locate
 from dcos_etcd._machine.journal import PATH, Journal, read_journal
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Diagnosis, Finding
+from dcos_etcd.models.advice import (
+    advise,
+    condition,
+    in_shell,
+    join,
+)
 
 WAIT_FOR_REPLACEMENT = "If 'dcos-etcdctl replace-member' still runs, wait for it."
 
@@ -36,8 +42,11 @@ def _add_replacement(diagnosis: Diagnosis) -> Diagnosis:
         severity="critical",
         message=f"the replacement of {journal.name} is unfinished",
         evidence=f"{locate(replacement.PATH)}: it is in the state {journal.state}",
-        advice=f"{WAIT_FOR_REPLACEMENT} Otherwise repeat it, and add --yes after its plan:\n"
-        f"  {Command(PROGRAM, 'replace-member', journal.name, '--host', journal.host, Need.MEMBERS)}",
+        **advise(
+            WAIT_FOR_REPLACEMENT,
+            "Otherwise repeat it, and add --yes after its plan:",
+            in_shell(Command(PROGRAM, "replace-member", journal.name, "--host", journal.host, Need.MEMBERS)),
+        ),
     )
     return put_first(finding, diagnosis)
 
@@ -63,19 +72,26 @@ def _add_recovery(diagnosis: Diagnosis) -> Diagnosis:
         return diagnosis
     # While the data is only staged, the old cluster may serve as always.
     healthy = diagnosis.healthy and journal.state in ("staging", "staged")
-    resume = f"Finish what was begun:\n  {_command('--resume', journal)}\nOr go back to the old data:"
+    resume = join(
+        "Finish what was begun:", in_shell(_command("--resume", journal)), condition("Or go back to the old data")
+    )
     if healthy and journal.recovery.is_old:
-        resume = "Its data is outdated, so remove it:"
+        resume = join("Its data is outdated, so remove it:")
     finding = Finding(
         id="recovery-unfinished",
         severity="warning" if healthy else "critical",
         message=f"the recovery {journal.recovery.id} is unfinished",
         evidence=f"{locate(PATH)}: {journal.setup.name} is in the state {journal.state}; the data is from "
         f"{journal.recovery.source}, and was chosen on {journal.recovery.planned_at:%Y-%m-%d}",
-        advice="Do not start, restore or replace a member by hand: some may have the old data, and others the new. If "
-        "'dcos-etcdctl recover' still runs, wait for it. Each command below only prints its plan until you add --yes.\n"
-        f"{resume}\n  {_command('--undo', journal)}\n"
-        f"Only if you have restored all members by hand since then, delete {locate(PATH)} on each.",
+        **advise(
+            "Do not start, restore or replace a member by hand: some may have the old data, and others the new. If "
+            "'dcos-etcdctl recover' still runs, wait for it. Each command below only prints its plan until you add "
+            "--yes.",
+            resume,
+            in_shell(_command("--undo", journal)),
+            condition("Only if you have restored all members by hand since then"),
+            f"Delete {locate(PATH)} on each.",
+        ),
     )
     return put_first(finding, diagnosis)
 

@@ -30,6 +30,11 @@ from dcos_etcd._machine.system import url_hosts
 from dcos_etcd._machine.unfinished import add_recovery_finding
 from dcos_etcd.exceptions import DcosError, InvalidArgumentError
 from dcos_etcd.models import Diagnosis, Finding, Member
+from dcos_etcd.models.advice import (
+    AdviceStep,
+    advise,
+    in_shell,
+)
 from dcos_etcd.models.diagnosis import LATER
 
 if TYPE_CHECKING:
@@ -174,8 +179,11 @@ def _ask_masters(access: ClusterAccess, masters: tuple[str, ...], findings: list
                 severity="critical",
                 message="none of the listed masters is a member of this cluster",
                 evidence=error.message,
-                advice="Do not remove any member before the list is right. If the members of this cluster are the "
-                "masters, run:\n" + _diagnose_command(_member_hosts(answers.diagnosis)),
+                **advise(
+                    "Do not remove any member before the list is right. If the members of this cluster are the "
+                    "masters, run:",
+                    _diagnose_command(_member_hosts(answers.diagnosis)),
+                ),
             )
         )
         return answers
@@ -201,8 +209,8 @@ def _member_hosts(diagnosis: Diagnosis) -> list[str]:
     return sorted({host for member in diagnosis.members for host in url_hosts(member.peer_urls)})
 
 
-def _diagnose_command(masters: Iterable[str]) -> str:
-    return f"  {Command(PROGRAM, 'diagnostic', '--masters', ','.join(masters))}"
+def _diagnose_command(masters: Iterable[str]) -> AdviceStep:
+    return in_shell(Command(PROGRAM, "diagnostic", "--masters", ",".join(masters)))
 
 
 def _find_masters(
@@ -217,7 +225,7 @@ def _find_masters(
             severity="critical",
             message="the list of masters is unknown",
             evidence=error.message,
-            advice="Run this diagnosis with the addresses of all masters:\n  dcos-etcdctl diagnostic --masters IP,...",
+            **advise("Run this diagnosis with the addresses of all masters:", _diagnose_command(["IP", "..."])),
         )
         return master_lists.MasterList(addresses=(), source="no source"), [finding]
     findings = [
@@ -226,8 +234,10 @@ def _find_masters(
             severity="warning",
             message="the list of masters may be wrong",
             evidence=warning,
-            advice="Check whether these are all masters. Run this diagnosis with the right list:\n"
-            + _diagnose_command(master_list.addresses),
+            **advise(
+                "Check whether these are all masters. Run this diagnosis with the right list:",
+                _diagnose_command(master_list.addresses),
+            ),
         )
         for warning in master_list.warnings
     ]
@@ -238,8 +248,11 @@ def _find_masters(
                 severity="critical",
                 message=f"this machine, {master.address}, is not in the list of masters",
                 evidence=f"{master_list.source}: {', '.join(master_list.addresses)}",
-                advice="If this machine is a master, find out why detect_ip and the list of masters differ. "
-                "Otherwise, run this diagnosis on a master:\n  dcos-etcdctl diagnostic",
+                **advise(
+                    "If this machine is a master, find out why detect_ip and the list of masters differ. "
+                    "Otherwise, run this diagnosis on a master:",
+                    in_shell(Command(PROGRAM, "diagnostic")),
+                ),
             )
         )
     return master_list, findings
@@ -251,8 +264,11 @@ def _tls_finding(error: OSError) -> Finding:
         severity="critical",
         message="etcd cannot be queried, because a certificate of this master cannot be read",
         evidence=f"{error.filename}: {error.strerror}",
-        advice="Run this diagnosis as root:\n  dcos-etcdctl diagnostic\nIf the file is missing, check whether the "
-        "DC/OS bootstrap has run on this master.",
+        **advise(
+            "Run this diagnosis as root:",
+            in_shell(Command(PROGRAM, "diagnostic")),
+            "If the file is missing, check whether the DC/OS bootstrap has run on this master.",
+        ),
     )
 
 

@@ -13,6 +13,7 @@ from dcos_etcd._base import compat
 
 if TYPE_CHECKING:
     from dcos_etcd.exceptions import DataDefect
+    from dcos_etcd.models.advice import AdviceStep
     from dcos_etcd.models.arguments import DataDirMoveHooks, Progress, Tls
     from dcos_etcd.models.change_log import ChangeCounts, ChangeGroup, ChangeLog, LoggedChange, Mistake
     from dcos_etcd.models.cluster import EndpointFacts, EndpointHealth, HashKv, Member, MemberList, MemberListHeader
@@ -77,6 +78,7 @@ if TYPE_CHECKING:
     from dcos_etcd.models.verification import RepositoryVerification, VerifiedBackup
 
 __all__ = [
+    "AdviceStep",
     "Alarm",
     "BackupList",
     "BackupManifest",
@@ -160,6 +162,7 @@ __all__ = [
 # Each class is imported when it is first used. Building all of them would take half of the time of a short command.
 _NAMES_OF_MODULE = {
     "exceptions": ("DataDefect",),
+    "models.advice": ("AdviceStep",),
     "models.arguments": ("DataDirMoveHooks", "Progress", "Tls"),
     "models.change_log": ("ChangeCounts", "ChangeGroup", "ChangeLog", "LoggedChange", "Mistake"),
     "models.cluster": ("EndpointFacts", "EndpointHealth", "HashKv", "Member", "MemberList", "MemberListHeader"),

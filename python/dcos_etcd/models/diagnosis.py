@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
 from dcos_etcd._base import compat
@@ -21,6 +21,7 @@ from dcos_etcd._base.output.printable import (
     ShellLine,
 )
 from dcos_etcd._base.output.report import TabularReport
+from dcos_etcd.models.advice import AdviceStep, format_advice, from_text, list_lines
 from dcos_etcd.models.cluster import EndpointFacts, EndpointHealth, Member, MemberListHeader
 
 if TYPE_CHECKING:
@@ -58,6 +59,7 @@ class Finding:
         evidence: The data that shows the problem.
         advice: The next steps. A line that begins with two spaces is a command.
         host: The machine on which these commands must run, or `None` for the one that has run the diagnosis.
+        steps: The same advice for programs, as sentences, conditions and commands.
     """
 
     id: str
@@ -67,6 +69,12 @@ class Finding:
     evidence: str
     advice: str
     host: str | None = None
+    steps: tuple[AdviceStep, ...] = field(default=(), compare=False, repr=False)
+
+    def __post_init__(self) -> None:
+        """Keep both forms equal if only `advice` was given or replaced."""
+        if format_advice(self.steps) != self.advice:
+            object.__setattr__(self, "steps", from_text(self.advice))
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -202,14 +210,14 @@ def _missing_checks(diagnosis: Diagnosis) -> str | None:
 def _advice_fields(group: Sequence[Finding]) -> list[tuple[str, str]]:
     """Show the advice that findings share once, with each command for each of their machines."""
     fields: list[tuple[str, str]] = []
-    for line in group[0].advice.split("\n"):
-        if not line.startswith("  "):
+    hosts = dict.fromkeys(finding.host for finding in group)
+    for line, is_command in list_lines(group[0].steps):
+        if is_command:
+            fields += [
+                (f"run on {host}", RemoteShellLine(line)) if host else ("run", ShellLine(line)) for host in hosts
+            ]
+        else:
             fields.append(("advice", Prose(line)))
-            continue
-        command, hosts = line.strip(), dict.fromkeys(finding.host for finding in group)
-        fields += [
-            (f"run on {host}", RemoteShellLine(command)) if host else ("run", ShellLine(command)) for host in hosts
-        ]
     return fields
 
 

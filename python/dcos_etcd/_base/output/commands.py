@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from enum import Enum
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 
 from dcos_etcd import _core
 
@@ -83,6 +83,12 @@ class Command:
     def __init__(self, program: str, *arguments: str | Need, endpoint: str | None = None) -> None:
         self._words, self._endpoint = (program, *arguments), endpoint
 
+    def without_connection(self) -> tuple[str, ...]:
+        """Return the words for another connection, or nothing if the command does not take the user's endpoints."""
+        if Need.CLUSTER not in self._words and Need.ENDPOINTS not in self._words:
+            return ()
+        return tuple(word for word in self._words if isinstance(word, str))
+
     def __str__(self) -> str:
         """Add the user's flags, and quote each word."""
         user = USER_FLAGS.get()
@@ -112,15 +118,6 @@ def _expand(need: Need, user: UserFlags) -> list[str]:
         Need.CLUSTER: [word for name, value in cluster.items() if value for word in flag(f"--{name}", value)],
         Need.MEMBERS: [*user.members],
     }.get(need, [])
-
-
-def format_steps(parts: Iterable[str | dict[str, Any]]) -> str:
-    """Write the `Steps` of the core, which are texts and commands."""
-
-    def build(part: dict[str, Any]) -> Command:
-        return Command(part["program"], *part["arguments"], *map(Need, part["needs"]), endpoint=part.get("endpoint"))
-
-    return "".join(part if isinstance(part, str) else str(build(part)) for part in parts)
 
 
 def flag(name: str, value: object) -> list[str]:

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import format_steps
+from dcos_etcd._base.output.commands import Command, Need
 from dcos_etcd._calls.tasks import BlockingTask, StartableTask, Task
-from dcos_etcd.models import Diagnosis
+from dcos_etcd.models import Diagnosis, Finding
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models.advice import (
+    advise,
+    on_etcd,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -71,13 +75,19 @@ def ask_cluster(
 
 
 def to_diagnosis(result: DiagnosisResult) -> Diagnosis:
-    """The advice becomes text, with the flags of the user."""
-    findings = [_omit(one, "member_id") | {"advice": format_steps(one["advice"])} for one in result["findings"]]
-    return build_model(Diagnosis, _omit(result, "details") | {"findings": findings})
+    diagnosis = build_model(Diagnosis, {**result, "findings": ()})
+    return replace(diagnosis, findings=tuple(map(_to_finding, result["findings"])))
 
 
-def _omit(values: Mapping[str, object], name: str) -> dict[str, Any]:
-    return {key: value for key, value in values.items() if key != name}
+def _to_finding(fields: Mapping[str, Any]) -> Finding:
+    """The core sends sentences, and commands that lack the flags of the user."""
+    parts = (
+        part
+        if isinstance(part, str)
+        else on_etcd(Command(part["program"], *part["arguments"], *map(Need, part["needs"])))
+        for part in fields["advice"]
+    )
+    return replace(build_model(Finding, {**fields, "advice": ""}), **advise(parts))
 
 
 def to_answers(result: DiagnosisResult) -> Answers:

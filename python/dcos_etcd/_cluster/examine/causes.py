@@ -23,6 +23,10 @@ from dcos_etcd._machine.discovery.process import find_holder, read_holder_age
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import Finding
+from dcos_etcd.models.advice import (
+    advise,
+    on_files,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -241,7 +245,7 @@ def _check_pause(setup: MemberSetup) -> Finding | None:
         severity="critical",
         message="etcd on this machine is paused",
         evidence=f"the process {pid} was stopped by a signal",
-        advice=f"Let it go on:\n  {Command('kill', '-CONT', str(pid))}",
+        **advise("Let it go on:", on_files(Command("kill", "-CONT", str(pid)))),
     )
 
 
@@ -255,13 +259,13 @@ def _check_owner(setup: MemberSetup) -> Finding | None:
             found = path.stat()
             bit = stat.S_IWGRP if found.st_gid == group else stat.S_IWOTH
             if found.st_uid != user and not found.st_mode & bit:
+                chown = Command("chown", "-R", f"{user}:{group}", str(_resolve(setup.data_dir)))
                 return Finding(
                     id="data-dir-wrong-owner",
                     severity="critical",
                     message="etcd can't write its data, which belongs to another user",
                     evidence=f"{path} belongs to user {found.st_uid}, and etcd runs as user {user}",
-                    advice="Give the data to the user of etcd:\n"
-                    f"  {Command('chown', '-R', f'{user}:{group}', str(_resolve(setup.data_dir)))}",
+                    **advise("Give the data to the user of etcd:", on_files(chown)),
                 )
     return None
 

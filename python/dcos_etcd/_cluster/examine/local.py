@@ -27,6 +27,11 @@ from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.system import is_remote
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import Finding, Member, MemberSetup
+from dcos_etcd.models.advice import (
+    advise,
+    condition,
+    in_shell,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -262,8 +267,13 @@ class Examiner:
                 severity="warning",
                 message="this member is alone, but its settings list others",
                 evidence=f"{self._setup.source} also has {', '.join(missing)}",
-                advice="If the cluster was made smaller, correct initial-cluster. Otherwise this member has formed a "
-                f"cluster of its own. Only in that case, compare it with the others:\n  {DIAGNOSE}",
+                **advise(
+                    "If the cluster was made smaller, correct initial-cluster. Otherwise this member has formed a "
+                    "cluster of its own.",
+                    condition("Only in that case"),
+                    "Compare it with the others:",
+                    in_shell(DIAGNOSE),
+                ),
             )
 
     # This machine

@@ -18,6 +18,10 @@ from dcos_etcd._machine.dcos.local_master import INITIAL_NODES, INITIAL_STATE, U
 from dcos_etcd._machine.dcos.start_file import StartFile
 from dcos_etcd._machine.platforms.systemd import Systemd
 from dcos_etcd.models import Finding, MemberSetup, PeerSetup
+from dcos_etcd.models.advice import (
+    advise,
+    on_files,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -60,8 +64,10 @@ class Dcos(Systemd):
             severity="critical",
             message="etcd cannot start, because a file for its start script is missing",
             evidence="; ".join(f"{path}: no such file" for path in missing),
-            advice="Write the files again. Do not delete its data:\n  "
-            f"echo {cluster} > {nodes} && echo existing > {state} && chmod 644 {nodes} {state}",
+            **advise(
+                "Write the files again. Do not delete its data:",
+                on_files(f"echo {cluster} > {nodes}", f"echo existing > {state}", f"chmod 644 {nodes} {state}"),
+            ),
         )
 
     def read_controls(self, setup: MemberSetup, *, has_failed: bool = False) -> Controls:

@@ -24,6 +24,10 @@ from dcos_etcd._machine.processes import Process, list_processes
 from dcos_etcd._machine.service import MAX_RESTARTS
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Finding, MemberSetup
+from dcos_etcd.models.advice import (
+    advise,
+    on_files,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -138,8 +142,10 @@ def check_manifests(setup: MemberSetup) -> Finding | None:
         severity="critical",
         message="several manifests start an etcd, and the kubelet may run any of them",
         evidence=f"besides {setup.source}, it reads {', '.join(copies)}",
-        advice=f"If {setup.source} is the right one, move the others away. This can restart etcd:\n  "
-        f"{Command('mv', '--backup=numbered', *copies, str(setup.manifest.parent.parent))}",
+        **advise(
+            f"If {setup.source} is the right one, move the others away. This can restart etcd:",
+            on_files(Command("mv", "--backup=numbered", *copies, str(setup.manifest.parent.parent))),
+        ),
     )
 
 
@@ -152,8 +158,10 @@ def _check_api_server() -> Finding | None:
         severity="warning",
         message="the certificate with which the API server reaches etcd has expired",
         evidence=describe_expiry(_API_CERTIFICATE, end),
-        advice="Renew it, and then restart the pod of the API server:\n  "
-        f"{Command('kubeadm', 'certs', 'renew', 'apiserver-etcd-client')}",
+        **advise(
+            "Renew it, and then restart the pod of the API server:",
+            on_files(Command("kubeadm", "certs", "renew", "apiserver-etcd-client")),
+        ),
     )
 
 

@@ -15,6 +15,10 @@ from dcos_etcd._machine.service import MAX_RESTARTS, Service
 from dcos_etcd._machine.system import RUNNING, read_creation, show_unit, systemctl, unit_state
 from dcos_etcd.exceptions import DiscoveryError
 from dcos_etcd.models import Finding
+from dcos_etcd.models.advice import (
+    advise,
+    on_files,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -57,8 +61,11 @@ class Systemd(Platform):
             severity="warning" if condition.is_running else "critical",
             message=f"etcd cannot {'restart' if condition.is_running else 'start'}, because its unit is masked",
             evidence=f"systemctl shows LoadState=masked for {unit}",
-            advice="A mask is set on purpose, for example during maintenance or to retire a member. Find out why. If "
-            f"this member should run, remove the mask:\n  {Command('systemctl', 'unmask', *flags, unit)}",
+            **advise(
+                "A mask is set on purpose, for example during maintenance or to retire a member. Find out why. If "
+                "this member should run, remove the mask:",
+                on_files(Command("systemctl", "unmask", *flags, unit)),
+            ),
         )
 
     def count_restarts(self, setup: MemberSetup) -> int:

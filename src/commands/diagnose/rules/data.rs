@@ -52,7 +52,7 @@ pub(super) fn check_alarms(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
                 format!("the database of member {name} reached its quota: the cluster rejects writes"),
                 steps![
                     shrink_steps(endpoints, needs_compaction(endpoints)),
-                    "\nIf that frees too little, defrag names the largest prefixes: delete keys, or raise \
+                    "If that frees too little, defrag names the largest prefixes: delete keys, or raise \
                      --quota-backend-bytes. --auto-compaction-retention keeps old versions from piling up again."
                 ],
             ),
@@ -63,7 +63,7 @@ pub(super) fn check_alarms(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
                 ),
                 steps![
                     "If there is a finding key-space-mismatch, follow its advice first. When all members have the same \
-                 keys, clear the alarm:\n  ",
+                 keys, clear the alarm:",
                     disarm()
                 ],
             ),
@@ -72,16 +72,14 @@ pub(super) fn check_alarms(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
                 format!("member {name} has an alarm of the unknown type {other}"),
                 steps![
                     "Read about this alarm in the documentation of your etcd version. When its cause is repaired, clear \
-                 it:\n  ",
+                 it:",
                     disarm()
                 ],
             ),
         };
         if member.is_none() && !members.is_empty() {
-            advice = steps![
-                "The alarm is left over from a removed member, or from before a restore. Clear it:\n  ",
-                disarm()
-            ];
+            advice =
+                steps!["The alarm is left over from a removed member, or from before a restore. Clear it:", disarm()];
         }
         let entry = endpoints.iter().find(|entry| entry.member_id == Some(*member_id));
         let size = entry.and_then(|entry| entry.db_size);
@@ -191,7 +189,7 @@ fn quota_finding(endpoints: &[EndpointFacts], entry: &EndpointFacts, database_by
         ),
         steps![
             shrink_steps(endpoints, needs_compaction(endpoints)),
-            "\nIf this is not enough, delete keys, or start every member with a larger --quota-backend-bytes."
+            "If this is not enough, delete keys, or start every member with a larger --quota-backend-bytes."
         ],
     ))
 }
@@ -235,7 +233,7 @@ fn shrink_steps(endpoints: &[EndpointFacts], compacts: bool) -> Steps {
     steps![
         if is_full(endpoints) || endpoints.iter().all(|entry| entry.reachable) { "" } else { repair },
         if versions.any(EtcdVersion::has_defrag_bug) { upgrade } else { "" },
-        format!("{what}. Each member pauses in turn. This only prints its plan until you add --yes:\n  "),
+        format!("{what}. Each member pauses in turn. This only prints its plan until you add --yes:"),
         Command::own(arguments, &[Need::Cluster])
     ]
 }

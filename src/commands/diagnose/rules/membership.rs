@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use super::answers::{
     by_cluster, has_no_leader, has_quorum, is_reachable, join_endpoints, join_members, known_members,
 };
-use crate::base::advice::{Command, Need, Steps, steps};
+use crate::base::advice::{Command, Need, steps};
 use crate::base::error::{Error, Result};
 use crate::base::facts::{Member, MemberList};
 use crate::base::hex::hex_id;
@@ -91,20 +91,21 @@ pub(super) fn check_cluster_ids(endpoints: &[EndpointFacts], findings: &mut Vec<
     let evidence = clusters
         .iter()
         .map(|(id, members)| format!("cluster {}: {}", id.map(hex_id).unwrap_or_default(), join_endpoints(members)));
-    let commands = clusters.values().map(|members| {
+    let mut advice = steps![
+        "If these are different clusters, give only the endpoints of one. If they should be one cluster, a member was \
+         restored or started with another backup, other flags or another list of members: stop that member before \
+         clients write to both."
+    ];
+    for (id, members) in &clusters {
         let urls: Vec<&str> = members.iter().map(|entry| entry.endpoint.as_str()).collect();
-        Command::own(&["diagnostic", "--endpoints", &urls.join(",")], &[Need::Login])
-    });
+        advice.push(format!("Check the cluster {} separately:", id.map(hex_id).unwrap_or_default()));
+        advice.push(Command::own(&["diagnostic", "--endpoints", &urls.join(",")], &[Need::Login]));
+    }
     findings.push(Severity::Critical.for_cluster(
         "cluster-id-mismatch",
         format!("the endpoints belong to {} clusters", clusters.len()),
         evidence.collect::<Vec<_>>().join("; "),
-        steps![
-            "If these are different clusters, give only the endpoints of one. If they should be one cluster, a member \
-             was restored or started with another backup, other flags or another list of members: stop that member \
-             before clients write to both. Check each cluster separately:\n  ",
-            Steps::join(commands, "\n  ")
-        ],
+        advice,
     ));
 }
 

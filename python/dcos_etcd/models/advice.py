@@ -1,0 +1,109 @@
+"""Advice as a value: a list of sentences, conditions and commands, which becomes text only to be shown."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Literal, TypeAlias, TypedDict
+
+from dcos_etcd._base.output.commands import Command
+
+_INDENT = "  "
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdviceStep:
+    """One part of the advice of a `Finding`.
+
+    Attributes:
+        kind: `sentence`, `command`, or `condition`. Take the steps after a condition only if it is true. Of several
+            commands in a row, run each only if the one before has succeeded.
+        text: The words, or a line for the shell of `Finding.host`.
+        needs: What a command works on. `shell`: only the operator's programs. `files`: the files or the services of a
+            member, as root. `etcd`: a connection to etcd. `None` for other steps, and from an agent of 0.4.0 or older.
+        words: For a command that needs `etcd` and names no endpoint itself: its program and arguments, without the
+            flags for the connection.
+    """
+
+    kind: Literal["sentence", "condition", "command"]
+    text: str
+    needs: Literal["shell", "files", "etcd"] | None = None
+    words: tuple[str, ...] = ()
+
+
+Advice: TypeAlias = tuple[AdviceStep, ...]
+Part: TypeAlias = str | AdviceStep | Iterable["Part"] | None
+
+
+class _Fields(TypedDict):
+    advice: str
+    steps: Advice
+
+
+def condition(text: str) -> AdviceStep:
+    """Return what must be true for the next steps, such as "Only if it is gone"."""
+    return AdviceStep(kind="condition", text=text)
+
+
+def in_shell(command: Command | str) -> AdviceStep:
+    """Return a command that reaches the members by itself, or needs none."""
+    return AdviceStep(kind="command", text=str(command), needs="shell")
+
+
+def on_files(*commands: Command | str) -> AdviceStep:
+    """Return commands with the paths or the services of a member."""
+    return AdviceStep(kind="command", text=" && ".join(map(str, commands)), needs="files")
+
+
+def on_etcd(command: Command) -> AdviceStep:
+    """Return a command that connects to etcd."""
+    return AdviceStep(kind="command", text=str(command), needs="etcd", words=command.without_connection())
+
+
+def join(*parts: Part) -> Advice:
+    """Return the steps of all parts. A text is a sentence, and empty parts are left out."""
+    steps: list[AdviceStep] = []
+    for part in filter(None, parts):
+        if isinstance(part, str):
+            steps.append(AdviceStep(kind="sentence", text=part.strip()))
+        else:
+            steps += [part] if isinstance(part, AdviceStep) else join(*part)
+    return tuple(steps)
+
+
+def advise(*parts: Part) -> _Fields:
+    """Return the two fields of a `Finding` for this advice."""
+    steps = join(*parts)
+    return {"advice": format_advice(steps), "steps": steps}
+
+
+def list_lines(steps: Advice) -> Iterator[tuple[str, bool]]:
+    """Yield each line, and whether it is a command. A condition begins a new line."""
+    lines: list[list[AdviceStep]] = []
+    last = None
+    for step in steps:
+        if step.kind == last or (last, step.kind) == ("condition", "sentence"):
+            lines[-1].append(step)
+        else:
+            lines.append([step])
+        last = step.kind
+    for line in lines:
+        is_command = line[0].kind == "command"
+        texts = (f"{step.text}:" if step.kind == "condition" else step.text for step in line)
+        yield (" && " if is_command else " ").join(texts), is_command
+
+
+def format_advice(steps: Advice) -> str:
+    """Write advice as in `Finding.advice`."""
+    return "\n".join(_INDENT + text if is_command else text for text, is_command in list_lines(steps))
+
+
+def format_inline(steps: Advice) -> str:
+    """Write advice for an error message, which is one line."""
+    return " ".join(f'"{text}".' if is_command else text for text, is_command in list_lines(steps))
+
+
+def from_text(advice: str) -> Advice:
+    """Return the steps for a finding that has only text. Agents of 0.4.0 and older send their commands in that."""
+    lines = advice.split("\n")
+    return join(AdviceStep(kind="command", text=line.strip()) if line.startswith(_INDENT) else line for line in lines)
