@@ -11,7 +11,7 @@ from dcos_etcd._cluster.fleet.membership import refuse_server
 from dcos_etcd._machine.discovery import api, machine
 from dcos_etcd._machine.discovery.rancher import UNITS
 from dcos_etcd._machine.platforms import rancher
-from dcos_etcd._machine.platforms.base import Newcomer
+from dcos_etcd._machine.platforms.wording import Newcomer
 from dcos_etcd.cli import _local_member
 
 JOIN = "--server https://first:6443"

@@ -8,6 +8,7 @@ from dcos_etcd._cluster.advice.adviser import Adviser
 from dcos_etcd._cluster.judge.steps import judge
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.models import MemberSetup
+from dcos_etcd.models.advice import format_advice
 from judge.model import OLD_WRITES
 
 RESTORE = r"  dcos-etcdctl restore \S+ --data-dir"
@@ -104,7 +105,7 @@ class HandOperator:
     def _follow(self, adviser):
         kind = adviser.controls_of(None).kind
         for step in adviser.verdict.steps:
-            text = adviser.advise(step).text
+            text = format_advice(adviser.advise(step).steps)
             assert not re.search(FORBIDDEN.get(kind, "cluster-reset"), text), text
             choices = [(case.verdict, self._list_true_steps(case, text)) for case in step.cases]
             for verdict, steps in choices if step.action == "gather" else [(adviser.verdict, [step])]:

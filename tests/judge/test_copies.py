@@ -8,6 +8,7 @@ from dcos_etcd._cluster.advice.adviser import Adviser
 from dcos_etcd._cluster.judge.evidence import Log, Run
 from dcos_etcd._cluster.judge.steps import judge
 from dcos_etcd.models import Finding, HashKv
+from dcos_etcd.models.advice import format_advice
 from judge.cases import LENIENT, list_steps, see
 from judge.model import World
 from judge.operators import read_controls
@@ -16,7 +17,8 @@ from judge.operators import read_controls
 def advise(members, kind="systemd", *, is_local=False):
     verdict = judge(members)
     controls = {member: read_controls(kind) for member in members if member.is_examined}
-    return Adviser(verdict=verdict, controls=controls, here=members[0], is_local=is_local).advise(verdict.steps[0]).text
+    adviser = Adviser(verdict=verdict, controls=controls, here=members[0], is_local=is_local)
+    return format_advice(adviser.advise(verdict.steps[0]).steps)
 
 
 def list_unconditional(advice):

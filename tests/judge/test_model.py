@@ -53,7 +53,7 @@ def check_proof(world, verdict):
 def check_wording(verdict, step, kind):
     controls = {one: read_controls(kind) for one in verdict.members if one.is_examined}
     adviser = Adviser(verdict=verdict, controls=controls, here=None, is_local=False, hint=read_controls(kind))
-    assert adviser.advise(step).text or step.action == "log-in"
+    assert adviser.advise(step).steps or step.action == "log-in"
 
 
 def check_local_steps(world, steps):

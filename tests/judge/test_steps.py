@@ -13,9 +13,10 @@ from dcos_etcd._cluster.advice.adviser import Adviser
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Evidence, Keys, Log, Run, Settings, Unknown
 from dcos_etcd._cluster.judge.steps import can_replace, judge
-from dcos_etcd._machine.platforms.base import Controls
+from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd.models import Member
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models.advice import format_advice
 from judge.cases import LENIENT, STRICT, list_steps, see
 from judge.model import World
 
@@ -291,7 +292,7 @@ def test_a_recovery_needs_no_login_to_a_learner_that_never_started():
 
     advice = Adviser(verdict=verdict, controls=controls, here=own, is_local=True).advise(verdict.steps[0])
 
-    assert f"recover --from-member {own.host} --salvage --without 10.0.0.50" in advice.text
+    assert f"recover --from-member {own.host} --salvage --without 10.0.0.50" in format_advice(advice.steps)
 
 
 @pytest.mark.parametrize(("state", "action"), [("stopped", "recover"), ("no WAL", "salvage")])

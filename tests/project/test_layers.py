@@ -229,7 +229,7 @@ def test_evidence_flows_one_way_and_no_command_imports_another(imports) -> None:
 def test_only_platforms_and_discovery_ask_for_the_kind_of_a_platform() -> None:
     kinds = "|".join(get_args(Kind))
     question = re.compile(rf"""(setup|controls)\.(kind|manifest)\b|\.kind\b.*"({kinds})"|rancher\.UNITS""")
-    module = re.compile(r"_machine\.platforms\.(?!base|registry|unknown)")
+    module = re.compile(r"_machine\.platforms\.(?!base|controls|registry|unknown|wording)")
     files = [path for path in list_python_files() if path.parent.name not in ("platforms", "discovery")]
     lines = [line for path in files for line in path.read_text(encoding="utf-8").splitlines()]
 

@@ -23,6 +23,7 @@ from urllib.parse import urlsplit
 from dcos_etcd import _core
 from dcos_etcd._base.bugs import describe_bug
 from dcos_etcd._base.output.commands import using
+from dcos_etcd._calls.arguments import as_local_path
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import run_quietly, run_task
 from dcos_etcd._cluster.examine import peers
@@ -79,8 +80,6 @@ if TYPE_CHECKING:
     from dcos_etcd.models import Member, Progress
 
 _PAUSE = 0.02
-_BRIEF_STARTS = 2
-"""How often Bitnami's script can run etcd before the real start: to check the membership, and to set the password."""
 
 
 def serve() -> None:
@@ -299,11 +298,9 @@ class Agent:
     ) -> Export:
         """With `has_base`, the file that was received last is the base of the salvage."""
         data_dir = setup.data_dir
-        if isinstance(salvage, str) and not has_base and hosting.find() and not os.access(salvage, os.R_OK):
-            raise RecoveryError(
-                f"the user {os.geteuid()} can't read the base {salvage} in {setup.source}; copy the backup into etcd's "
-                "volume, let that user read it, and name it by its path in the container"
-            )
+        if isinstance(salvage, str) and (path := as_local_path(salvage)) and not os.access(path, os.R_OK):
+            fix = find_platform(setup).wording.name_base
+            raise RecoveryError(f"the user {os.geteuid()} can't read the backup {salvage} there; {fix}")
         base = os.dup(self._current_file().fileno()) if has_base else None
         salvage = salvage if base is None else f"/proc/self/fd/{base}"
         # A salvage says itself which writes it lacks. Only later ones may stop the recovery.
@@ -442,7 +439,7 @@ class Agent:
 
         platform = find_platform(own)
         # The etcd that has just served may be one that a start script runs only for a moment.
-        for _ in range(_BRIEF_STARTS if platform.is_hosted else 0):
+        for _ in range(platform.brief_starts):
             try:
                 return request()
             except EtcdError:  # noqa: PERF203

@@ -80,7 +80,7 @@ def advise(*parts: Part) -> _Fields:
 def list_lines(steps: Advice) -> Iterator[tuple[str, bool]]:
     """Yield each line, and whether it is a command. A condition begins a new line."""
     lines: list[list[AdviceStep]] = []
-    last = None
+    last = ""
     for step in steps:
         if step.kind == last or (last, step.kind) == ("condition", "sentence"):
             lines[-1].append(step)

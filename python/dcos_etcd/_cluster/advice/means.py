@@ -9,7 +9,13 @@ from dcos_etcd._cluster.advice.situation import Situation, label
 from dcos_etcd._cluster.judge.copies import Gap
 from dcos_etcd._cluster.judge.evidence import Evidence, Unknown
 from dcos_etcd._machine.discovery.settings import DEFAULTS, PEER_URLS
-from dcos_etcd._machine.platforms.base import Newcomer, Survivor, back_up
+from dcos_etcd._machine.platforms.wording import Newcomer, Survivor, back_up
+from dcos_etcd.models.advice import (
+    Advice,
+    condition,
+    in_shell,
+    join,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -21,16 +27,16 @@ _KEPT = "The missing writes stay in the old data, and the report says how to put
 class Means(Protocol):
     """Each method returns the commands for a step, with the words that lead to them."""
 
-    def replace(self, member: Evidence, loss: Gap | Unknown | None) -> str:
+    def replace(self, member: Evidence, loss: Gap | Unknown | None) -> Advice:
         """Give one member the data of the others."""
 
-    def spread(self, survivor: Evidence, loss: Gap | Unknown | None) -> str:
+    def spread(self, survivor: Evidence, loss: Gap | Unknown | None) -> Advice:
         """Give all members the data of one."""
 
-    def restore(self, file: str) -> str:
+    def restore(self, file: str) -> Advice:
         """Give all members the data of a backup."""
 
-    def choose(self) -> str:
+    def choose(self) -> Advice:
         """Let the operator compare the members that serve, and give all the data of one."""
 
 
@@ -40,7 +46,7 @@ class WithAgents:
     def __init__(self, situation: Situation) -> None:
         self._situation, self._verdict = situation, situation.verdict
 
-    def replace(self, member: Evidence, loss: Gap | Unknown | None) -> str:
+    def replace(self, member: Evidence, loss: Gap | Unknown | None) -> Advice:
         text, flags = self._obstacles([member]), []
         if isinstance(loss, Gap):
             text += f"{_KEPT} "
@@ -50,35 +56,32 @@ class WithAgents:
         if not self._situation.is_local:
             others = hosts_flag(other.host for other in self._verdict.serving if other is not member)
             flags += ["--host", "NEW_HOST" if member.is_gone else member.host, *others]
-        return (
-            f"{text}{self._describe_plan()}:\n  {Command(PROGRAM, 'replace-member', member.name, *flags, Need.MEMBERS)}"
-        )
+        command = Command(PROGRAM, "replace-member", member.name, *flags, Need.MEMBERS)
+        return join(text, f"{self._describe_plan()}:", in_shell(command))
 
-    def spread(self, survivor: Evidence, loss: Gap | Unknown | None) -> str:
+    def spread(self, survivor: Evidence, loss: Gap | Unknown | None) -> Advice:
         text = f"{_KEPT} " if isinstance(loss, Gap) else ""
         if survivor.is_damaged:
-            way = "add --salvage-base with its path"
-            if self._situation.platform.is_hosted:
-                way = f"copy it into etcd's volume, let etcd's user read it, and {way} in the container"
+            way = self._situation.wording.name_base
             text += f"The plan says whether the result is exact. A backup can help: {way}. "
-        return f"{text}{self._introduce()}:\n  {self._recovery(survivor)}"
+        return join(text, f"{self._introduce()}:", in_shell(self._recovery(survivor)))
 
-    def restore(self, file: str) -> str:
-        return f"{self._introduce()}:\n  {Command(PROGRAM, 'recover', file, *self._hosts(), Need.MEMBERS)}"
+    def restore(self, file: str) -> Advice:
+        return join(f"{self._introduce()}:", in_shell(Command(PROGRAM, "recover", file, *self._hosts(), Need.MEMBERS)))
 
-    def choose(self) -> str:
-        text = f"Stop the clients, and find the right member with 'dcos-etcdctl diff'. {self._introduce()}."
+    def choose(self) -> Advice:
+        steps = join(f"Stop the clients, and find the right member with 'dcos-etcdctl diff'. {self._introduce()}.")
         members = self._verdict.members
         serving = [member for member in members if member.answer == "serves"]
         for member in serving or [member for member in members if member.has_keys]:
-            text += f"\nOnly if {member.name} has the correct keys:\n  {self._recovery(member)}"
-        return text
+            steps += (condition(f"Only if {member.name} has the correct keys"), in_shell(self._recovery(member)))
+        return steps
 
     def _introduce(self) -> str:
         return self._obstacles(self._verdict.members) + self._describe_plan()
 
     def _describe_plan(self) -> str:
-        needs_ssh = len(self._verdict.members) > 1 and not self._situation.platform.is_hosted
+        needs_ssh = len(self._verdict.members) > 1 and self._situation.platform.ssh != "none"
         return _PLAN if needs_ssh else "This only prints its plan until you add --yes"
 
     def _obstacles(self, members: Iterable[Evidence]) -> str:
@@ -106,40 +109,41 @@ class ByHand:
     """The commands of the platform. Nothing checks them again when they are run, so each keeps the old data."""
 
     def __init__(self, situation: Situation) -> None:
-        self._situation, self._verdict, self._platform = situation, situation.verdict, situation.platform
+        self._situation, self._verdict, self._wording = situation, situation.verdict, situation.wording
 
-    def replace(self, member: Evidence, loss: Gap | Unknown | None) -> str:
+    def replace(self, member: Evidence, loss: Gap | Unknown | None) -> Advice:
         text = ""
         if isinstance(loss, Unknown):
             text = "Its last writes could not be compared with theirs, so keep its old data. "
         elif not member.is_blank:
             text = "Keep its old data until you are sure that it has no keys that you need. "
-        text += self._platform.rejoin(self._situation.controls_of(member), self.describe(member))
+        steps = join(text, self._wording.rejoin(self._situation.controls_of(member), self.describe(member)))
         if isinstance(loss, Gap):
             put_back = Command(PROGRAM, "put-back", "OLD_DATA_DIR", "--prefix", "", "--missing", Need.CLUSTER)
-            text += f'\nAfterwards, "{put_back} --dry-run" lists the keys that only its old data has.'
-        return text
+            steps += join(f'Afterwards, "{put_back} --dry-run" lists the keys that only its old data has.')
+        return steps
 
-    def spread(self, survivor: Evidence, loss: Gap | Unknown | None) -> str:  # noqa: ARG002 - the step names it
+    def spread(self, survivor: Evidence, loss: Gap | Unknown | None) -> Advice:  # noqa: ARG002 - the step names it
         # A backup would copy a corruption that an examination has found. Only a salvage of the files removes it.
         needs_files = survivor.is_damaged and survivor in self._situation.controls
         endpoint = survivor.endpoint if survivor.answers_clients and not needs_files else None
         source = Survivor(label([survivor]), endpoint, survivor.is_damaged)
-        return self._platform.spread(self._situation.controls_of(survivor), source, self._initial_cluster())
+        return self._wording.spread(self._situation.controls_of(survivor), source, self._initial_cluster())
 
-    def restore(self, file: str) -> str:
-        return self._platform.restore(self._situation.controls_of(None), file, self._initial_cluster())
+    def restore(self, file: str) -> Advice:
+        return self._wording.restore(self._situation.controls_of(None), file, self._initial_cluster())
 
-    def choose(self) -> str:
-        name = self._platform.name_file("repair")
+    def choose(self) -> Advice:
+        name = self._wording.name_file("repair")
         endpoints = [member.endpoint for member in self._verdict.members if member.answers_clients]
-        backups = " && ".join(str(back_up(f"{name}-{number}.tar.gz", url)) for number, url in enumerate(endpoints, 1))
-        diff = Command(PROGRAM, "diff", f"{name}-1.tar.gz", f"{name}-2.tar.gz")
-        preparation = "Give each server its own name and peer URL in its settings. " if self._have_same_url() else ""
-        return (
-            f"Stop all clients that write to etcd, and save the keys of each server:\n  {backups}\nCompare the files "
-            f"two by two to find the one with the correct keys:\n  {diff}\nRename this file to {name}.tar.gz. "
-            f"{preparation}{self.restore(f'{name}.tar.gz')}"
+        return join(
+            "Stop all clients that write to etcd, and save the keys of each server:",
+            [back_up(f"{name}-{number}.tar.gz", url) for number, url in enumerate(endpoints, 1)],
+            "Compare the files two by two to find the one with the correct keys:",
+            in_shell(Command(PROGRAM, "diff", f"{name}-1.tar.gz", f"{name}-2.tar.gz")),
+            f"Rename this file to {name}.tar.gz.",
+            "Give each server its own name and peer URL in its settings." if self._have_same_url() else None,
+            self.restore(f"{name}.tar.gz"),
         )
 
     def describe(self, member: Evidence) -> Newcomer:

@@ -9,16 +9,21 @@ from dcos_etcd._base.output.formats import format_count
 from dcos_etcd._cluster.judge.copies import Gap
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.platforms.unknown import NO_CONTROLS
+from dcos_etcd._machine.platforms.wording import Wording
+from dcos_etcd.models.advice import (
+    AdviceStep,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from dcos_etcd._cluster.judge.evidence import Evidence, Unknown
     from dcos_etcd._cluster.judge.verdict import Verdict
-    from dcos_etcd._machine.platforms.base import Controls, Platform
+    from dcos_etcd._machine.platforms.base import Platform
+    from dcos_etcd._machine.platforms.controls import Controls
     from dcos_etcd.models import Member
 
-AGAIN = "Then run this diagnosis again."
+AGAIN = AdviceStep(kind="sentence", text="Then run this diagnosis again.")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -45,13 +50,17 @@ class Situation:
         return find_platform(self._sample)
 
     @property
+    def wording(self) -> Wording:
+        return self.platform.wording
+
+    @property
     def _sample(self) -> Controls:
         return next(iter(self.controls.values()), self.hint)
 
     def controls_of(self, member: Evidence | None) -> Controls:
         if member is not None and member in self.controls:
             return self.controls[member]
-        return self.platform.assume_controls(self._sample)
+        return self.wording.assume_controls(self._sample)
 
     def find_listed(self, member: Evidence) -> Member | None:
         """Return the entry of a member in the list of the cluster that serves."""

@@ -29,6 +29,9 @@ from dcos_etcd._machine.system import is_local, resolve, url_hosts
 from dcos_etcd._machine.unfinished import WAIT_FOR_REPLACEMENT, put_first
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Finding, RecoveryProgress, Tls
+from dcos_etcd.models.advice import (
+    advise,
+)
 from dcos_etcd.models.diagnosis import LATER
 
 if TYPE_CHECKING:
@@ -291,7 +294,7 @@ def _add_unfinished(finding: Finding, own: Evidence, verdict: Verdict, diagnosis
     """
     if finding.id == "replacement-unfinished" and verdict.steps and not can_replace(verdict.members, own):
         first, *rest = diagnosis.findings
-        first = replace(first, advice=f"{WAIT_FOR_REPLACEMENT} {first.advice}")
+        first = replace(first, **advise(WAIT_FOR_REPLACEMENT, first.steps))
         return replace(diagnosis, findings=(first, replace(finding, advice=LATER), *rest), healthy=False)
     return put_first(finding, diagnosis)
 

@@ -15,11 +15,16 @@ from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.platforms.unknown import NO_CONTROLS
 from dcos_etcd._machine.system import is_remote
 from dcos_etcd.exceptions import EtcdError
+from dcos_etcd.models.advice import (
+    Advice,
+    Part,
+    advise,
+)
 from dcos_etcd.models.diagnosis import LATER
 
 if TYPE_CHECKING:
     from dcos_etcd._cluster.judge.verdict import Step, Verdict
-    from dcos_etcd._machine.platforms.base import Controls
+    from dcos_etcd._machine.platforms.controls import Controls
     from dcos_etcd.models import Diagnosis, Finding
 
 _NO_STEP = "Run this diagnosis again. If the finding stays, check the log of etcd, and the network."
@@ -33,14 +38,14 @@ def add_repairs(answers: Answers) -> Diagnosis:
     verdict = judge(_list_members(answers))
     adviser = Adviser(verdict=verdict, controls={}, here=None, is_local=True, hint=_find_hint(verdict))
     pairs = list(zip(answers.diagnosis.findings, answers.subjects, strict=True))
-    repairs: dict[int, str] = {}
+    repairs: dict[int, Advice] = {}
     for step in verdict.steps:
         free = [number for number in range(len(pairs)) if number not in repairs]
         matching = [number for number in free if _is_about(adviser, step, *pairs[number])]
         # The step for one member can depend on another, whose finding then gets it.
         waiting = [number for number in free if not pairs[number][0].advice and len(verdict.steps) == 1]
         if places := matching or waiting:
-            repairs[places[0]] = adviser.advise(step).text
+            repairs[places[0]] = adviser.advise(step).steps
     findings = []
     for number, (finding, subject) in enumerate(pairs):
         if repair := repairs.get(number):
@@ -70,11 +75,11 @@ def complete(adviser: Adviser, answers: Answers, finding: Finding, subject: str 
     if finding.id in _MEMBER_WANTED:
         addition = resizing.plan_addition(adviser.verdict)
         wait = "A member can be added when the listed members work again, or were removed."
-        return _append(finding, adviser.advise(addition).text if addition else wait)
+        return _append(finding, adviser.advise(addition).steps if addition else wait)
     if finding.id == "unexpected-member":
         removal = _plan_removal(adviser, answers)
         if removal is not None and _find_id(adviser, removal.member) == subject:
-            return _append(finding, adviser.advise(removal).text)
+            return _append(finding, adviser.advise(removal).steps)
     return replace(finding, advice=finding.advice or _NO_STEP)
 
 
@@ -130,5 +135,5 @@ def _find_id(adviser: Adviser, member: Evidence | None) -> str | None:
     return listed.id if listed else None
 
 
-def _append(finding: Finding, repair: str) -> Finding:
-    return replace(finding, advice="\n".join(filter(None, (finding.advice, repair))))
+def _append(finding: Finding, repair: Part) -> Finding:
+    return replace(finding, **advise(finding.steps, repair))

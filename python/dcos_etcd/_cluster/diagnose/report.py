@@ -10,6 +10,9 @@ from dcos_etcd._cluster.findings import FINDINGS, SEVERITIES, traits_of
 from dcos_etcd._cluster.judge.evidence import Ids, Settings, Unknown
 from dcos_etcd._cluster.judge.problems import Problem
 from dcos_etcd.models import Finding
+from dcos_etcd.models.advice import (
+    advise,
+)
 from dcos_etcd.models.diagnosis import LATER
 
 if TYPE_CHECKING:
@@ -64,7 +67,7 @@ class Report:
             severity="warning",
             message="etcd has started without its data, although this member had run before",
             evidence=member.empty_start,
-            advice=LATER if self._adviser.verdict.steps else self._adviser.advise_empty_start(member),
+            **advise(LATER if self._adviser.verdict.steps else self._adviser.advise_empty_start(member)),
         )
         return replace(self._place(finding, member), host=None)
 
@@ -83,10 +86,10 @@ class Report:
             finding = replace(self._place(step.fault, step.member), severity="critical", advice="")
         else:
             finding = self._describe(step.problem)
-        text, place = adviser.advise(step)
-        advice = " ".join(filter(None, (text, finding.advice) if step.action == "log-in" else (finding.advice, text)))
+        worded = adviser.advise(step)
+        parts = (worded.steps, finding.steps) if step.action == "log-in" else (finding.steps, worded.steps)
         evidence = "; ".join(filter(None, (finding.evidence, self._describe_others(step))))
-        return replace(finding, evidence=evidence, advice=advice, host=self._host(place))
+        return replace(finding, evidence=evidence, host=self._host(worded.place), **advise(parts))
 
     def _describe_others(self, step: Step) -> str:
         """Say whether the fault of this machine is an outage."""

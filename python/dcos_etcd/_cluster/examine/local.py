@@ -22,7 +22,8 @@ from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Elsewhere, Evidence, Ids, Settings
 from dcos_etcd._machine import data_dir, system
 from dcos_etcd._machine.discovery.process import find_holder
-from dcos_etcd._machine.platforms.base import Condition, Controls, read_login
+from dcos_etcd._machine.platforms.base import Condition, read_login
+from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.system import is_remote
 from dcos_etcd.exceptions import EtcdError

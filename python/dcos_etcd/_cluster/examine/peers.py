@@ -163,7 +163,7 @@ def _check_chains(setup: MemberSetup, other: Peer) -> str | None:
 
 def _check_connection(setup: MemberSetup, other: Peer) -> str | None:
     platform = find_platform(setup)
-    if not (urls := _web_urls(other.urls)) or (platform.is_hosted and not other.is_running):
+    if not (urls := _web_urls(other.urls)) or not (platform.keeps_address or other.is_running):
         return None
     try:
         found = probe(setup.peer, urls)

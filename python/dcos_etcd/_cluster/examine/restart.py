@@ -10,11 +10,15 @@ from dcos_etcd import _core
 from dcos_etcd._cluster.examine import peers
 from dcos_etcd._cluster.examine.causes import check_space
 from dcos_etcd._machine.discovery.access import leads_here
-from dcos_etcd._machine.platforms.base import KEEP_RUNNING, Platform, describe_expiry
+from dcos_etcd._machine.platforms.base import describe_expiry
 from dcos_etcd._machine.platforms.registry import find_platform
+from dcos_etcd._machine.platforms.wording import KEEP_RUNNING, Wording
 from dcos_etcd._machine.system import is_loopback, is_loopback_alias, is_remote, url_hosts
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Finding
+from dcos_etcd.models.advice import (
+    advise,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -58,20 +62,20 @@ def check_certificates(setup: MemberSetup) -> Iterator[Finding]:
             continue
         evidence = describe_expiry(path, end)
         # No platform has a command that renews a CA.
-        platform = Platform() if is_authority else find_platform(setup)
-        renew = platform.renew_certificate(is_expired=end < time.time())
+        wording = Wording() if is_authority else find_platform(setup).wording
+        renew = wording.renew_certificate(is_expired=end < time.time())
         if end < time.time():
             yield Finding(
                 id="certificate-expired",
                 severity="critical",
                 message="a certificate of this member has expired, so no new connection works with it",
                 evidence=evidence,
-                advice=renew,
+                **advise(renew),
             )
         else:
             message = "a certificate of this member expires within 30 days"
             yield Finding(
-                id="certificate-expires", severity="warning", message=message, evidence=evidence, advice=renew
+                id="certificate-expires", severity="warning", message=message, evidence=evidence, **advise(renew)
             )
 
 
@@ -85,7 +89,7 @@ def check_peer_name(setup: MemberSetup) -> Finding | None:
         severity="critical",
         message="the other members refuse the peer certificate of this one, as if it was copied from another machine",
         evidence=f"{setup.peer.cert} does not fit {', '.join(setup.peer_urls)}: {reason}",
-        advice=find_platform(setup).reissue_peer_certificate(),
+        advice=find_platform(setup).wording.reissue_peer_certificate(),
     )
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -12,14 +11,19 @@ from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._machine.data_dir import inspect
 from dcos_etcd._machine.journal import Target
 from dcos_etcd._machine.platforms.registry import find_platform
+from dcos_etcd._machine.platforms.wording import Wording
 from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.exceptions import DcosError, DiscoveryError, EtcdError, InvalidArgumentError, RecoveryError
+from dcos_etcd.models.advice import (
+    Advice,
+    format_inline,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
     from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._machine.platforms.base import Controls, Platform
+    from dcos_etcd._machine.platforms.controls import Controls
     from dcos_etcd.models import DataDirInspection, Member, MemberSetup
 
 
@@ -61,11 +65,10 @@ def find_own_member(unit: str | None) -> OwnMember:
         return OwnMember(setup)
 
 
-def refuse_server(setup: MemberSetup | None, write_steps: Callable[[Platform, Controls], str]) -> None:
+def refuse_server(setup: MemberSetup | None, write_steps: Callable[[Wording, Controls], Advice]) -> None:
     """Raise `RecoveryError` with the steps by hand, if the platform of the member manages its members itself."""
     if setup is not None and (platform := find_platform(setup)).manager:
-        # An error is one line.
-        steps = re.sub(r"\n  (.*)\n?", r' "\1". ', write_steps(platform, platform.read_controls(setup))).strip()
+        steps = format_inline(write_steps(platform.wording, platform.read_controls(setup)))
         raise RecoveryError(
             f"{platform.manager} manages the members of its etcd itself, so nothing was changed. {steps}"
         )

@@ -24,9 +24,14 @@ from dcos_etcd._cluster.recover.forward import warn_about_left_out
 from dcos_etcd._cluster.recover.pending import find_pending
 from dcos_etcd._cluster.recover.planning import Request, make_draft
 from dcos_etcd._cluster.recover.run import warn_about_absent
-from dcos_etcd._machine.platforms.base import Controls, Platform, Survivor
+from dcos_etcd._machine.platforms.controls import Controls
+from dcos_etcd._machine.platforms.wording import Survivor, Wording
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Tls
+from dcos_etcd.models.advice import (
+    Advice,
+    join,
+)
 from dcos_etcd.models.recovery import RecoveryMember, RecoveryRisk, lost_field, recovery_fields, recovery_table
 from dcos_etcd.models.restore import LeasedKeys, leased_fields
 
@@ -338,12 +343,12 @@ def plan_resume(
     return Job(_prepare(hosts, without, recovery_id, access, is_undo=False, unit=unit), open_progress(progress))
 
 
-def _write_steps(request: Request, platform: Platform, controls: Controls) -> str:
+def _write_steps(request: Request, wording: Wording, controls: Controls) -> Advice:
     first = "While most servers work, a broken one only needs to rejoin; 'dcos-etcdctl diagnostic' says which is right."
     if request.survivor:
-        return f"{first} {platform.spread(controls, Survivor(request.survivor, is_damaged=bool(request.salvage)), '')}"
-    steps = platform.restore(controls, os.fspath(request.path or "BACKUP"), "")
-    return f"{first} Add the flags that choose the data to 'export'. {steps}"
+        return join(first, wording.spread(controls, Survivor(request.survivor, is_damaged=bool(request.salvage)), ""))
+    steps = wording.restore(controls, os.fspath(request.path or "BACKUP"), "")
+    return join(first, "Add the flags that choose the data to 'export'.", steps)
 
 
 def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:

@@ -108,7 +108,7 @@ def warn_about_left_out(recovery: Recovery, surveys: Mapping[str, Survey]) -> li
         f"the new cluster is without {', '.join(recovery.left_out)}. etcd must never start there with its old data: it "
         "would serve outdated keys, or form a second cluster. Keep it off until its data is moved away"
     )
-    for step in {find_platform(survey.setup).forget_machine("ADDRESS") for survey in surveys.values()} - {""}:
+    for step in {find_platform(survey.setup).wording.forget_machine("ADDRESS") for survey in surveys.values()} - {""}:
         warning += f". {step}"
     return [warning] if recovery.left_out else []
 

@@ -131,7 +131,7 @@ def warn_about_v2_keys(surveys: Mapping[str, Survey], source: StrPath | None = N
             "count as lost revisions. To read them, run etcd 3.5 or older with --enable-v2 on a copy of the old data"
         )
     if holders or _is_unsearched(surveys):
-        yield from filter(None, {find_platform(survey.setup).v2_warning for survey in surveys.values()})
+        yield from filter(None, {find_platform(survey.setup).wording.v2_warning for survey in surveys.values()})
 
 
 def _is_unsearched(surveys: Mapping[str, Survey]) -> bool:

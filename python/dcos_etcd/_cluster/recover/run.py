@@ -178,7 +178,7 @@ def exchange_step(answers: Mapping[str, calls.StopNeeds]) -> Callable[[Host], No
 def _warn_about_services(surveys: Mapping[str, Survey]) -> Iterator[str]:
     for host, survey in surveys.items():
         if names := survey.stopped_dependents:
-            way_on = find_platform(survey.setup).revive_dependents(names)
+            way_on = find_platform(survey.setup).wording.revive_dependents(names)
             yield f"on {host}, these dependents of etcd are down: {', '.join(names)}; {way_on}"
     journals = [survey.journal for survey in surveys.values() if survey.journal and survey.before]
     addresses = next((one.staged.api_servers for one in journals if one.staged), ())

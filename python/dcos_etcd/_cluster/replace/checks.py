@@ -196,6 +196,6 @@ def _warn(scene: Scene) -> list[str]:
             warnings.append(
                 f"{old.name or old.id} was at {', '.join(old.peer_urls)}. Its data was not compared with the cluster"
             )
-            if step := find_platform(target.setup).forget_machine(membership.host_of(old)):
+            if step := find_platform(target.setup).wording.forget_machine(membership.host_of(old)):
                 warnings.append(step)
     return warnings

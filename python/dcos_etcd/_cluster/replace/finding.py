@@ -18,10 +18,15 @@ from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd._cluster.judge.steps import judge
 from dcos_etcd._cluster.replace import calls
-from dcos_etcd._machine.platforms.base import Controls, Newcomer, Platform
+from dcos_etcd._machine.platforms.controls import Controls
+from dcos_etcd._machine.platforms.wording import Newcomer, Wording
 from dcos_etcd._machine.system import is_local, url_hosts
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Member, MemberSetup, RecoveryProgress
+from dcos_etcd.models.advice import (
+    Advice,
+    join,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -118,8 +123,8 @@ def list_members(fleet: Fleet, host: str, survey: Survey) -> tuple[Member, ...]:
 
 
 def refuse_managed(setup: MemberSetup | None, name: str) -> None:
-    def write_steps(platform: Platform, controls: Controls) -> str:
-        return f"If most servers work, let {name} rejoin. {platform.rejoin(controls, Newcomer(name, name))}"
+    def write_steps(wording: Wording, controls: Controls) -> Advice:
+        return join(f"If most servers work, let {name} rejoin.", wording.rejoin(controls, Newcomer(name, name)))
 
     membership.refuse_server(setup, write_steps)
 

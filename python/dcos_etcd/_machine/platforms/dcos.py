@@ -16,10 +16,13 @@ from dcos_etcd._machine.data_dir import is_missing
 from dcos_etcd._machine.dcos import docker_network
 from dcos_etcd._machine.dcos.local_master import INITIAL_NODES, INITIAL_STATE, UNIT, build_initial_cluster
 from dcos_etcd._machine.dcos.start_file import StartFile
-from dcos_etcd._machine.platforms.systemd import Systemd
+from dcos_etcd._machine.platforms.systemd import Systemd, SystemdWording
 from dcos_etcd.models import Finding, MemberSetup, PeerSetup
 from dcos_etcd.models.advice import (
+    Advice,
+    AdviceStep,
     advise,
+    join,
     on_files,
 )
 
@@ -27,11 +30,50 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from dcos_etcd._machine.platforms.base import Condition, Controls, Newcomer
+    from dcos_etcd._machine.platforms.base import Condition
+    from dcos_etcd._machine.platforms.controls import Controls
+    from dcos_etcd._machine.platforms.wording import Newcomer
 
 START_COMMAND = f"systemctl start {UNIT}"
 START_ALL_COMMAND = f"{START_COMMAND} --no-block"
 _STOP_COMMAND = f"systemctl stop {UNIT}"
+
+
+class _Wording(SystemdWording):
+    v2_warning = docker_network.WARNING
+
+    def forget_machine(self, address: str) -> str:
+        command = Command("dcos-shell", "etcd_discovery.py", "leave-cluster", "--node-ip", address)
+        return (
+            "DC/OS still lists the old master. Before a new master joins, take each lost one out of ZooKeeper's list: "
+            f'run "{command}" on a master'
+        )
+
+    def assume_controls(self, known: Controls) -> Controls:
+        return replace(known, start=START_ALL_COMMAND)
+
+    def add(self, controls: Controls) -> Advice:
+        return join("Run this on it. It keeps the old data aside, and DC/OS adds the master:", _start_anew(controls))
+
+    def rejoin(self, controls: Controls, member: Newcomer) -> Advice:
+        if not member.may_have_data:
+            return join("Most masters run with their data, so DC/OS can add this one:", on_files(_join(controls)))
+        return join(
+            f"Run this on {member.label}. It keeps the old data aside, and DC/OS adds the master again:",
+            _start_anew(controls),
+        )
+
+    def restore(self, controls: Controls, file: str, cluster: str) -> Advice:
+        return join(
+            f"Copy {file} to every master, and run on each of them:",
+            on_files(_STOP_COMMAND, Command(PROGRAM, "restore", file, *BUMP_FLAGS)),
+            "If a restore names a higher --bump-revision, repeat it with that value on all masters. When all masters "
+            "are restored, run on each of them:",
+            on_files(START_ALL_COMMAND),
+        )
+
+    def name_file(self, purpose: str) -> str:
+        return f"/root/etcd-{super().name_file(purpose)}"
 
 
 class Dcos(Systemd):
@@ -39,7 +81,7 @@ class Dcos(Systemd):
 
     may_be_unused = False
     ssh = "possible"
-    v2_warning = docker_network.WARNING
+    wording = _Wording()
 
     def peer_access(self, setup: MemberSetup) -> PeerSetup | None:
         """DC/OS has one certificate for clients and members."""
@@ -88,46 +130,14 @@ class Dcos(Systemd):
         _write(setup, INITIAL_NODES, initial_cluster)
         _write(setup, INITIAL_STATE, state)
 
-    def forget_machine(self, address: str) -> str:
-        command = Command("dcos-shell", "etcd_discovery.py", "leave-cluster", "--node-ip", address)
-        return (
-            "DC/OS still lists the old master. Before a new master joins, take each lost one out of ZooKeeper's list: "
-            f'run "{command}" on a master'
-        )
 
-    def assume_controls(self, known: Controls) -> Controls:
-        return replace(known, start=START_ALL_COMMAND)
-
-    def add(self, controls: Controls) -> str:
-        return f"run this on it. It keeps the old data aside, and DC/OS adds the master:\n  {_start_anew(controls)}"
-
-    def rejoin(self, controls: Controls, member: Newcomer) -> str:
-        if not member.may_have_data:
-            return f"Most masters run with their data, so DC/OS can add this one:\n  {_join(controls)}"
-        return (
-            f"Run this on {member.label}. It keeps the old data aside, and DC/OS adds the master again:\n  "
-            f"{_start_anew(controls)}"
-        )
-
-    def restore(self, controls: Controls, file: str, cluster: str) -> str:
-        return (
-            f"Copy {file} to every master, and run on each of them:\n  {_STOP_COMMAND} && "
-            f"{Command(PROGRAM, 'restore', file, *BUMP_FLAGS)}\nIf a restore names a higher --bump-revision, repeat it "
-            "with that value on all masters. When all masters are restored, run on each of them:\n  "
-            f"{START_ALL_COMMAND}"
-        )
-
-    def name_file(self, purpose: str) -> str:
-        return f"/root/etcd-{super().name_file(purpose)}"
-
-
-def _start_anew(controls: Controls) -> str:
+def _start_anew(controls: Controls) -> AdviceStep:
     data_dir, stamp = controls.data_dir, _core.now_stamp()
     move = str(Command("mv", str(data_dir), f"{data_dir}.old-{stamp}"))
     if controls.is_mounted:
         kept = str(data_dir / f"data.old-{stamp}")
         move = f"{Command('mkdir', '-m', '700', kept)} && {Command('mv', str(data_dir / 'member'), kept)}"
-    return f"{_STOP_COMMAND} && {move} && {_join(controls)}"
+    return on_files(_STOP_COMMAND, move, _join(controls))
 
 
 def _join(controls: Controls) -> str:

@@ -16,9 +16,17 @@ from urllib.parse import urlsplit
 
 from dcos_etcd import _core
 from dcos_etcd._machine import hosting, server_log, system
-from dcos_etcd._machine.platforms.base import Condition, Controls, Platform, ServiceState, Ssh
+from dcos_etcd._machine.platforms.base import Condition, Platform, ServiceState, Ssh, build_controls
+from dcos_etcd._machine.platforms.controls import Controls
+from dcos_etcd._machine.platforms.wording import Wording
 from dcos_etcd._machine.service import MAX_RESTARTS, Service
 from dcos_etcd.models import Finding, MemberSetup, Tls
+from dcos_etcd.models.advice import (
+    Advice,
+    AdviceStep,
+    in_shell,
+    join,
+)
 
 _BLOCK_SIZE, _MAX_MATCH = 4 << 20, 1024
 _SCRIPT_TIME = 10.0
@@ -26,11 +34,35 @@ _NOWHERE = "/etcd-does-not-run"
 """A socket that does not exist. It stands in for the address of a member while another program listens there."""
 
 
+class _Wording(Wording):
+    new_place = "in a new container"
+    name_base = (
+        "copy it into etcd's volume, let etcd's user read it, and add --salvage-base with its path in the container"
+    )
+    hidden_data = "A stopped container keeps its files: do not remove or recreate it before you have a backup."
+
+    def control(self, command: str) -> AdviceStep:
+        return in_shell(command)
+
+    def start(self, controls: Controls, where: str) -> Advice:
+        if controls.kind == "docker":
+            return super().start(controls, where)
+        return join("The kubelet starts it again by itself, within five minutes.")
+
+    def reach(self) -> str:
+        return "It may still be starting, or wait for the other members."
+
+    def place_only_copy(self, name: str) -> tuple[str, str]:
+        return name, ""
+
+
 class Hosted(Platform):
     """The member next to the agent's own container."""
 
     is_driven = True
-    is_hosted = True
+    keeps_address = False
+    brief_starts = 2  # Bitnami's script checks the membership, and sets the password
+    wording = _Wording()
     ssh: Ssh = "none"
     default_dirs = ()
 
@@ -106,16 +138,10 @@ class Hosted(Platform):
 
     def read_controls(self, setup: MemberSetup, *, has_failed: bool = False) -> Controls:
         container = hosting.current().container
-        return replace(super().read_controls(setup), start=container.start, stop=container.stop, log=container.log)
+        return build_controls(setup, start=container.start, stop=container.stop, log=container.log)
 
     def service(self, setup: MemberSetup) -> Service:
         return _Container(setup)
-
-    def start(self, controls: Controls, where: str) -> str:
-        return "The kubelet starts it again by itself, within five minutes."
-
-    def reach(self) -> str:
-        return "It may still be starting, or wait for the other members."
 
 
 def _is_taken(setup: MemberSetup) -> bool:

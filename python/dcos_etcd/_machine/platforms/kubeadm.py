@@ -19,13 +19,24 @@ from dcos_etcd._machine import kubelet, server_log, system
 from dcos_etcd._machine.discovery import pods
 from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.discovery.process import find_holder
-from dcos_etcd._machine.platforms.base import KEEP_RUNNING, Condition, Controls, Platform, ServiceState, describe_expiry
+from dcos_etcd._machine.platforms.base import (
+    Condition,
+    Platform,
+    ServiceState,
+    Ssh,
+    build_controls,
+    describe_expiry,
+)
+from dcos_etcd._machine.platforms.controls import Controls
+from dcos_etcd._machine.platforms.wording import KEEP_RUNNING, Wording
 from dcos_etcd._machine.processes import Process, list_processes
 from dcos_etcd._machine.service import MAX_RESTARTS
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Finding, MemberSetup
 from dcos_etcd.models.advice import (
+    Advice,
     advise,
+    join,
     on_files,
 )
 
@@ -45,11 +56,36 @@ _ADMIN_CONFIG, _INIT_TIME = Path("/etc/kubernetes/admin.conf"), 600
 """A file of `kubeadm init`, and the seconds after it within which etcd has started."""
 
 
+class _Wording(Wording):
+    def renew_certificate(self, *, is_expired: bool) -> Advice:
+        return join(
+            KEEP_RUNNING if is_expired else None,
+            "Renew the certificates on each control-plane node, and then restart the pods of its control plane:",
+            on_files(Command("kubeadm", "certs", "renew", "all")),
+        )
+
+    def reissue_peer_certificate(self) -> str:
+        return (
+            "'kubeadm certs renew' would keep the wrong names. Move the certificate and its key away, and run "
+            "'kubeadm init phase certs etcd-peer', with the --config of this node if it has one."
+        )
+
+    def revive_dependents(self, names: Sequence[str]) -> str:
+        return f"move their manifests to {pods.MANIFESTS}"
+
+    def ask_unlisted(self, own: Controls | None) -> Advice:
+        return join("If the cluster has other control-plane nodes, run this diagnosis on them.")
+
+    def add(self, controls: Controls) -> Advice:
+        return join("Add a node with 'kubeadm join --control-plane'.")
+
+
 class Kubeadm(Platform):
     """The member of a control-plane node. The manifest of the first node never names another member."""
 
     is_driven = True
-    ssh = "usual"
+    ssh: Ssh = "usual"
+    wording = _Wording()
     restarts_kubelet = True
 
     def read_state(self, setup: MemberSetup, root: Path) -> ServiceState:
@@ -96,7 +132,7 @@ class Kubeadm(Platform):
             yield fault
 
     def read_controls(self, setup: MemberSetup, *, has_failed: bool = False) -> Controls:
-        pod, controls = self.service(setup), super().read_controls(setup)
+        pod, controls = self.service(setup), build_controls(setup)
         return replace(controls, start=pod.start_command(), stop=pod.stop_command(), may_have_peers=True)
 
     def service(self, setup: MemberSetup) -> StaticPod:
@@ -105,28 +141,6 @@ class Kubeadm(Platform):
     def find_obstacle(self) -> str | None:
         fault = kubelet.check()
         return kubelet.explain(fault) if fault else None
-
-    def renew_certificate(self, *, is_expired: bool) -> str:
-        renew = (
-            "Renew the certificates on each control-plane node, and then restart the pods of its control plane:\n  "
-            f"{Command('kubeadm', 'certs', 'renew', 'all')}"
-        )
-        return f"{KEEP_RUNNING} {renew}" if is_expired else renew
-
-    def reissue_peer_certificate(self) -> str:
-        return (
-            "'kubeadm certs renew' would keep the wrong names. Move the certificate and its key away, and run "
-            "'kubeadm init phase certs etcd-peer', with the --config of this node if it has one."
-        )
-
-    def revive_dependents(self, names: Sequence[str]) -> str:
-        return f"move their manifests to {pods.MANIFESTS}"
-
-    def ask_unlisted(self, own: Controls | None) -> str:
-        return "If the cluster has other control-plane nodes, run this diagnosis on them."
-
-    def add(self, controls: Controls) -> str:
-        return "add a node with 'kubeadm join --control-plane'."
 
 
 def _manifest(setup: MemberSetup) -> Path:

@@ -6,7 +6,8 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from dcos_etcd._machine.platforms.base import Controls, Platform
+    from dcos_etcd._machine.platforms.base import Platform
+    from dcos_etcd._machine.platforms.controls import Controls
     from dcos_etcd._machine.service import Service
     from dcos_etcd.models import MemberSetup
 

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._machine import server_log
-from dcos_etcd._machine.platforms.base import Controls, Platform, ServiceState, Ssh
+from dcos_etcd._machine.platforms.base import Platform, ServiceState, Ssh, build_controls
+from dcos_etcd._machine.platforms.controls import Controls
+from dcos_etcd._machine.platforms.wording import Wording
 from dcos_etcd._machine.service import MAX_RESTARTS, Service
 from dcos_etcd._machine.system import RUNNING, read_creation, show_unit, systemctl, unit_state
 from dcos_etcd.exceptions import DiscoveryError
@@ -34,12 +35,20 @@ _FINISHED_JOB = {"oneshot", "no", "success"}
 """The properties of a service that is down because it has done its work."""
 
 
+class SystemdWording(Wording):
+    """The steps with `systemctl`."""
+
+    def revive_dependents(self, names: Sequence[str]) -> str:
+        return f'see "{Command("systemctl", "status", *names)}"'
+
+
 class Systemd(Platform):
     """The member of a unit."""
 
     may_be_unused = True
     is_driven = True
     ssh: Ssh = "usual"
+    wording = SystemdWording()
 
     def unit(self, setup: MemberSetup) -> str:
         return setup.unit or ""
@@ -92,7 +101,7 @@ class Systemd(Platform):
         if has_failed:  # after too many starts in a row, systemd ignores the next ones
             start = f"{Command('systemctl', 'reset-failed', unit)} && {start}"
         log = str(Command("journalctl", "-u", unit))
-        return replace(super().read_controls(setup), start=start, stop=self.stop_command(unit), log=log)
+        return build_controls(setup, start=start, stop=self.stop_command(unit), log=log)
 
     def start_command(self, unit: str) -> str:
         # Without a quorum, etcd never gets ready, so a start that waits would hang on the first member.
@@ -103,9 +112,6 @@ class Systemd(Platform):
 
     def service(self, setup: MemberSetup) -> Service:
         return Unit(self.unit(setup), setup.data_dir, setup.wal_dir)
-
-    def revive_dependents(self, names: Sequence[str]) -> str:
-        return f'see "{Command("systemctl", "status", *names)}"'
 
 
 class Unit:
