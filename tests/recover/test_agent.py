@@ -8,8 +8,8 @@ from contextlib import ExitStack, closing
 import pytest
 
 import dcos_etcd
-from dcos_etcd._calls.job import Caller
 from dcos_etcd._calls.rewrite import Rewrite
+from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._cluster.agent import Agent
 from dcos_etcd._cluster.fleet import calls, examination, hosts, session
 from dcos_etcd._cluster.fleet.access import check_access

@@ -7,56 +7,18 @@ at a point of its own choice: in a recovery, never between the first stop and th
 from __future__ import annotations
 
 import threading
-from collections import deque
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from dcos_etcd._base.notes import add_note
 from dcos_etcd._calls.tasks import Task
+from dcos_etcd._calls.waiting import CALLER, POLL_INTERVAL, Caller, CancelledError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
+    from collections.abc import Callable
     from contextlib import AbstractContextManager
 
 R = TypeVar("R")
-
-_POLL_INTERVAL = 0.05
-
-
-class CancelledError(Exception):
-    """The caller has asked the work to stop."""
-
-
-class Caller:
-    """What the threads of the work share with its caller.
-
-    Attributes:
-        note: The state of the cluster and the fix, if the work ends now. It is added to the caller's exception.
-    """
-
-    def __init__(self) -> None:
-        self.note = "nothing was changed"
-        self.events: deque[object] = deque()
-        self.is_cancelled = False
-        self._is_shielded = False
-
-    def check(self) -> None:
-        """Raise `CancelledError` if the caller has asked for it, and the work may stop."""
-        if self.is_cancelled and not self._is_shielded:
-            raise CancelledError
-
-    def report(self, progress: object) -> None:
-        self.events.append(progress)
-        self.check()
-
-    @contextmanager
-    def shield(self) -> Generator[None]:
-        """Put off a cancellation until the end of the block."""
-        was_shielded, self._is_shielded = self._is_shielded, True
-        try:
-            yield
-        finally:
-            self._is_shielded = was_shielded
 
 
 class Job(Task[R]):
@@ -74,7 +36,7 @@ class Job(Task[R]):
         with self._progress as callback:
             try:
                 self._start()
-                while not self._ended.wait(_POLL_INTERVAL):
+                while not self._ended.wait(POLL_INTERVAL):
                     self._forward(callback)
                 self._forward(callback)
             except BaseException as error:
@@ -92,7 +54,7 @@ class Job(Task[R]):
             try:
                 self._start()
                 while not self._ended.is_set():
-                    await asyncio.sleep(_POLL_INTERVAL)
+                    await asyncio.sleep(POLL_INTERVAL)
                     self._forward(callback)
                 self._forward(callback)
             except GeneratorExit:
@@ -102,7 +64,7 @@ class Job(Task[R]):
                 self._caller.is_cancelled = True
                 while not self._ended.is_set():
                     with suppress(asyncio.CancelledError):
-                        await asyncio.sleep(_POLL_INTERVAL)
+                        await asyncio.sleep(POLL_INTERVAL)
                 add_note(error, self._caller.note)
                 raise
         return self._result()
@@ -111,6 +73,7 @@ class Job(Task[R]):
         threading.Thread(target=self._run_work, daemon=True).start()
 
     def _run_work(self) -> None:
+        CALLER.set(self._caller)
         try:
             self._outcome.append(self._work(self._caller))
         except BaseException as error:  # noqa: BLE001 - the caller raises it

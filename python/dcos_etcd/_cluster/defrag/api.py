@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Generator, Iterable
 
     from dcos_etcd._calls.arguments import Duration, StrPath
-    from dcos_etcd._calls.job import Caller
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._cluster.defrag.plan import Request
     from dcos_etcd.models import DefragReport, Tls
 

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from dcos_etcd._calls.arguments import Duration
-    from dcos_etcd._calls.job import Caller
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._cluster.fleet.hosts import Access, Fleet, Host
     from dcos_etcd._cluster.fleet.progress import ProgressArgument
     from dcos_etcd._cluster.judge.verdict import Verdict

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from dcos_etcd._calls.arguments import Duration
-    from dcos_etcd._calls.job import Caller
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd.models import MemberSetup
 
 # The kubelet waits up to five minutes before it starts a container that has crashed.

@@ -18,6 +18,7 @@ from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM, Command, UserFlags, hosts_flag, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls import log
+from dcos_etcd._calls.waiting import CALLER, CancelledError, pause, wait_for
 from dcos_etcd._cluster.fleet import session
 from dcos_etcd._cluster.fleet.runtime import Runtime
 from dcos_etcd._cluster.fleet.target import refuse_hosts
@@ -40,7 +41,7 @@ if TYPE_CHECKING:
 
     from typing_extensions import Self
 
-    from dcos_etcd._calls.job import Caller
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._cluster.fleet.signatures import Call
     from dcos_etcd._cluster.fleet.target import NamedCluster
     from dcos_etcd._cluster.fleet.transport import Transport
@@ -206,8 +207,7 @@ class Host:
                 if time.monotonic() > deadline:
                     self.is_lost = True
                     raise RecoveryError(f"the connection was lost ({reason}), and a new one failed: {error}") from None
-            self._caller.check()
-            time.sleep(0.5)
+            pause(0.5)
 
     def _connect(self) -> None:
         try:
@@ -270,8 +270,7 @@ class Host:
         return process, errors
 
     def _explain(self, error: ChannelLostError, process: subprocess.Popen[bytes], errors: IO[bytes]) -> str:
-        with suppress(subprocess.TimeoutExpired):
-            process.wait(_EXIT_TIME)
+        _wait_for_exit(process)
         size = os.fstat(errors.fileno()).st_size
         lines = os.pread(errors.fileno(), 600, max(size - 600, 0)).decode(errors="replace").splitlines()
         said = " ".join([line.strip() for line in lines if line.strip()][-2:])
@@ -292,12 +291,20 @@ def _end(process: subprocess.Popen[bytes]) -> None:
     """Close the connection. The agent then releases its lock, and the process ends."""
     for pipe in filter(None, (process.stdin, process.stdout)):
         pipe.close()
-    try:
-        process.wait(_EXIT_TIME)
-    except subprocess.TimeoutExpired:
-        with suppress(PermissionError):  # such as sudo
-            process.kill()
-            process.wait()
+    with suppress(CancelledError):
+        _wait_for_exit(process)
+    with suppress(PermissionError):  # such as sudo
+        process.kill()
+        process.wait()
+
+
+def _wait_for_exit(process: subprocess.Popen[bytes]) -> None:
+    def has_ended(seconds: float) -> bool:
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(seconds)
+        return process.returncode is not None
+
+    wait_for(has_ended, _EXIT_TIME)
 
 
 class Fleet:
@@ -328,6 +335,7 @@ class Fleet:
         errors: dict[str, BaseException] = {}
 
         def run(host: Host) -> None:
+            CALLER.set(self.caller)
             try:
                 results[host.name] = host.run(step)
             except BaseException as error:  # noqa: BLE001 - raised or returned below

@@ -12,6 +12,7 @@ from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import option
+from dcos_etcd._calls.programs import run_program
 from dcos_etcd._cluster.fleet.session import Greeting
 from dcos_etcd._machine.hosting import TLS_FILES, Container, ContainerState, Verb, read_certificates
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
@@ -117,14 +118,7 @@ class Runtime(ABC):
     def _try(self, *words: str) -> subprocess.CompletedProcess[bytes]:
         try:
             # In a session of its own, Ctrl-C does not end a stop or a start halfway.
-            return subprocess.run(  # noqa: S603
-                [self.program, *words],
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                timeout=self.timeout,
-                check=False,
-                start_new_session=True,
-            )
+            return run_program([self.program, *words], self.timeout, start_new_session=True)
         except subprocess.TimeoutExpired:
             raise RecoveryError(f"'{self.program} {words[0]}' did not finish within {self.timeout:g} s") from None
         except OSError as error:

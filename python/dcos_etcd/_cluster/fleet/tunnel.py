@@ -14,7 +14,7 @@ from typing import Any
 
 from dcos_etcd._base.output.commands import UserFlags, using
 from dcos_etcd._base.output.options import option
-from dcos_etcd._calls.job import Caller
+from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._cluster.fleet import calls
 from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access
 from dcos_etcd._cluster.fleet.hosts import Fleet, Host, describe_failures

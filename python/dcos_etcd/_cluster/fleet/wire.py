@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from dcos_etcd._base.output.formats import to_json_value
+from dcos_etcd._calls.waiting import wait_for
 from dcos_etcd._machine.lock import SILENCE
 
 if TYPE_CHECKING:
@@ -126,7 +127,7 @@ class Channel:
     def _wait(self, descriptor: int, event: int) -> None:
         poller = select.poll()
         poller.register(descriptor, event)
-        if not poller.poll(self.silence * 1000):
+        if not wait_for(lambda seconds: poller.poll(seconds * 1000), self.silence):
             raise ChannelLostError(f"no answer for {self.silence:g} s")
 
     def _beat(self) -> None:

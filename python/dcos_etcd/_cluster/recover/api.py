@@ -40,8 +40,8 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, StrPath
-    from dcos_etcd._calls.job import Caller
     from dcos_etcd._calls.moments import Revision, Time
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._cluster.examine.survey import Survey
     from dcos_etcd._cluster.fleet.hosts import Access
     from dcos_etcd._cluster.fleet.progress import ProgressArgument

@@ -13,7 +13,7 @@ from dcos_etcd._cluster.recover.run import Run
 from dcos_etcd.exceptions import RecoveryError
 
 if TYPE_CHECKING:
-    from dcos_etcd._calls.job import Caller
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._cluster.fleet.hosts import Access, Host
     from dcos_etcd._cluster.recover.pending import Pending
     from dcos_etcd._cluster.recover.planning import Draft

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from dcos_etcd._calls.arguments import Duration
-    from dcos_etcd._calls.job import Caller
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._cluster.fleet.hosts import Access
     from dcos_etcd._cluster.fleet.progress import ProgressArgument
 

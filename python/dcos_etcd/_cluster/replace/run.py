@@ -23,7 +23,7 @@ from dcos_etcd.models import RecoveryProgress, ReplacementReport
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from dcos_etcd._calls.job import Caller
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._cluster.fleet.hosts import Access, Host, Step
     from dcos_etcd._cluster.replace.finding import Request, Scene
     from dcos_etcd.models import HashKv, Member, MemberSetup

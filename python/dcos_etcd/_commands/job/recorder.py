@@ -9,9 +9,9 @@ from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, TypeVar
 
 from dcos_etcd._calls import log
-from dcos_etcd._calls.job import CancelledError
 from dcos_etcd._calls.steps import run_blocking
 from dcos_etcd._calls.tasks import StartableTask
+from dcos_etcd._calls.waiting import CancelledError
 from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep, describe_failure
 from dcos_etcd.models import BackupReport, FailedStep
 from dcos_etcd.models._convert import build_model

@@ -49,8 +49,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, ProgressArgument, StrPath
-    from dcos_etcd._calls.job import Caller
     from dcos_etcd._calls.moments import Revisions, Time
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd.models import Tls
 
 R = TypeVar("R")

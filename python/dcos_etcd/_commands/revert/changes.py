@@ -10,8 +10,8 @@ from dcos_etcd import _core
 from dcos_etcd._commands.revert.request import run_core
 
 if TYPE_CHECKING:
-    from dcos_etcd._calls.job import Caller
     from dcos_etcd._calls.moments import Window
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._core_types import Log
 
 _RECORDER_WAIT, _RECORDER_PAUSE = 6, 0.25

@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from dcos_etcd import _core
-    from dcos_etcd._calls.job import Caller
     from dcos_etcd._calls.moments import Window
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._commands.revert.changes import Changes
     from dcos_etcd._commands.revert.request import Request
     from dcos_etcd._core_types import FoundMistake, FoundOperation, Log, ObjectName

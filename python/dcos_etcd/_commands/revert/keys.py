@@ -15,7 +15,7 @@ from dcos_etcd.models.revert import WRITES
 
 if TYPE_CHECKING:
     from dcos_etcd import _core
-    from dcos_etcd._calls.job import Caller
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._commands.revert.ledger import Ledger
     from dcos_etcd._commands.revert.request import Request
     from dcos_etcd.models.revert import Action

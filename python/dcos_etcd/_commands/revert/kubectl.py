@@ -27,7 +27,7 @@ from urllib.parse import quote, urlencode
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._base.output.options import option
-from dcos_etcd._calls.job import CancelledError
+from dcos_etcd._calls.waiting import CancelledError
 from dcos_etcd._servers.processes import spawn_process
 from dcos_etcd.exceptions import KubectlError
 

@@ -12,7 +12,7 @@ from dcos_etcd._commands.revert.request import run_core
 from dcos_etcd.exceptions import EtcdError
 
 if TYPE_CHECKING:
-    from dcos_etcd._calls.job import Caller
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._commands.revert.request import Request
     from dcos_etcd._core_types import Logins
 

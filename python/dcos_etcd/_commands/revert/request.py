@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd import _core
     from dcos_etcd._calls.arguments import ClusterAccess, Key
-    from dcos_etcd._calls.job import Caller
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._commands.revert.kubectl import Kubectl
 
 ETCD_FINDER: ContextVar[Callable[[ClusterAccess], ClusterAccess]] = ContextVar(

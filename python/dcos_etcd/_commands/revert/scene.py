@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from dcos_etcd import _core
-    from dcos_etcd._calls.job import Caller
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._commands.put_back import PutBackPlan
     from dcos_etcd._commands.revert.casebook import Casebook
     from dcos_etcd._commands.revert.cases import Case

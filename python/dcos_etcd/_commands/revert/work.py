@@ -29,7 +29,7 @@ from dcos_etcd.models.revert import advise_repeating
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from dcos_etcd._calls.job import Caller
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._commands.revert.cases import Case
     from dcos_etcd._commands.revert.changes import Changes
     from dcos_etcd._commands.revert.keys import KeyPlan

@@ -1,0 +1,71 @@
+"""Waits that a cancellation ends. Only `Caller.shield` puts that off."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections import deque
+from collections.abc import Callable, Generator
+from contextlib import contextmanager
+from contextvars import ContextVar
+
+POLL_INTERVAL = 0.05
+
+
+class CancelledError(Exception):
+    """The caller has asked the work to stop."""
+
+
+class Caller:
+    """What the threads of the work share with its caller.
+
+    Attributes:
+        note: The state of the cluster and the fix, if the work ends now. It is added to the caller's exception.
+    """
+
+    def __init__(self) -> None:
+        self.note = "nothing was changed"
+        self.events: deque[object] = deque()
+        self.is_cancelled = False
+        self._is_shielded = False
+
+    def check(self) -> None:
+        """Raise `CancelledError` if the caller has asked for it, and the work may stop."""
+        if self.is_cancelled and not self._is_shielded:
+            raise CancelledError
+
+    def report(self, progress: object) -> None:
+        self.events.append(progress)
+        self.check()
+
+    @contextmanager
+    def shield(self) -> Generator[None]:
+        """Put off a cancellation until the end of the block."""
+        was_shielded, self._is_shielded = self._is_shielded, True
+        try:
+            yield
+        finally:
+            self._is_shielded = was_shielded
+
+
+CALLER: ContextVar[Caller | None] = ContextVar("CALLER", default=None)
+"""The caller for whom this thread works. The main thread has none, because signals interrupt its waits."""
+
+
+def wait_for(poll: Callable[[float], object], timeout: float = math.inf) -> bool:
+    """Return true as soon as `poll` does, or false after the timeout. `poll` may block for the seconds that it gets.
+
+    Raises:
+        CancelledError: The caller of this thread has asked the work to stop.
+    """
+    deadline, caller = time.monotonic() + timeout, CALLER.get()
+    while not poll(max(0, min(POLL_INTERVAL, deadline - time.monotonic()))):
+        if caller:
+            caller.check()
+        if time.monotonic() >= deadline:
+            return False
+    return True
+
+
+def pause(seconds: float) -> None:
+    wait_for(time.sleep, seconds)
