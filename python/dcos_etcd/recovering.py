@@ -17,6 +17,7 @@ The functions share these arguments:
   `sudo -n`.
 * `containers`: the names of Docker containers, instead of `hosts`. They are reached with the `docker` of this machine.
 * `statefulset`: `"NAMESPACE/NAME"`, instead of `hosts`. Its pods are reached with the `kubectl` of this machine.
+* `context`: the context of `kubectl` for `statefulset`. The default is its current one.
 * `image`: the image of dcos-etcd that runs next to these containers. The default is `$DCOS_ETCD_IMAGE`, or else
   `localhost/dcos-etcd:VERSION`.
 * `client_tls`: a client certificate on this machine, if those in the containers lack the role root.

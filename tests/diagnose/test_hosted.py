@@ -103,7 +103,7 @@ def test_data_that_cannot_be_read_may_be_that_of_the_api_server(tmp_path, monkey
 
     [obstacle] = list_obstacles(tmp_path, monkeypatch)
 
-    assert "may run the etcd of the API server" in obstacle
+    assert "may be the etcd of the API server" in obstacle
 
 
 @pytest.mark.parametrize("kind", ["docker", "statefulset"])

@@ -58,7 +58,13 @@ from dcos_etcd._cluster.replace.steps import Steps
 from dcos_etcd._machine import hosting, lock, separate_wal
 from dcos_etcd._machine.data_dir import inspect, nearest_dir
 from dcos_etcd._machine.discovery.api import discover_member
-from dcos_etcd._machine.discovery.hosted import describe_hosted, find_login, find_state_dir
+from dcos_etcd._machine.discovery.hosted import (
+    describe_hosted,
+    find_login,
+    find_state_dir,
+    list_client_flags,
+    list_risks,
+)
 from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.hosting import Container
 from dcos_etcd._machine.journal import Recovery, read_journal
@@ -219,8 +225,14 @@ class Agent:
         with suppress(OSError):  # the agent's own file system can be read-only
             os.environ["TMPDIR"] = str(nearest_dir(setup.data_dir))
         owners = map(Machine(Path("/")).owner, (setup.data_dir, *setup.data_dir.parents))
-        needs_network = not container.shares_network and container.loopback_obstacle in setup.obstacles
-        return session.Hosted(owner=next(filter(None, owners)), login=login, needs_network=needs_network)
+        needs_network = not container.shares_network and hosting.LOOPBACK_OBSTACLE in setup.obstacles
+        return session.Hosted(
+            owner=next(filter(None, owners)),
+            login=login,
+            needs_network=needs_network,
+            client_flags=tuple(list_client_flags(container, setup)),
+            risks=tuple(list_risks(container, setup)),
+        )
 
     def _control(self, verb: hosting.Verb) -> hosting.ContainerState:
         """Ask the coordinator, which is waiting for the result of the current call."""
@@ -260,8 +272,7 @@ class Agent:
         if not find_platform(setup).is_examinable:
             raise RecoveryError(". ".join(setup.obstacles))
         setup = find_platform(setup).connect(setup)
-        launcher = hosted.container.launcher if (hosted := hosting.find()) else ()
-        with using(to_flags(setup, self._user)._replace(members=tuple(flags), launcher=launcher)):
+        with using(to_flags(setup, self._user)._replace(members=tuple(flags))):
             examiner = Examiner(setup, {"user": self._user, **timeouts})
             examiner.ignore_guessed_url()
             found = examiner.run(examiner.ask())

@@ -122,6 +122,7 @@ FINDINGS = {
     "quorum-lost": Traits("quorum lost: the cluster does not serve"),
     "quorum-unknown": Traits(),
     "raft-index-lagging": Traits(),
+    "recovery-blocked": Traits(),
     "recovery-unfinished": Traits(),
     "recovery-unknown": Traits(),
     "replacement-unfinished": Traits(),

@@ -17,6 +17,8 @@ from dcos_etcd.models import Tls
 
 Verb = Literal["state", "log", "stop", "start"]
 TLS_FILES = ("cacert", "cert", "key")
+LOOPBACK_OBSTACLE = "etcd serves clients only on the loopback of its container; add 0.0.0.0 to listen-client-urls"
+"""A restart replaces the container's network, so no agent could prove the result of a repair there."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -47,11 +49,11 @@ class Container:
         variables: Its `NAME=value` pairs. In a pod, those from Secrets and ConfigMaps are in the agent's environment.
         shares_network: True if the agent has the addresses of etcd.
         start: The command with which the operator starts it, like `stop` and `log`.
-        obstacles: Why it can't be stopped and started safely.
+        obstacles: Why it can't be stopped and started safely. They lack its name, so that each is shown only once.
         mark: A random text that the API server has stored in its own etcd.
         pod_key: The end of the key under which the API server stores the pod with that text.
         certificates: The operator's client certificate.
-        launcher: As in `UserFlags`.
+        launcher: The words that run this program next to it. Only agents of 0.4.0 need them, for their advice.
         files: The path and the text of a configuration file that is on no volume.
     """
 
@@ -72,11 +74,6 @@ class Container:
     certificates: Certificates | None = None
     launcher: tuple[str, ...] = ()
     files: tuple[tuple[str, str], ...] = ()
-
-    @property
-    def loopback_obstacle(self) -> str:
-        """A restart replaces the container's network, so no agent could prove the result of a repair there."""
-        return f"{self.label} serves clients only on its loopback; add 0.0.0.0 to listen-client-urls"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

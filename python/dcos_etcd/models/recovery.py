@@ -54,7 +54,9 @@ class RecoveryRisk:
             `other-history`: the survivor is the best copy, but another member has writes of its own.
             `lock-moved`: a key with a lease has another holder now. `lock-unknown`: that could not be checked.
             `keys-dropped`: `prefix` drops all other keys. `other-target`: on the command line, an inherited
-            `ETCDCTL_ENDPOINTS` names another cluster.
+            `ETCDCTL_ENDPOINTS` names another cluster. `stop-hook`: a pod's `preStop` hook may remove its member.
+            `old-data-unprotected`: a start script can delete the old data. `untested-engine`: the containers run on
+            another engine than Docker or containerd.
         message: The evidence, and the other choice.
     """
 
@@ -71,6 +73,9 @@ class RecoveryRisk:
         "lock-unknown",
         "keys-dropped",
         "other-target",
+        "stop-hook",
+        "old-data-unprotected",
+        "untested-engine",
     ]
     message: str
 

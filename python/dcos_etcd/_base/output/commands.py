@@ -48,7 +48,8 @@ class UserFlags(NamedTuple):
 
     Attributes:
         login: The certificates and the user, by the names of their flags. A switch has the value `True`.
-        launcher: The words that run this program next to a container, whose endpoints and paths the command has.
+        tunnel: The flags that reach etcd instead of the endpoints and the login.
+        etcdctl: The words that run etcdctl where it reaches etcd, instead of the program and its variables.
     """
 
     path: str = "PATH"
@@ -57,7 +58,8 @@ class UserFlags(NamedTuple):
     endpoints: str = ""
     login: Mapping[str, str | bool] = {}
     members: tuple[str, ...] = ()
-    launcher: tuple[str, ...] = ()
+    tunnel: tuple[str, ...] = ()
+    etcdctl: tuple[str, ...] = ()
 
 
 USER_FLAGS = ContextVar("USER_FLAGS", default=UserFlags())  # noqa: B039 - it is never changed
@@ -104,18 +106,19 @@ class Command:
             if value
         )
         words = [word for one in self._words for word in ([one] if isinstance(one, str) else _expand(one, user))]
-        if user.launcher and words[0] == PROGRAM and f"--{name_members_option()}" not in words:
-            words[:1] = user.launcher
+        if user.etcdctl and words[0] == "etcdctl":
+            return " ".join(map(quote, [*user.etcdctl, *words[1:]]))
         return " ".join([*assignments, *map(quote, words)])
 
 
 def _expand(need: Need, user: UserFlags) -> list[str]:
     env_files = [word for path in user.env_files for word in flag("--env-file", path)]
     cluster = {"endpoints": user.endpoints, **user.login}
+    direct = [word for name, value in cluster.items() if value for word in flag(f"--{name}", value)]
     return {
         Need.SOURCE: [path_word(user.path), *env_files, *identity_flags(user.identities)],
         Need.ENV_FILES: env_files,
-        Need.CLUSTER: [word for name, value in cluster.items() if value for word in flag(f"--{name}", value)],
+        Need.CLUSTER: [*user.tunnel] or direct,
         Need.MEMBERS: [*user.members],
     }.get(need, [])
 

@@ -14,7 +14,7 @@ COMMAND_INDENT = "    "
 
 _PROGRAMS = (
     "dcos-etcdctl", "dcos-shell", "etcdctl", "etcdutl", "kubectl", "helm", "systemctl", "journalctl", "chmod", "chown",
-    "mkdir", "mv", "pip", "k3s server", "rke2 server", "{ test",
+    "docker", "mkdir", "mv", "pip", "k3s server", "rke2 server", "{ test",
 )  # fmt: skip
 
 # A word that `quote` has put into quotes. It can contain anything that would otherwise end a command.

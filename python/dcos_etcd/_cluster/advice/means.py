@@ -85,9 +85,7 @@ class WithAgents:
         return _PLAN if needs_ssh else "This only prints its plan until you add --yes"
 
     def _obstacles(self, members: Iterable[Evidence]) -> str:
-        controls = self._situation.controls
-        found = (text for member in members if member in controls for text in controls[member].obstacles)
-        return "".join(f"First: {text}. " for text in dict.fromkeys(found))
+        return "".join(f"First: {text}. " for text in self._situation.list_obstacles(members))
 
     def _hosts(self) -> list[str]:
         examined = self._situation.controls

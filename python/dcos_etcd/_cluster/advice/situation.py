@@ -62,6 +62,14 @@ class Situation:
             return self.controls[member]
         return self.wording.assume_controls(self._sample)
 
+    def list_obstacles(self, members: Iterable[Evidence]) -> list[str]:
+        """Return each reason once why `recover` and `replace-member` would refuse one of these members."""
+        names: dict[str, list[str]] = {}
+        for member in members:
+            for obstacle in self.controls[member].obstacles if member in self.controls else ():
+                names.setdefault(obstacle, []).append(member.name)
+        return [f"on {', '.join(affected)}, {obstacle}" for obstacle, affected in names.items()]
+
     def find_listed(self, member: Evidence) -> Member | None:
         """Return the entry of a member in the list of the cluster that serves."""
         cluster = self.verdict.cluster

@@ -63,6 +63,7 @@ def diagnose_all_members(
     remote_command: str | Sequence[str] | None = None,
     containers: str | Iterable[str] | None = None,
     statefulset: str | None = None,
+    context: str | None = None,
     image: str | None = None,
     client_tls: Tls | None = None,
     user: tuple[str, str] | None = None,
@@ -83,6 +84,7 @@ def diagnose_all_members(
         remote_command: See `dcos_etcd.recovering`.
         containers: See `dcos_etcd.recovering`.
         statefulset: See `dcos_etcd.recovering`.
+        context: See `dcos_etcd.recovering`.
         image: See `dcos_etcd.recovering`.
         client_tls: See `dcos_etcd.recovering`.
         user: See `dcos_etcd.recovering`.
@@ -99,7 +101,7 @@ def diagnose_all_members(
     }
     request = _Request(hosts=check_hosts(hosts), without=to_list(without), unit=unit, timeouts=timeouts)
     access = check_access(
-        ssh, remote_command, user, TIMEOUT, Choice(hosts, unit, containers, statefulset, image, client_tls)
+        ssh, remote_command, user, TIMEOUT, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
     )
     return Job(partial(_diagnose, access, request), open_progress(progress))
 
@@ -144,15 +146,15 @@ class _Cluster:
             place_finding(finding, owns[host], here) for host, one in self._found.items() for finding in one.findings
         ]
         others += [_describe_absent(one) for one in absent if one.answer == "serves"]
-        if self._fleet.access.runtime and not absent:
+        if self._request.hosts and not absent:
             others += [_describe_failure(host, text) for host, text in self._failures.items()]
         # The commands in the findings of the core have the endpoint and the certificates of that machine.
         flags, host = USER_FLAGS.get(), None if main.own.peer_urls == self._here else main.own.host
         with using(flags._replace(endpoints=main.own.endpoint, login={**dict(main.controls.login), **flags.login})):
             diagnosis = Report(adviser, main.answers).build(others, host)
-        if runtime := self._fleet.access.runtime:
-            placed = (_place_with_operator(finding, runtime.program) for finding in diagnosis.findings)
-            diagnosis = replace(diagnosis, findings=tuple(placed))
+        transport = self._fleet.access.transport
+        placed = (transport.place(finding, self._fleet.access.user, main.own.host) for finding in diagnosis.findings)
+        diagnosis = replace(diagnosis, findings=tuple(placed))
         for name, found in self._found.items():
             if found.unfinished:
                 return _add_unfinished(found.unfinished, owns[name], adviser.verdict, diagnosis)
@@ -278,8 +280,8 @@ class _Cluster:
                     None,
                 )
                 reason = failure or f"it is not in {option(name_members_option())}"
-                if not failure and self._failures and self._fleet.access.runtime:
-                    # Only a container itself shows which member it runs.
+                if not failure and self._failures and self._request.hosts:
+                    # The operator's name for a machine or a container does not show which member it runs.
                     reason = describe_failures(self._failures)
                 # It has never started, and its machine is set up for another peer URL.
                 is_mistake = not one.name and one.host in self._found
@@ -322,13 +324,6 @@ def _add_keys(own: Evidence, main: Examination) -> Evidence:
         if isinstance(one.ids, Ids) and isinstance(own.ids, Ids) and one.ids.member == own.ids.member
     )
     return replace(own, keys=next((one.keys for one in same), Unknown("its keys were not compared")))
-
-
-def _place_with_operator(finding: Finding, client: str) -> Finding:
-    """Drop the host of a finding whose commands reach the containers from the operator's machine."""
-    commands = [line.split() for line in finding.advice.split("\n") if line.startswith("  ")]
-    are_remote = all(words[0] == client or f"--{name_members_option()}" in words for words in commands)
-    return replace(finding, host=None) if commands and are_remote else finding
 
 
 def _describe_absent(one: Evidence) -> Finding:

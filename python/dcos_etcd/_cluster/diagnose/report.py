@@ -51,6 +51,7 @@ class Report:
             if member.empty_start and member.is_running and not member.elsewhere:
                 findings.append(self._describe_empty_start(member))
         findings += [*others, *(replace(finding, host=host) for finding in self._list_rest())]
+        findings += self._list_obstacles()
         findings.sort(key=lambda finding: SEVERITIES.index(finding.severity))
         findings = put_outage_first(verdict, findings)
         if self._awaits_promotion(findings):
@@ -60,6 +61,20 @@ class Report:
             ]
         is_healthy = self._answers.diagnosis.healthy and all(finding.severity != "critical" for finding in findings)
         return replace(self._answers.diagnosis, findings=tuple(findings), healthy=is_healthy)
+
+    def _list_obstacles(self) -> Iterator[Finding]:
+        """Yield what would block a recovery. In an outage, the advice for the recovery names it instead."""
+        adviser = self._adviser
+        if adviser.verdict.steps or not adviser.platform.is_driven:
+            return
+        for obstacle in adviser.list_obstacles(adviser.controls):
+            yield Finding(
+                id="recovery-blocked",
+                severity="warning",
+                message="'recover' and 'replace-member' would refuse this set-up",
+                evidence=obstacle,
+                advice="Take a backup, and change this while etcd is healthy.",
+            )
 
     def _describe_empty_start(self, member: Evidence) -> Finding:
         finding = Finding(

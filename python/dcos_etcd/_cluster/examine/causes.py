@@ -8,6 +8,7 @@ import shutil
 import stat
 import time
 from contextlib import suppress
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -255,7 +256,8 @@ def _check_owner(setup: MemberSetup) -> Finding | None:
     if user == 0:
         return None
     with suppress(OSError):
-        for path in (setup.data_dir, member, *member.glob("*"), member / "snap/db", *member.glob("wal/*.wal")):
+        # The directories come first, because etcd's user may be unable to look into them.
+        for path in chain((setup.data_dir, member), *map(member.glob, ("*", "snap/db", "wal/*.wal"))):
             found = path.stat()
             bit = stat.S_IWGRP if found.st_gid == group else stat.S_IWOTH
             if found.st_uid != user and not found.st_mode & bit:

@@ -348,7 +348,7 @@ class Examiner:
         return replace(
             controls,
             descriptor=data_dir.find_deleted_database() if own.database == "deleted" else None,
-            obstacles=() if is_forcing else setup.obstacles,
+            obstacles=() if is_forcing else setup.obstacles or controls.obstacles,
             may_have_peers=controls.may_have_peers and not has_member_list,
         )
 

@@ -37,6 +37,8 @@ class Choice(NamedTuple):
     statefulset: str | None = None
     image: str | None = None
     client_tls: Tls | None = None
+    context: str | None = None
+    kubeconfig: str | None = None
 
 
 def check_hosts(hosts: str | Iterable[str] | None) -> list[str] | None:
@@ -65,6 +67,8 @@ def check_access(
 
 def _choose_runtime(choice: Choice, ssh: Transport, timeout: float) -> Runtime | None:
     given = [name for name in ("containers", "statefulset") if getattr(choice, name) is not None]
+    if choice.context is not None and choice.statefulset is None:
+        raise InvalidArgumentError(f"{option('context')} needs {option('statefulset')}")
     if not given:
         if unused := [name for name in ("image", "client_tls") if getattr(choice, name)]:
             raise InvalidArgumentError(f"{option(unused[0])} needs {option('containers')} or {option('statefulset')}")
@@ -75,7 +79,14 @@ def _choose_runtime(choice: Choice, ssh: Transport, timeout: float) -> Runtime |
     if choice.statefulset is not None:
         from dcos_etcd._cluster.fleet.kubectl import Kubectl  # noqa: PLC0415 - slow, and mostly not needed
 
-        return Kubectl(choice.statefulset, choice.image, choice.client_tls, timeout)
+        return Kubectl(
+            choice.statefulset,
+            choice.image,
+            choice.client_tls,
+            timeout,
+            context=choice.context,
+            kubeconfig=choice.kubeconfig,
+        )
     from dcos_etcd._cluster.fleet.docker import Docker  # noqa: PLC0415 - slow, and mostly not needed
 
     return Docker(to_list(choice.containers or ()), choice.image, choice.client_tls, timeout)
@@ -96,14 +107,14 @@ def planning(access: Access, caller: Caller, unit: str | None = None) -> Generat
 def advise_put_back(host: str, kept: Path, access: Access, setup: MemberSetup, *, is_damaged: bool) -> str:
     """Return the warning for old data with keys that the cluster lacks."""
     source = f"{kept}-saved" if is_damaged else str(kept)
-    save = [Command(PROGRAM, "restore", str(kept), "--salvage", "--data-dir", source)] if is_damaged else []
     user = [f"--user={access.user[0]}"] if access.user else []
-    flags, place = UserFlags(), " there"
+    flags, program, place = UserFlags(), [PROGRAM], " there"
     if access.runtime:
-        # Next to a container, no settings of a member can be found.
-        flags = to_flags(setup, access.login)._replace(launcher=access.runtime.launcher(host))
+        # These commands need the files and the network. Next to a container, no settings of a member can be found.
+        flags, program = to_flags(setup, access.login), [*access.runtime.launcher(host)]
         user, place = [], ""
-    put_back = Command(PROGRAM, "put-back", source, "--prefix", "", "--missing", *user, Need.CLUSTER, "--dry-run")
+    save = [Command(*program, "restore", str(kept), "--salvage", "--data-dir", source)] if is_damaged else []
+    put_back = Command(*program, "put-back", source, "--prefix", "", "--missing", *user, Need.CLUSTER, "--dry-run")
     with using(flags):
         commands = " && ".join(map(str, [*save, put_back]))
     return (

@@ -15,12 +15,13 @@ from typing import Any
 
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.options import option
-from dcos_etcd._cluster.fleet.runtime import LOG_LINES, Runtime, read_error
+from dcos_etcd._cluster.fleet.addresses import choose_addresses, list_fixed
+from dcos_etcd._cluster.fleet.runtime import LOG_LINES, Runtime, describe_untested, read_error, report_wait
 from dcos_etcd._cluster.fleet.session import Greeting
-from dcos_etcd._machine.hosting import Container, ContainerState, Mount
+from dcos_etcd._machine.hosting import LOOPBACK_OBSTACLE, Container, ContainerState, Mount
 from dcos_etcd._machine.system import find_entry
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-from dcos_etcd.models import Tls
+from dcos_etcd.models import RecoveryRisk, Tls
 
 _NAME = re.compile(r"[a-zA-Z0-9][\w.-]*", re.ASCII)
 _MISSING = re.compile(r"No such (?:container|object): (\S+)")
@@ -41,11 +42,15 @@ class Docker(Runtime):
     def __init__(self, names: list[str], image: str | None, tls: Tls | None, timeout: float) -> None:
         super().__init__(image, tls, timeout)
         if not names or len(set(names)) < len(names) or not all(map(_NAME.fullmatch, names)):
-            raise InvalidArgumentError(f"{option('containers')}: list each container once, as 'docker ps -a' names it")
+            raise InvalidArgumentError(
+                f"{option('containers')}: list each container once, as 'docker ps -a' names it, with commas between"
+            )
         self._names = names
         self._found: dict[str, dict[str, Any]] = {}
         self._users: dict[str, str] = {}
         self._on_loopback: set[str] = set()
+        self._addresses: dict[str, list[str]] = {}
+        self._choosing = threading.Lock()
         self._pulling, self._has_image = threading.Lock(), False
 
     def list_hosts(self) -> list[str]:
@@ -85,7 +90,12 @@ class Docker(Runtime):
         self._found[host] = found = self._inspect(host)
         if sockets := [mount["Destination"] for mount in found["Mounts"] if mount["Source"].endswith("docker.sock")]:
             raise RecoveryError(f"it has Docker's socket at {sockets[0]}, which no agent may get; remove this mount")
-        self._pull()
+        if _is_labelled_privately(found) and self._is_podman(found):
+            raise RecoveryError(
+                "Podman would relabel its :Z volume for the agent, and SELinux would then lock etcd out of its data; "
+                "use --endpoints for a backup, and 'diagnostic' or 'restore' with --data-dir on the volume"
+            )
+        self._pull(host)
         limits = found["HostConfig"]
         self._users[host] = self._find_user(found)
         flags = [f"--user={self._users[host]}", f"--network={self._choose_agent_network(host)}"]
@@ -93,8 +103,15 @@ class Docker(Runtime):
             flags += [f"--{flag}={value}" for value in limits.get(key) or ()]
         if limits.get("UsernsMode"):
             flags.append(f"--userns={limits['UsernsMode']}")
+        flags += self._choose_addresses(host)
+        # Docker's snap starts no container with this option, so the agent has it only if etcd does.
+        flags += [
+            f"--security-opt={value}"
+            for value in limits.get("SecurityOpt") or ()
+            if value.startswith("no-new-privileges")
+        ]
         # Docker would log the snapshots that pass through stdout.
-        flags += ["--log-driver=none", "--security-opt=no-new-privileges", "--workdir=/"]
+        flags += ["--log-driver=none", "--workdir=/"]
         return [self.program, "run", "-i", "--rm", f"--volumes-from={found['Id']}", *flags, self.image, "agent"]
 
     def accept(self, host: str, greeting: Greeting) -> bool:
@@ -103,6 +120,36 @@ class Docker(Runtime):
         if greeting.hosted and greeting.hosted.needs_network:
             self._on_loopback.add(host)
         return network == self._choose_agent_network(host)
+
+    def _reach_files(self, host: str, line: str) -> str:
+        flags = ["--rm", "--user=0:0", "--network=none", f"--volumes-from={host}", "--entrypoint=sh"]
+        if mode := self._found[host]["HostConfig"].get("UsernsMode"):
+            flags.append(f"--userns={mode}")
+        return str(Command(self.program, "run", *flags, self.image, "-c", line))
+
+    def _enter(self, host: str, *flags: str) -> tuple[str, ...]:
+        return (self.program, "exec", *flags, host)
+
+    def _list_risks(self, host: str) -> Iterator[RecoveryRisk]:
+        if self._is_podman(self._found[host]):
+            yield describe_untested("Podman")
+
+    def _is_podman(self, found: dict[str, Any]) -> bool:
+        """Podman's own client has a field that Docker lacks. Behind Docker's client, only the version shows it."""
+        return "OCIRuntime" in found or b"Podman" in self._try("version").stdout
+
+    @cached_property
+    def _members(self) -> list[dict[str, Any]]:
+        return [self._found.get(name) or self._inspect(name) for name in self._names if name not in self._missing]
+
+    def _choose_addresses(self, host: str) -> list[str]:
+        network = self._choose_agent_network(host)
+        with self._choosing:
+            if not (fixed := list_fixed(self._members, network)):
+                return []
+            [found] = self._query("network", "inspect", "--", network)
+            self._addresses[host] = [*choose_addresses(found, fixed.union(*self._addresses.values()))]
+        return [f"--ip{'6' if ':' in address else ''}={address}" for address in self._addresses[host]]
 
     def _choose_agent_network(self, host: str) -> str:
         found = self._found[host]
@@ -113,12 +160,16 @@ class Docker(Runtime):
         try:
             found: dict[str, Any] = self._query("inspect", "--type=container", "--", host)[0]
         except RecoveryError as error:
+            if not self._find_missing([host]):
+                raise RecoveryError(
+                    f"{error}; 'docker ps -a' must work for this user, and list the container"
+                ) from None
             service = self._try(
                 "ps", "--all", f"--filter=label=com.docker.compose.service={host}", "--format={{.Names}}"
             )
             names = ", ".join(service.stdout.decode(errors="replace").split())
             hint = f"the Compose service {host} has the containers {names}" if names else "see 'docker ps -a'"
-            if not names and self._find_missing([host]):
+            if not names:
                 hint += (
                     ". If it was removed, as by 'docker compose down', recreate it with 'docker compose up "
                     "--no-start', or work on its volume with 'diagnostic --data-dir' and 'restore --data-dir'"
@@ -126,10 +177,11 @@ class Docker(Runtime):
             raise RecoveryError(f"{error}; {hint}") from None
         return found
 
-    def _pull(self) -> None:
+    def _pull(self, host: str) -> None:
         """A pull in `docker run` could outlast the time for the greeting."""
         with self._pulling:
             if not self._has_image and self._try("image", "inspect", self.image).returncode != 0:
+                report_wait(host, "checking", f"the image {self.image} is missing, so Docker tries to pull it")
                 pulled = self._try("pull", "--quiet", self.image)
                 if pulled.returncode != 0:
                     raise RecoveryError(
@@ -185,12 +237,12 @@ class Docker(Runtime):
             start=str(Command(self.program, "unpause" if found["State"].get("Paused") else "start", host)),
             stop=str(Command(self.program, "stop", host)),
             log=str(Command(self.program, "logs", host)),
-            obstacles=tuple(_find_obstacles(host, found)),
+            obstacles=tuple(_find_obstacles(found)),
             files=tuple(self._copy_config(found)),
         )
         if network == _choose_network(found):
             return container
-        return replace(container, obstacles=(*container.obstacles, container.loopback_obstacle))
+        return replace(container, obstacles=(*container.obstacles, LOOPBACK_OBSTACLE))
 
     def _read_state(self, host: str) -> ContainerState:
         found = self._inspect(host)
@@ -234,9 +286,16 @@ def _choose_network(found: dict[str, Any]) -> str:
     return mode if mode in networks else next(iter(networks), mode)
 
 
-def _find_obstacles(host: str, found: dict[str, Any]) -> Iterator[str]:
+def _is_labelled_privately(found: dict[str, Any]) -> bool:
+    """Return whether SELinux confines a container, and one of its volumes has the option `Z`."""
+    options = [mount.get("Mode") or "" for mount in found["Mounts"]]
+    options += [bind.rpartition(":")[2] for bind in found["HostConfig"].get("Binds") or ()]
+    return bool(found.get("ProcessLabel")) and "Z" in ",".join(options).split(",")
+
+
+def _find_obstacles(found: dict[str, Any]) -> Iterator[str]:
     if found["HostConfig"].get("AutoRemove"):
-        yield f"the container {host} was started with --rm, so a stop deletes it; recreate it without this flag"
+        yield "the container was started with --rm, so a stop deletes it; recreate it without this flag"
     for label, manager in _MANAGERS.items():
         if label in (found["Config"].get("Labels") or {}):
-            yield f"{manager} would replace the container {host} at its stop; stop it there, and use 'restore'"
+            yield f"{manager} would replace the container at its stop; stop it there, and use 'restore'"

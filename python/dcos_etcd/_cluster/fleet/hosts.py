@@ -37,7 +37,7 @@ from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import RecoveryProgress
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Collection, Iterable, Mapping
 
     from typing_extensions import Self
 
@@ -78,9 +78,13 @@ class Access:
         """The user with which the agents talk to etcd."""
         return self.user or (self.runtime.login if self.runtime else None)
 
-    def choose_hosts(self, given: list[str] | None) -> list[str] | None:
+    def choose_hosts(self, given: list[str] | None, without: Collection[str] = ()) -> list[str] | None:
         refuse_hosts(self.named, given or (), are_peer_addresses=False)
-        return self.runtime.list_hosts() if self.runtime else given
+        if self.runtime is None:
+            return given
+        # Nothing shows which member a removed container had. A plan still refuses a member that nobody has named.
+        skipped = set(self.runtime.list_missing()) - set(without) if without else set()
+        return [host for host in self.runtime.list_hosts() if host not in skipped]
 
     def flags(self) -> tuple[str, ...]:
         """Return the flags with which another command reaches the members."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
-from dcos_etcd._base.output.commands import name_members_option
+from dcos_etcd._base.output.commands import hosts_flag, name_members_option
 from dcos_etcd._base.output.options import option
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._machine.data_dir import inspect
@@ -151,8 +151,11 @@ def refuse_forgotten(missing: Sequence[Member], surveys: Mapping[str, Survey], w
         names = ",".join([*without, *(one.name if one.name and one.name not in taken else one.id for one in forgotten)])
         hosts = ",".join([*surveys, *map(host_of, forgotten)])
         listed = ", ".join(f"{member.name or member.id} ({', '.join(member.peer_urls)})" for member in forgotten)
-        chooser = name_members_option()
-        addition = f"give {option('hosts', hosts)}" if chooser == "hosts" else f"include it in {option(chooser)}"
+        addition = (
+            f"give {option('hosts', hosts)}"
+            if hosts_flag([hosts])
+            else f"include it in {option(name_members_option())}"
+        )
         way_on = "stop its etcd" if taken & {one.name for one in forgotten} else addition
         raise RecoveryError(
             f"the old cluster also has {listed}, which would keep the old data: {way_on}, or "

@@ -8,10 +8,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from dcos_etcd._cluster.fleet.runtime import ENTRYPOINT
+from dcos_etcd._cluster.fleet.runtime import ENTRYPOINT, describe_untested
 from dcos_etcd._machine.discovery.machine import dig, dig_list
 from dcos_etcd._machine.hosting import ContainerState, Mount
 from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.models import RecoveryRisk
 
 HELD = "dcos-etcd/image"
 """The annotation with etcd's own image, while another image keeps it stopped."""
@@ -56,6 +57,30 @@ class Pod:
             )
         return found[0]
 
+    @property
+    def has_started(self) -> bool:
+        """False until the kubelet has mounted the volumes and set up the network. No agent can run before."""
+        conditions = {found["type"]: found["status"] for found in dig_list(self.document, "status", "conditions")}
+        has_run = bool(self.find_status(self.etcd["name"]).get("containerID"))
+        if (is_ready := conditions.get("PodReadyToStartContainers")) is None:  # before Kubernetes 1.29
+            return has_run or bool(dig(self.document, "status", "podIP"))
+        return bool(is_ready == "True")
+
+    @property
+    def engine(self) -> str:
+        """The container runtime of its node, such as `containerd`."""
+        statuses = (
+            self.find_status(self.etcd["name"]),
+            *dig_list(self.document, "status", "ephemeralContainerStatuses"),
+        )
+        return next((status["containerID"].partition(":")[0] for status in statuses if status.get("containerID")), "")
+
+    def has_run_since(self, held: Pod, agent: str) -> bool:
+        """Return whether the kubelet has started etcd's own image after the pod was `held`."""
+        now, before = (pod.find_status(self.etcd["name"]) for pod in (self, held))
+        is_etcd = now.get("image") != self.find_status(agent).get("image")
+        return is_etcd and now.get("containerID") != before.get("containerID")
+
     def find_status(self, name: str) -> dict[str, Any]:
         lists = (dig_list(self.document, "status", key) for key in ("containerStatuses", "ephemeralContainerStatuses"))
         return next((status for statuses in lists for status in statuses if status["name"] == name), {})
@@ -97,6 +122,16 @@ class Pod:
             "securityContext": user | (self.etcd.get("securityContext") or {}),
         }
 
+    def build_helper(self, name: str, image: str, line: str) -> dict[str, Any]:
+        """Return an ephemeral container that runs a line of shell as root, with the paths of the agent."""
+        return {
+            "name": name,
+            "image": image,
+            "command": ["sh", "-c", line.replace("$", "$$")],  # the kubelet would expand $(NAME)
+            "volumeMounts": [mount for mount, _ in self.list_mounts()],
+            "securityContext": {"runAsUser": 0, "runAsNonRoot": False},
+        }
+
     def find_agent(self, image: str, user: dict[str, int]) -> str | None:
         """Return the newest agent container that has not ended. None can be removed, so each is used again."""
         for container in reversed(dig_list(self.document, "spec", "ephemeralContainers")):
@@ -126,11 +161,22 @@ class Pod:
             return ContainerState(name="inactive", text="held stopped by another image")
         return ContainerState(name="active", text="stopping", is_running=is_running)
 
-    def check_hook(self) -> Iterator[str]:
-        """What a script in the image does is unknown, so only a pause counts as harmless."""
+    def list_obstacles(self) -> Iterator[str]:
+        # CRI-O creates no container for a program that the image lacks, so the status would keep etcd's image.
+        if self.engine == "cri-o" and self.etcd.get("command"):
+            yield (
+                "on CRI-O, the stop of a container with a 'command' can't be confirmed; scale the StatefulSet to zero, "
+                "and run 'restore' on each volume, as with deploy/volume-etcd.yaml"
+            )
+
+    def list_risks(self) -> Iterator[RecoveryRisk]:
+        if self.engine != "containerd":
+            yield describe_untested(self.engine or "an unknown engine")
+        # What a script in the image does is unknown, so only a pause counts as harmless.
         hook = dig(self.etcd, "lifecycle", "preStop")
         if hook and "sleep" not in hook and not _HARMLESS_HOOK.fullmatch(" ".join(dig_list(hook, "exec", "command"))):
-            yield (
-                f"the pod {self.name} has a preStop hook, which may remove the member when etcd stops; remove the hook "
-                "(in Bitnami's chart: removeMemberOnContainerTermination=false)"
+            yield RecoveryRisk(
+                code="stop-hook",
+                message="etcd's container has a preStop hook. While the cluster has a quorum, the hook may remove each "
+                "member that is stopped. The old data keeps its keys, but may not start again, so an undo can fail",
             )

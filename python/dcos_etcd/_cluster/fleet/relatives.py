@@ -15,12 +15,17 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.examine.survey import Survey
 
 
+def may_be_unrelated() -> bool:
+    """Return whether the members were picked from one list with those of other clusters, as `docker ps` is."""
+    return name_members_option() == "containers"
+
+
 def refuse_unrelated_containers(surveys: Mapping[str, Survey]) -> None:
     """Refuse containers of several clusters, of which a command would otherwise pick one, or call one broken.
 
     A container without keys may be a member that has lost its data, unless all are set up to be alone.
     """
-    if name_members_option() != "containers":
+    if not may_be_unrelated():
         return
     are_all_single = all(map(_is_single, surveys.values()))
     holders = [host for host, survey in surveys.items() if survey.members and (survey.has_keys or are_all_single)]

@@ -8,15 +8,21 @@ import subprocess
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Any
+from typing import Any, Literal
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.commands import PROGRAM, Command, Need, UserFlags, etcdctl, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.programs import run_program
-from dcos_etcd._cluster.fleet.session import Greeting
+from dcos_etcd._calls.waiting import CALLER
+from dcos_etcd._cluster.fleet.session import Greeting, Hosted
 from dcos_etcd._machine.hosting import TLS_FILES, Container, ContainerState, Verb, read_certificates
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-from dcos_etcd.models import Tls
+from dcos_etcd.models import Finding, RecoveryProgress, RecoveryRisk, Tls
+from dcos_etcd.models.advice import (
+    AdviceStep,
+    advise,
+)
 
 ENTRYPOINT = ("/usr/bin/python3", "-I", "-m", "dcos_etcd")
 """As in the `Dockerfile`."""
@@ -41,6 +47,7 @@ class Runtime(ABC):
             raise InvalidArgumentError(f"{option('image')}: {self.image!r} is no name of an image")
         self._certificates = read_certificates(tls) if tls else None
         self.login: tuple[str, str] | None = None
+        self._greetings: dict[str, Hosted] = {}
 
     @abstractmethod
     def list_hosts(self) -> list[str]:
@@ -67,6 +74,17 @@ class Runtime(ABC):
         """Return the flag that chooses the members."""
 
     @abstractmethod
+    def _reach_files(self, host: str, line: str) -> str:
+        """Return the command that runs a line of shell as root with the volumes of a member, even if it is stopped."""
+
+    @abstractmethod
+    def _enter(self, host: str, *flags: str) -> tuple[str, ...]:
+        """Return the words that run a program of etcd's own image in its running container."""
+
+    @abstractmethod
+    def _list_risks(self, host: str) -> Iterable[RecoveryRisk]: ...
+
+    @abstractmethod
     def _describe(self, host: str) -> Container: ...
 
     @abstractmethod
@@ -86,11 +104,12 @@ class Runtime(ABC):
         """Return the container as the last `command` has found it."""
         return replace(self._describe(host), certificates=self._certificates, launcher=self.launcher(host))
 
-    def accept(self, host: str, greeting: Greeting) -> bool:  # noqa: ARG002 - a subclass needs it
+    def accept(self, host: str, greeting: Greeting) -> bool:
         """Return false if the host needs another agent."""
         if greeting.hosted is None:
             raise RecoveryError(f"{self.image} is too old; name version {_core.__version__} with {option('image')}")
         self.login = self.login or greeting.hosted.login
+        self._greetings[host] = greeting.hosted
         return True
 
     def control(self, host: str, verb: Verb) -> ContainerState:
@@ -108,6 +127,46 @@ class Runtime(ABC):
         given = {"image": self._given_image} | {name: getattr(self._tls, name, None) for name in TLS_FILES}
         words = (word for name, value in given.items() if value for word in (f"--{name}", os.fspath(value)))
         return [*self._choice(), *words]
+
+    def list_risks(self, hosts: Iterable[str]) -> list[RecoveryRisk]:
+        """Return each danger of a stop and a start of these members once."""
+        return [
+            *dict.fromkeys(risk for host in hosts for risk in (*self._list_risks(host), *self._greetings[host].risks))
+        ]
+
+    def to_user_flags(self, user: tuple[str, str] | None, host: str) -> UserFlags:
+        """Return the flags with which commands reach etcd from the operator's shell."""
+        flags = (*self.flags(), *([f"--user={user[0]}"] if user else []))
+        if self._tls and self._tls.cert:
+            # The container lacks this certificate, so the operator needs etcdctl, and a URL that leads to etcd.
+            files = {name: os.fspath(path) for name in TLS_FILES if (path := getattr(self._tls, name))}
+            return UserFlags(
+                members=flags, tunnel=flags, endpoints="URL", login=files | ({"user": user[0]} if user else {})
+            )
+        client = (*self._enter(host), "etcdctl")
+        if login := user or self.login:  # etcdctl asks for the password
+            client = (*self._enter(host, "-it"), "etcdctl", f"--user={login[0]}")
+        return UserFlags(members=flags, tunnel=flags, etcdctl=(*client, *self._greetings[host].client_flags))
+
+    def place(self, finding: Finding, user: tuple[str, str] | None, main_host: str) -> Finding:
+        """Return a finding whose commands run in the operator's shell, since nobody can log in to a container."""
+        host = finding.host if finding.host in self._greetings else main_host
+        steps = [replace(step, text=self._write(step, user, host)) for step in finding.steps]
+        needs = {step.needs for step in steps if step.kind == "command"}
+        return replace(finding, host=None if needs and None not in needs else finding.host, **advise(steps))
+
+    def mention(self, step: AdviceStep, user: tuple[str, str] | None, host: str) -> str:
+        """Write a command for a member as a part of a sentence."""
+        return f'"{self._write(step, user, host)}"'
+
+    def _write(self, step: AdviceStep, user: tuple[str, str] | None, host: str) -> str:
+        if step.needs == "files":
+            return self._reach_files(host, step.text)
+        if not step.words:
+            return step.text
+        program, *arguments = step.words
+        with using(self.to_user_flags(user, host)):
+            return str(Command(PROGRAM, *arguments, Need.CLUSTER) if program == PROGRAM else etcdctl(*arguments))
 
     def is_direct(self, _host: str) -> bool:
         return False
@@ -139,3 +198,16 @@ class Runtime(ABC):
 
 def read_error(done: subprocess.CompletedProcess[bytes]) -> str:
     return " ".join(done.stderr.decode(errors="replace").split())[-600:] or f"exit status {done.returncode}"
+
+
+def report_wait(host: str, step: Literal["checking", "starting"], reason: str) -> None:
+    if caller := CALLER.get():
+        caller.report(RecoveryProgress(host=host, step=step, obstacle=reason))
+
+
+def describe_untested(engine: str) -> RecoveryRisk:
+    return RecoveryRisk(
+        code="untested-engine",
+        message=f"the containers run on {engine}, with which dcos-etcd is untested. If the stop or the start fails, "
+        "you may have to start etcd by hand. The old data is kept",
+    )

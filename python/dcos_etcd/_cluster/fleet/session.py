@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from dcos_etcd._cluster.fleet.signatures import Call
 from dcos_etcd._machine.hosting import Container
+from dcos_etcd.models import RecoveryRisk
 
 
 @dataclass(frozen=True, kw_only=True, slots=True, repr=False)
@@ -16,11 +17,15 @@ class Hosted:
         owner: The owner of the data.
         login: A user of etcd in the container's variables.
         needs_network: True if etcd can be reached only from its own network.
+        client_flags: The flags for an etcdctl in the container.
+        risks: What its start script can do to a repair.
     """
 
     owner: tuple[int, int]
     login: tuple[str, str] | None
     needs_network: bool = False
+    client_flags: tuple[str, ...] = ()
+    risks: tuple[RecoveryRisk, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

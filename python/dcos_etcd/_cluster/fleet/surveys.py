@@ -8,13 +8,12 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import name_members_option
 from dcos_etcd._base.output.options import switch
 from dcos_etcd._cluster.examine.peers import Chains, Peer, Probe
 from dcos_etcd._cluster.examine.survey import Survey
 from dcos_etcd._cluster.fleet import calls
 from dcos_etcd._cluster.fleet.hosts import describe_failures
-from dcos_etcd._cluster.fleet.relatives import refuse_unrelated_containers
+from dcos_etcd._cluster.fleet.relatives import may_be_unrelated, refuse_unrelated_containers
 from dcos_etcd._machine.system import is_loopback
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import RecoveryRisk
@@ -41,7 +40,7 @@ def check_one_cluster(fleet: Fleet, answers: Mapping[str, tuple[str, str] | None
     """Refuse containers of different clusters. `answers` has the cluster id and the member id of each."""
     ids = set(filter(None, answers.values()))
     are_members_of_one = len(ids) == len(answers) and len({cluster for cluster, _ in ids}) == 1
-    if name_members_option() == "containers" and len(answers) > 1 and not are_members_of_one:
+    if may_be_unrelated() and len(answers) > 1 and not are_members_of_one:
         refuse_unrelated_containers(survey_hosts(fleet, answers, as_is=True)[0])
 
 

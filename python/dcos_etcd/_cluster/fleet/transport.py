@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import option
 from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import AdviceStep, Finding, RecoveryRisk
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable, Sequence
 
 # ssh uses the first value of an option, so the operator's own options come first.
 _SSH_OPTIONS = (
@@ -76,7 +77,7 @@ def split_command(name: str, command: str | Sequence[str] | None) -> tuple[str, 
 
 @dataclass(frozen=True, slots=True)
 class Transport:
-    """The words of `--ssh` and `--remote-command`. Empty means the default."""
+    """The words of `--ssh` and `--remote-command`. Empty means the default. `Runtime` has the same methods."""
 
     ssh: tuple[str, ...]
     remote_command: tuple[str, ...]
@@ -97,6 +98,19 @@ class Transport:
         """Return the flags that choose this transport."""
         given = {"--ssh": self.ssh, "--remote-command": self.remote_command}
         return [word for flag, words in given.items() if words for word in (flag, shlex.join(words))]
+
+    def share_network(self, _hosts: Iterable[str]) -> bool:
+        return False
+
+    def list_risks(self, _hosts: Iterable[str]) -> list[RecoveryRisk]:
+        return []
+
+    def place(self, finding: Finding, _user: tuple[str, str] | None, _main_host: str) -> Finding:
+        """The operator logs in to the host of a finding, where all kinds of commands work as they are."""
+        return finding
+
+    def mention(self, step: AdviceStep, _user: tuple[str, str] | None, host: str) -> str:
+        return f'"{step.text}" on {host}'
 
     def advise(self, host: str, status: int | None, said: str) -> str:
         """Say what to do about a command that has ended with this status before the agent has answered."""

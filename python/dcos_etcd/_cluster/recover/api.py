@@ -154,6 +154,7 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
     remote_command: str | Sequence[str] | None = None,
     containers: str | Iterable[str] | None = None,
     statefulset: str | None = None,
+    context: str | None = None,
     image: str | None = None,
     client_tls: Tls | None = None,
     user: tuple[str, str] | None = None,
@@ -185,6 +186,7 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
         remote_command: See `dcos_etcd.recovering`.
         containers: See `dcos_etcd.recovering`.
         statefulset: See `dcos_etcd.recovering`.
+        context: See `dcos_etcd.recovering`.
         image: See `dcos_etcd.recovering`.
         client_tls: See `dcos_etcd.recovering`.
         user: See `dcos_etcd.recovering`.
@@ -217,7 +219,7 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
         salvage=check_salvage(salvage),
     )
     access = check_access(
-        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls)
+        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
     )
     return Job(partial(_plan_new, access, request), open_progress(progress))
 
@@ -233,6 +235,7 @@ def resume_recovery(
     remote_command: str | Sequence[str] | None = None,
     containers: str | Iterable[str] | None = None,
     statefulset: str | None = None,
+    context: str | None = None,
     image: str | None = None,
     client_tls: Tls | None = None,
     user: tuple[str, str] | None = None,
@@ -250,7 +253,7 @@ def resume_recovery(
             data had not reached all members.
     """
     access = check_access(
-        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls)
+        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
     )
     plan = _prepare(hosts, without, recovery_id, access, is_undo=False, unit=unit)
     return Job(lambda caller: plan(caller)._work(caller), open_progress(progress))
@@ -267,6 +270,7 @@ def undo_recovery(
     remote_command: str | Sequence[str] | None = None,
     containers: str | Iterable[str] | None = None,
     statefulset: str | None = None,
+    context: str | None = None,
     image: str | None = None,
     client_tls: Tls | None = None,
     user: tuple[str, str] | None = None,
@@ -281,7 +285,7 @@ def undo_recovery(
         RecoveryError: A step has failed, or the old data was deleted.
     """
     access = check_access(
-        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls)
+        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
     )
     plan = _prepare(hosts, without, recovery_id, access, is_undo=True, unit=unit)
     return Job(lambda caller: plan(caller)._work(caller), open_progress(progress))
@@ -298,6 +302,7 @@ def plan_undo(
     remote_command: str | Sequence[str] | None = None,
     containers: str | Iterable[str] | None = None,
     statefulset: str | None = None,
+    context: str | None = None,
     image: str | None = None,
     client_tls: Tls | None = None,
     user: tuple[str, str] | None = None,
@@ -310,7 +315,7 @@ def plan_undo(
         RecoveryError: A host can't be reached, or the old data was deleted.
     """
     access = check_access(
-        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls)
+        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
     )
     return Job(_prepare(hosts, without, recovery_id, access, is_undo=True, unit=unit), open_progress(progress))
 
@@ -326,6 +331,7 @@ def plan_resume(
     remote_command: str | Sequence[str] | None = None,
     containers: str | Iterable[str] | None = None,
     statefulset: str | None = None,
+    context: str | None = None,
     image: str | None = None,
     client_tls: Tls | None = None,
     user: tuple[str, str] | None = None,
@@ -338,7 +344,7 @@ def plan_resume(
         RecoveryError: A host can't be reached, or the recovery can only end with the old data.
     """
     access = check_access(
-        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls)
+        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
     )
     return Job(_prepare(hosts, without, recovery_id, access, is_undo=False, unit=unit), open_progress(progress))
 
@@ -352,11 +358,7 @@ def _write_steps(request: Request, wording: Wording, controls: Controls) -> Advi
 
 
 def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
-    request = replace(request, hosts=access.choose_hosts(request.hosts))
-    if access.runtime and request.without:
-        # Nothing shows which member a removed container had. The plan still refuses a member that nobody has named.
-        missing = set(access.runtime.list_missing()) - set(request.without)
-        request = replace(request, hosts=[host for host in access.runtime.list_hosts() if host not in missing])
+    request = replace(request, hosts=access.choose_hosts(request.hosts, request.without))
     if request.hosts is None:
         refuse_server(find_own_member(request.unit).setup, partial(_write_steps, request))
     with planning(access, caller, request.unit) as fleet:
@@ -364,6 +366,7 @@ def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
         draft.recovery = past.check_timeline(fleet, draft)
         selection = changes.count_keys(request.changes, draft.export, draft.file)
         draft.risks += changes.check_prefixes(request.changes, selection)
+        draft.risks += access.transport.list_risks(draft.surveys)
     work = partial(coordinator.carry_out, access, draft)
     weakref.finalize(work, draft.file.close)
     summary = "send the data to all members while etcd runs; then stop etcd, swap the data, and start it"
@@ -397,7 +400,7 @@ def _prepare(
         with planning(access, caller) as fleet:
             pending = find_pending(fleet, access.choose_hosts(listed), skipped, recovery_id, unit, is_undo=is_undo)
             surveys = pending.surveys or pending.released
-            risks = check_members(access.named, surveys)
+            risks = (*check_members(access.named, surveys), *access.transport.list_risks(surveys))
         work = partial(coordinator.go_on, access, pending)
         warnings = [*(risk.message for risk in risks), *pending.warnings]
         warnings += [pending.describe_released()] * bool(pending.released) + warn_about_absent(pending.absent)

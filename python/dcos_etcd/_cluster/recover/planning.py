@@ -102,7 +102,7 @@ class _Planner:
         self._surveys: dict[str, Survey] = {}
         self._warnings: list[str] = []
         self._known_names: set[str] = {*(request.hosts or ())}
-        self._masters = None if fleet.access.runtime else membership.find_masters(request.without)
+        self._masters = membership.find_masters(request.without)
 
     def plan(self) -> Draft:
         request = self._request

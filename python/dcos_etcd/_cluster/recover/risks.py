@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from dcos_etcd._base.output.commands import DIAGNOSE, name_members_option
+from dcos_etcd._base.output.commands import DIAGNOSE
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._cluster.fleet import membership
 from dcos_etcd._cluster.judge import copies
@@ -148,13 +148,10 @@ def warn_about_members(surveys: Mapping[str, Survey]) -> Iterator[str]:
             "the data from before, and its etcd must stay stopped"
         )
     elif any(survey.status.has_quorum for survey in surveys.values()):
-        is_hosted = name_members_option() != "hosts"
-        way = " with --endpoints, or next to etcd as in the guide to containers" if is_hosted else ""
-        diagnose = f'"{DIAGNOSE}"' if is_hosted else "'dcos-etcdctl diagnostic'"
         yield (
             "the cluster still has a quorum. A recovery replaces all keys, and also loses the writes from now "
-            f"until the stop. If only some keys are wrong, use 'dcos-etcdctl revert'{way}. If only one member is "
-            f"broken, {diagnose} says how to replace it"
+            "until the stop. If only some keys are wrong, use 'dcos-etcdctl revert'. If only one member is "
+            f'broken, "{DIAGNOSE}" says how to replace it'
         )
     for host, survey in surveys.items():
         if survey.own and survey.own.is_learner:

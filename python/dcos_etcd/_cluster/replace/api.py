@@ -103,6 +103,7 @@ def plan_replacement(
     remote_command: str | Sequence[str] | None = None,
     containers: str | Iterable[str] | None = None,
     statefulset: str | None = None,
+    context: str | None = None,
     image: str | None = None,
     client_tls: Tls | None = None,
     user: tuple[str, str] | None = None,
@@ -125,6 +126,7 @@ def plan_replacement(
         remote_command: See `dcos_etcd.recovering`.
         containers: See `dcos_etcd.recovering`.
         statefulset: See `dcos_etcd.recovering`.
+        context: See `dcos_etcd.recovering`.
         image: See `dcos_etcd.recovering`.
         client_tls: See `dcos_etcd.recovering`.
         user: See `dcos_etcd.recovering`.
@@ -147,7 +149,7 @@ def plan_replacement(
         skip_peer_check=skip_peer_check,
     )
     access = check_access(
-        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls)
+        ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
     )
     return Job(partial(_plan, access, request), open_progress(progress))
 
@@ -172,7 +174,7 @@ def _plan(access: Access, request: Request, caller: Caller) -> ReplacementPlan:
         refuse_hosts(access.named, listed, are_peer_addresses=True)
     with planning(access, caller, request.unit) as fleet:
         scene = Finder(fleet, request).find()
-        target_risks = check_members(access.named, scene.surveys)
+        target_risks = (*check_members(access.named, scene.surveys), *access.transport.list_risks([scene.host]))
         warnings = [*(risk.message for risk in target_risks), *checks.check(fleet, request, scene)]
     rest = "start it as a learner, promote it, and compare the hashes"
     is_joining = checks.is_joining(scene)

@@ -20,6 +20,9 @@ from dcos_etcd._machine.data_dir import WAL_SPACE
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.models.advice import (
+    on_etcd,
+)
 
 if TYPE_CHECKING:
     from dcos_etcd._cluster.fleet.hosts import Fleet
@@ -120,7 +123,8 @@ def _explain(fleet: Fleet, scene: Scene, verdict: Verdict, step: Step) -> str:
         return f"install the etcd of the other members on {scene.host}, because {step.problem.evidence}"
     host, survey = next(iter(scene.others.items()))
     with using(to_flags(survey.setup, fleet.access.user)):
-        remove, promote = (f'"{etcdctl("member", verb, listed.id)}" on {host}' for verb in ("remove", "promote"))
+        steps = [on_etcd(etcdctl("member", verb, listed.id)) for verb in ("remove", "promote")]
+    remove, promote = (fleet.access.transport.mention(step, fleet.access.user, host) for step in steps)
     who = f"{listed.name or listed.id} at {', '.join(listed.peer_urls)}"
     if listed.is_learner:
         return (
@@ -144,8 +148,7 @@ def _check_journals(fleet: Fleet, scene: Scene) -> None:
 def _check_place(fleet: Fleet, scene: Scene) -> None:
     """Refuse a machine that can't become this member."""
     setup, host = scene.target.setup, scene.host
-    runtime = fleet.access.runtime
-    if all(map(is_loopback, url_hosts(scene.peer_urls))) and not (runtime and runtime.share_network(scene.surveys)):
+    if all(map(is_loopback, url_hosts(scene.peer_urls))) and not fleet.access.transport.share_network(scene.surveys):
         raise RecoveryError(f"{host} has no peer URL that the others can reach; set one in {setup.source}")
     for other in (one for one in scene.members if one not in (*scene.old, *scene.unstarted)):
         if other.name == setup.name or set(other.peer_urls) & set(scene.peer_urls):

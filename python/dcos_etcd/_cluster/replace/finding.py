@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import DIAGNOSE
+from dcos_etcd._base.output.commands import DIAGNOSE, name_members_option
 from dcos_etcd._base.output.options import option
 from dcos_etcd._cluster.examine import sources
 from dcos_etcd._cluster.fleet import membership
@@ -171,9 +171,9 @@ class Finder:
         return Scene(host=host, target=target, others=others, members=members, old=tuple(old))
 
     def _resolve_name(self) -> str:
-        """Return the member's name for that of its container, unless another container is set up with it too."""
+        """Return the member's name for that of its host, unless another host is set up with it too."""
         name, names = self._request.name, [survey.setup.name for survey in self._surveys.values()]
-        if self._fleet.access.runtime is None or name in names or name not in self._surveys:
+        if name in names or name not in self._surveys or name in url_hosts(self._surveys[name].peer_urls):
             return name
         member = self._surveys[name].setup.name
         return member if names.count(member) == 1 else name
@@ -224,6 +224,8 @@ class Finder:
         serving = self._serving()
         if not self._surveys and not self._failures:
             raise InvalidArgumentError(f"this machine has no list of the members; name them with {option('hosts')}")
+        if not self._surveys:
+            raise RecoveryError(describe_failures(self._failures))
         if not serving:
             raise self._no_quorum("no other member has a quorum")
         if denied := {host: one.status.error or "" for host, one in serving.items() if one.status.denied}:
@@ -268,7 +270,7 @@ class Finder:
         states = {host: one.describe(host, "").state for host, one in self._surveys.items()}
         return RecoveryError(
             f"{self._request.name} can't be replaced, because {cause} ({describe_failures(states | self._failures)}). "
-            f'Run "{DIAGNOSE}", which names the repair, or name other machines with {option("hosts")}'
+            f'Run "{DIAGNOSE}", which names the repair, or check {option(name_members_option())}'
         )
 
 

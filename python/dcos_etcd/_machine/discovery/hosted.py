@@ -9,7 +9,6 @@ from dataclasses import dataclass, replace
 from itertools import dropwhile
 from pathlib import Path
 
-from dcos_etcd._base.output.commands import Command
 from dcos_etcd._machine.data_dir import nearest_dir
 from dcos_etcd._machine.discovery import bitnami
 from dcos_etcd._machine.discovery.container import add_stored
@@ -19,10 +18,10 @@ from dcos_etcd._machine.discovery.member import describe
 from dcos_etcd._machine.discovery.pods import expand
 from dcos_etcd._machine.discovery.settings import PEER_URLS, Settings, read_settings
 from dcos_etcd._machine.discovery.wrappers import find_etcd, is_etcd
-from dcos_etcd._machine.hosting import Container, Mount
+from dcos_etcd._machine.hosting import LOOPBACK_OBSTACLE, TLS_FILES, Container, Mount
 from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.exceptions import DiscoveryError
-from dcos_etcd.models import MemberSetup
+from dcos_etcd.models import MemberSetup, RecoveryRisk
 
 _STATE_NAME = ".dcos-etcd"
 _MACHINE = Machine(Path("/"))
@@ -52,14 +51,14 @@ def describe_hosted(container: Container) -> MemberSetup:
         urls = [url for url in settings.urls("listen-client-urls") if not all(map(is_loopback, url_hosts([url])))]
         settings = replace(settings, values=settings.values | {"listen-client-urls": ",".join(urls)})
         if not urls:
-            obstacles.append(container.loopback_obstacle)
+            obstacles.append(LOOPBACK_OBSTACLE)
     setup = describe(_MACHINE, settings, container.kind, container.label)
     if setup.peer and not container.shares_network:
         setup = replace(setup, peer=replace(setup.peer, listen_urls=()))
     volume = _find_volume(container, setup.data_dir)
     if volume is None or not volume.is_lasting:
         reason = (
-            f"{container.label} keeps {setup.data_dir} outside of a volume, or in an emptyDir or tmpfs, so its data "
+            f"the container keeps {setup.data_dir} outside of a volume, or in an emptyDir or tmpfs, so its data "
             "ends with it; take a backup, give it a lasting volume, and then recover from the backup"
         )
         # Each container gets a tmpfs of its own, but those of a pod share an emptyDir.
@@ -69,8 +68,11 @@ def describe_hosted(container: Container) -> MemberSetup:
     if os.geteuid() != 0:
         setup = replace(setup, owner=(os.geteuid(), os.getegid()))
     obstacles += _check_volume(setup)
-    if launch is None and bitnami.is_image(start):
-        obstacles += _check_bitnami(setup, start)
+    if _runs_bitnami(start) and start.variables.get("ETCD_DISASTER_RECOVERY", "").lower() in ("1", "yes", "true"):
+        obstacles.append(
+            "with ETCD_DISASTER_RECOVERY, the start script deletes restored data; turn it off (in the chart: "
+            "disasterRecovery.enabled=false)"
+        )
     return replace(setup, obstacles=(*setup.obstacles, *obstacles))
 
 
@@ -83,6 +85,25 @@ def find_login(container: Container) -> tuple[str, str] | None:
     launch = _to_launch(container)
     password = bitnami.read_files(launch).get("ETCD_ROOT_PASSWORD")
     return ("root", password) if password else None
+
+
+def list_risks(container: Container, setup: MemberSetup) -> Iterator[RecoveryRisk]:
+    launch = _to_launch(container)
+    may_have_peers = "," in launch.variables.get("ETCD_INITIAL_CLUSTER", "") or container.kind == "statefulset"
+    if _runs_bitnami(launch) and may_have_peers and setup.keep_dir is None:
+        yield RecoveryRisk(
+            code="old-data-unprotected",
+            message=f"the old data is kept inside {setup.data_dir}, which Bitnami's start script can empty if a member "
+            "fails while the others are healthy. The undo is then lost. To be safe, copy the volumes first",
+        )
+
+
+def list_client_flags(container: Container, setup: MemberSetup) -> Iterator[str]:
+    """Yield the flags with which etcdctl reaches etcd from within etcd's own container."""
+    yield f"--endpoints={setup.client_url}"
+    for name in TLS_FILES:
+        if (path := getattr(setup.tls, name, None)) and (volume := _find_volume(container, Path(path))):
+            yield f"--{name}={volume.path / Path(path).relative_to(volume.seen_at)}"
 
 
 def _to_launch(container: Container) -> Launch:
@@ -99,8 +120,12 @@ def _to_launch(container: Container) -> Launch:
         in_container=True,
         image=container.image,
     )
-    # A command that runs etcd itself skips the scripts of the image.
-    return bitnami.prepare(launch) if bitnami.is_image(launch) and _find_command(launch) is None else launch
+    return bitnami.prepare(launch) if _runs_bitnami(launch) else launch
+
+
+def _runs_bitnami(launch: Launch) -> bool:
+    """A command that runs etcd itself skips the scripts of the image."""
+    return bitnami.is_image(launch) and _find_command(launch) is None
 
 
 def _find_command(start: Launch) -> Launch | None:
@@ -166,21 +191,4 @@ def _check_volume(setup: MemberSetup) -> Iterator[str]:
     with suppress(OSError):
         for path in dict.fromkeys((nearest_dir(setup.data_dir), nearest_dir(setup.data_dir / "member"))):
             if not os.access(path, os.W_OK):
-                yield f"the user {os.geteuid()} of {setup.source} can't write {path}; give it to that user"
-
-
-def _check_bitnami(setup: MemberSetup, launch: Launch) -> Iterator[str]:
-    if launch.variables.get("ETCD_DISASTER_RECOVERY", "").lower() in ("1", "yes", "true"):
-        yield (
-            f"{setup.source} has ETCD_DISASTER_RECOVERY, with which its start script deletes restored data; turn it "
-            "off (in the chart: disasterRecovery.enabled=false)"
-        )
-    # The script deletes the data of a member that is alone under Docker only if it finds this note.
-    has_note = (setup.data_dir.parent / "member_removal.log").exists()
-    may_have_peers = "," in launch.variables.get("ETCD_INITIAL_CLUSTER", "") or setup.kind == "statefulset"
-    if (has_note or may_have_peers) and setup.keep_dir is None:
-        top = str(setup.data_dir.parent)
-        yield (
-            f"the start script of {setup.source} can delete all of {setup.data_dir}, so the old data must be kept in "
-            f'{top}; mount the volume there, and run "{Command("chmod", "g+w", top)}" in it as root'
-        )
+                yield f"etcd's user {os.geteuid()} can't write {path}; give it to that user"

@@ -138,7 +138,8 @@ class Hosted(Platform):
 
     def read_controls(self, setup: MemberSetup, *, has_failed: bool = False) -> Controls:
         container = hosting.current().container
-        return build_controls(setup, start=container.start, stop=container.stop, log=container.log)
+        controls = build_controls(setup, start=container.start, stop=container.stop, log=container.log)
+        return replace(controls, obstacles=tuple(self.service(setup).obstacles()))
 
     def service(self, setup: MemberSetup) -> Service:
         return _Container(setup)
@@ -183,13 +184,13 @@ class _Container:
                 return []
         except OSError as error:
             reason = (
-                f"{self._setup.source} may run the etcd of the API server that kubectl uses, because its data can't be "
+                "this may be the etcd of the API server that kubectl uses, because its data can't be "
                 f"read ({error.filename}: {error.strerror}); give the files to etcd's user, or restore its volumes on "
                 "their nodes with 'dcos-etcdctl restore'"
             )
             return [reason]
         reason = (
-            f"{self._setup.source} runs the etcd of the API server that kubectl uses, so nothing could start it again; "
+            "this is the etcd of the API server that kubectl uses, so nothing could start it again; "
             "restore its volumes on their nodes with 'dcos-etcdctl restore'"
         )
         return [reason]
@@ -215,6 +216,9 @@ class _Container:
     def start(self) -> None:
         # Bitnami's script caches the member's id here, and fails with that of the data before.
         (self._setup.data_dir / "member_id").unlink(missing_ok=True)
+        # After a preStop hook has written this note, the script would delete the data, and try to join again.
+        with suppress(FileNotFoundError, PermissionError):
+            (self._setup.data_dir.parent / "member_removal.log").unlink()
         self._control("start")
 
     def dependents(self) -> tuple[str, ...]:

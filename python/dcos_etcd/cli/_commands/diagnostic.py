@@ -131,12 +131,15 @@ def _diagnose_here(flags: argparse.Namespace, connection: dict[str, Any]) -> Dia
 
 def _diagnose_all(flags: argparse.Namespace, connection: dict[str, Any], remote: dict[str, Any]) -> Diagnosis:
     from dcos_etcd._cluster.diagnose.all_members import diagnose_all_members  # noqa: PLC0415 - slow
+    from dcos_etcd.cli._members import show_progress  # noqa: PLC0415
 
     for name in ("endpoints", "expect", "masters", "root"):
         if getattr(flags, name, None) and f"ETCDCTL_{name.upper()}" not in os.environ:
-            raise UsageError(f"--{name} cannot be used with --all-members", "name the machines with --hosts")
+            chooser = next(iter(shared.read_container_flags(flags)), "all-members")
+            raise UsageError(f"--{name} cannot be used with --{chooser}", "leave one of them out")
     access = {name: connection[name] for name in ("user", "dial_timeout", "command_timeout")}
-    return diagnose_all_members(**remote, **access, progress=flags.progress)
+    with show_progress(flags) as show:
+        return diagnose_all_members(**remote, **access, progress=show)
 
 
 def diagnosis_json(diagnosis: Diagnosis) -> dict[str, Any]:

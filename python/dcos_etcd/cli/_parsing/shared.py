@@ -374,17 +374,25 @@ def add_transport_flags(add: Callable[..., object]) -> None:
     add("--unit", metavar="NAME", help="systemd unit of etcd, if there are several")
 
 
-def add_container_flags(parser: argparse.ArgumentParser) -> None:
+def add_container_flags(parser: argparse.ArgumentParser, *, has_context: bool = False) -> None:
+    """With `has_context`, the command has added `--context` itself."""
     add = parser.add_argument_group("flags for containers").add_argument
     add("--containers", action="append", metavar="NAME,...", help="Docker containers of the members")
     add("--statefulset", metavar="NAMESPACE/NAME", help="StatefulSet of the members, which kubectl reaches")
+    if not has_context:
+        add("--context", metavar="NAME", help="context of kubectl for --statefulset (default: its current one)")
     add("--image", metavar="IMAGE", help="image of dcos-etcd to run next to them (default: $DCOS_ETCD_IMAGE)")
 
 
 def read_container_flags(flags: argparse.Namespace) -> dict[str, Any]:
     """Return the arguments for the flags of `add_container_flags` that are given."""
     containers = ",".join(flags.containers) if flags.containers else None
-    values = {"containers": containers, "statefulset": flags.statefulset, "image": flags.image}
+    values = {
+        "containers": containers,
+        "statefulset": flags.statefulset,
+        "image": flags.image,
+        "context": flags.context,
+    }
     return {name: value for name, value in values.items() if value is not None}
 
 
