@@ -6,6 +6,8 @@ coroutine these functions block the event loop; use the functions with the same 
 Functions that connect to a cluster share these arguments:
 
 * `endpoints`: the URLs of the members, with `http://` or `https://`. A list, or text with commas between the URLs.
+* `containers`, `statefulset`, `context`, `image`: instead of `endpoints`, for members without a published port. See
+  `dcos_etcd.recovering`. `tls` is then needed only if the containers lack a client certificate with the role root.
 * `tls`: the certificates, see `Tls`.
 * `user`: name and password, if the cluster has authentication enabled.
 * `dial_timeout`, `command_timeout`: the timeouts for a connection and for a request.

@@ -61,6 +61,8 @@ class ClusterAccess:
         Flags that the command line has set keep their spelling.
         """
         given, is_python = USER_FLAGS.get(), _core.names_arguments()
+        if given.tunnel:  # its sockets and certificates end with this command
+            return given
         names = ("cacert", "cert", "key", "server_name", "insecure_skip_tls_verify")
         login = {name.replace("_", "-"): getattr(self.tls, name, None) for name in names}
         # The user of a command can be from ETCDCTL_USER. Repeating its name would override the password in it.

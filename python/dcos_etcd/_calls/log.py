@@ -124,6 +124,13 @@ info = functools.partial(_log, _INFO)
 warning = functools.partial(_log, _WARNING)
 
 
+def notice(topic: str, message: str) -> None:
+    """Log a warning that can't wait for a report. The command line prints it at once."""
+    warning(topic, message)
+    if _listeners:
+        _listeners[-1](message)
+
+
 @contextmanager
 def timed(topic: str, phase: str) -> Generator[None]:
     """Log the time of a `with` block, as the macro `timed` of the core does."""

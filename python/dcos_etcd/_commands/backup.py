@@ -20,6 +20,7 @@ from dcos_etcd._calls.arguments import (
 from dcos_etcd._calls.tasks import StartableTask, Task, issue_warnings, make_blocking
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.retention import Retention
+from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import BackupReport
 from dcos_etcd.models._convert import build_model
@@ -36,6 +37,10 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     path: StrPath,
     *,
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
+    containers: str | Iterable[str] | None = None,
+    statefulset: str | None = None,
+    context: str | None = None,
+    image: str | None = None,
     tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     dial_timeout: Duration = DIAL_TIMEOUT,
@@ -80,6 +85,10 @@ def backup(  # noqa: PLR0913 - one argument for each flag
             gzip, or with zstd if it ends with `.zst`. In a repository, a name is chosen.
         endpoints: The members. The first healthy one is used, and the next one if the download breaks off. Without a
             quorum, the most up-to-date one is used.
+        containers: The Docker containers of the members, instead of `endpoints`.
+        statefulset: Their StatefulSet as `"NAMESPACE/NAME"`, instead of `endpoints`.
+        context: The context of kubectl for `statefulset`.
+        image: The image of dcos-etcd that runs next to these members.
         tls: The certificates.
         user: Name and password. The user needs the role root.
         dial_timeout: The timeout for a connection.
@@ -127,10 +136,11 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     if as_database and kind not in (None, "db"):
         raise InvalidArgumentError(f"kind: {kind!r} can't be combined with as_database")
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
+    route = Route(access, containers, statefulset, context, image)
     keys, warnings = read_recipients(recipients, recipients_file)
     issue_warnings(warnings)
 
-    def back_up() -> StartableTask[BackupReport]:
+    def back_up(access: ClusterAccess) -> StartableTask[BackupReport]:
         core_task = _core.back_up_cluster(
             core_path(path),
             access=access,
@@ -149,7 +159,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
     job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report)
     if every is None and not job.is_set:
-        return back_up()
+        return route.run(back_up)
     from dcos_etcd._commands.job.schedule import schedule  # noqa: PLC0415 - a plain backup starts faster
 
-    return schedule(path, back_up, job, every)
+    return schedule(path, lambda: route.run(back_up), job, every)

@@ -12,6 +12,7 @@ from dcos_etcd import _core
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import (
     COMMAND_TIMEOUT,
+    DEFAULT_ENDPOINTS,
     DIAL_TIMEOUT,
     ClusterAccess,
     StrPath,
@@ -21,9 +22,10 @@ from dcos_etcd._calls.arguments import (
     to_list,
 )
 from dcos_etcd._calls.moments import Moment, choose_moment
-from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
+from dcos_etcd._calls.tasks import StartableTask, Task, issue_warnings, make_blocking
 from dcos_etcd._calls.times import is_newest
 from dcos_etcd._commands.read import SnapshotAtRevision, core_snapshot
+from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
 from dcos_etcd.models._convert import build_model
@@ -36,6 +38,8 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.moments import Revision, Source, Time
     from dcos_etcd._core_types import ComparisonResult, Data
     from dcos_etcd.models import Tls
+
+    _CoreSide: TypeAlias = _core.SnapshotReader | tuple[Source, int | None, _core.Identities] | ClusterAccess
 
 Side: TypeAlias = StrPath | SnapshotAtRevision | list[str] | tuple[str, ...]
 
@@ -60,12 +64,16 @@ def compare(
     on_difference: Callable[[KeyDifference], object] | None = None,
     identity: IdentityFiles = None,
     endpoints: str | Iterable[str] | None = None,
+    containers: str | Iterable[str] | None = None,
+    statefulset: str | None = None,
+    context: str | None = None,
+    image: str | None = None,
     tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     dial_timeout: Duration = DIAL_TIMEOUT,
     command_timeout: Duration = COMMAND_TIMEOUT,
     progress: ProgressArgument = None,
-) -> StartableTask[Comparison]:
+) -> Task[Comparison]:
     """Find the differences between A and B.
 
     Each side is one of these:
@@ -89,7 +97,7 @@ def compare(
 
     Args:
         a: The first side.
-        b: The second side. Without it, B is the cluster of `endpoints`.
+        b: The second side. Without it, B is the cluster of `endpoints`, `containers` or `statefulset`.
         prefix: Compare only keys that begin with this prefix, or with one of a list of prefixes.
         revision_a: The revision of A. `None` uses the newest one of the snapshot or cluster, or that of the view. For a
             repository, `None` uses its newest backup, and `"latest"` adds the recorded changes.
@@ -104,6 +112,10 @@ def compare(
             `limit` has no effect. So the differences need no memory.
         identity: The file with the private keys, if a snapshot is encrypted.
         endpoints: The members of the cluster B. If `b` is given too, they must be those of A or B.
+        containers: The Docker containers of the members, instead of `endpoints`.
+        statefulset: Their StatefulSet as `"NAMESPACE/NAME"`, instead of `endpoints`.
+        context: The context of kubectl for `statefulset`.
+        image: The image of dcos-etcd that runs next to these members.
         tls: The certificates for clusters.
         user: Name and password for clusters. Comparing more than keys needs the role root.
         dial_timeout: The timeout for a connection.
@@ -149,20 +161,28 @@ def compare(
 
     identities = read_identities(identity)
     side_a, moment_a = _core_side(a, "a", at_a, revision_a, identities, build_access)
+
+    def create(side_b: _CoreSide) -> StartableTask[Comparison]:
+        core_task = _core.compare_key_spaces(
+            side_a,
+            side_b,
+            prefixes=prefixes,
+            revision_a=moment_a.revision,
+            revision_b=moment_b.revision,
+            with_values=values,
+            with_metadata=not only_keys,
+            ignore_rewritten=ignore_rewritten,
+            max_differences=sys.maxsize if limit is None or on_difference else min(limit, sys.maxsize),
+        )
+        return StartableTask(core_task, build_comparison, progress, handlers={"found": on_differences})
+
+    if any(value is not None for value in (containers, statefulset, context, image)):
+        if b is not None:
+            raise InvalidArgumentError("the cluster in containers is the side B, so give only A")
+        _, moment_b = _core_side(DEFAULT_ENDPOINTS, "b", at_b, revision_b, identities, build_access)
+        return Route(build_access(endpoints or DEFAULT_ENDPOINTS), containers, statefulset, context, image).run(create)
     side_b, moment_b = _core_side(_choose_b(a, b, endpoints), "b", at_b, revision_b, identities, build_access)
-    core_task = _core.compare_key_spaces(
-        side_a,
-        side_b,
-        prefixes=prefixes,
-        revision_a=moment_a.revision,
-        revision_b=moment_b.revision,
-        with_values=values,
-        with_metadata=not only_keys,
-        ignore_rewritten=ignore_rewritten,
-        max_differences=sys.maxsize if limit is None or on_difference else min(limit, sys.maxsize),
-    )
-    handlers = {"found": on_differences}
-    return StartableTask(core_task, build_comparison, progress, handlers=handlers)
+    return create(side_b)
 
 
 def _choose_b(a: Side, b: Side | None, endpoints: str | Iterable[str] | None) -> Side:
@@ -185,7 +205,7 @@ def _core_side(
     revision: Revision,
     identities: _core.Identities,
     build_access: Callable[..., ClusterAccess],
-) -> tuple[_core.SnapshotReader | tuple[Source, int | None, _core.Identities] | ClusterAccess, Moment]:
+) -> tuple[_CoreSide, Moment]:
     """Convert a side to a snapshot for the core, or to the connection arguments of a cluster."""
     if is_live_cluster(side):
         if at is not None and not is_newest(at):

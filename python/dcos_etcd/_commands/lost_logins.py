@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def warn_about_lost(earlier: Logins, later: Logins, flags: Iterable[str | Need]) -> list[str]:
-    """Return a warning if `later` lacks users or roles. `flags` are those that `diff` needs to read both."""
+    """Return a warning if `later` lacks users or roles. `flags` are the words for `diff` after the first path."""
     parts = [
         f"the {kind if len(names) == 1 else f'{kind}s'} {escape_line(list_some(names))}"
         for kind, names in _find_lost(earlier, later).items()
@@ -23,7 +23,7 @@ def warn_about_lost(earlier: Logins, later: Logins, flags: Iterable[str | Need])
     ]
     if not parts:
         return []
-    command = Command(PROGRAM, "diff", path_word(earlier["path"]), path_word(later["path"]), *flags)
+    command = Command(PROGRAM, "diff", path_word(earlier["path"]), *flags)
     warning = (
         f"{escape_line(later['path'])} lacks {' and '.join(parts)} of an earlier backup. revert does not recreate "
         f"users and roles, so add them with etcdctl. This shows their permissions: {command}"
@@ -37,7 +37,7 @@ def compare_backups(backups: Sequence[Logins], key_files: Iterable[str]) -> list
         return []
     last = backups[-1]
     earlier = max(reversed(backups), key=lambda backup: sum(map(len, _find_lost(backup, last).values())))
-    return warn_about_lost(earlier, last, identity_flags(key_files))
+    return warn_about_lost(earlier, last, [path_word(last["path"]), *identity_flags(key_files)])
 
 
 def _find_lost(earlier: Logins, later: Logins) -> dict[str, list[str]]:

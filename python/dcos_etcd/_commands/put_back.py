@@ -23,8 +23,9 @@ from dcos_etcd._calls.arguments import (
     list_identities,
 )
 from dcos_etcd._calls.moments import check_revisions
-from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
+from dcos_etcd._calls.tasks import StartableTask, Task, issue_warnings, make_blocking
 from dcos_etcd._commands.read import Snapshot, SnapshotAtRevision, core_snapshot
+from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, UnansweredWrites
 from dcos_etcd.models._convert import build_model
@@ -59,12 +60,16 @@ def put_back(
     encryption_config: StrPath | None = None,
     skip_hash_check: bool = False,
     identity: IdentityFiles = None,
+    containers: str | Iterable[str] | None = None,
+    statefulset: str | None = None,
+    context: str | None = None,
+    image: str | None = None,
     tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     dial_timeout: Duration = DIAL_TIMEOUT,
     command_timeout: Duration = COMMAND_TIMEOUT,
     progress: ProgressArgument = None,
-) -> StartableTask[PutBackReport]:
+) -> Task[PutBackReport]:
     """Write keys of a snapshot to a live cluster. This does the same as `plan_put_back` and then `apply`.
 
     Args:
@@ -86,6 +91,10 @@ def put_back(
         skip_hash_check: Accept a `.db` file of `etcdctl snapshot save` with a wrong SHA-256. Archives are always
             checked.
         identity: The file with the private key, if the snapshot is encrypted.
+        containers: The Docker containers of the members, instead of `endpoints`.
+        statefulset: Their StatefulSet as `"NAMESPACE/NAME"`, instead of `endpoints`.
+        context: The context of kubectl for `statefulset`.
+        image: The image of dcos-etcd that runs next to these members.
         tls: The certificates.
         user: Name and password. The user must be able to read and write all keys with this prefix. If a changed key has
             a lease, the user must also be able to write all other keys of that lease.
@@ -100,9 +109,11 @@ def put_back(
     deleted_from, revision = _choose_revisions(revisions, deleted, revision, delete_extra=delete_extra)
     prefixes = _choose_prefixes(prefix, delete_extra=delete_extra)
     source, moment = core_snapshot(path, at, revision, identity)
-    core_task = _core.plan_put_back(
+    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
+    route = Route(access, containers, statefulset, context, image)
+    plan = partial(
+        _core.plan_put_back,
         source,
-        access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
         prefixes=prefixes,
         revision=moment.revision,
         deleted_from=deleted_from,
@@ -117,9 +128,11 @@ def put_back(
 
     def build_report(applied_plan: _core.PutBackPlan) -> PutBackReport:
         report: Any = applied_plan.last_report()
-        return _build_plan(moment, applied_plan)._build_report(report)
+        return _build_plan(moment, route, applied_plan)._build_report(report)
 
-    return StartableTask(core_task, build_report, progress, completion_note=_COMPLETION_NOTE)
+    return route.run(
+        lambda access: StartableTask(plan(access=access), build_report, progress, completion_note=_COMPLETION_NOTE)
+    )
 
 
 @make_blocking
@@ -138,12 +151,16 @@ def plan_put_back(
     encryption_config: StrPath | None = None,
     skip_hash_check: bool = False,
     identity: IdentityFiles = None,
+    containers: str | Iterable[str] | None = None,
+    statefulset: str | None = None,
+    context: str | None = None,
+    image: str | None = None,
     tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     dial_timeout: Duration = DIAL_TIMEOUT,
     command_timeout: Duration = COMMAND_TIMEOUT,
     progress: ProgressArgument = None,
-) -> StartableTask[PutBackPlan]:
+) -> Task[PutBackPlan]:
     """Plan what `put_back` would write, with the same arguments. Nothing is written.
 
     The plan contains the keys and the revisions at which the cluster last changed them, but no values. If
@@ -152,9 +169,11 @@ def plan_put_back(
     deleted_from, revision = _choose_revisions(revisions, deleted, revision, delete_extra=delete_extra)
     prefixes = _choose_prefixes(prefix, delete_extra=delete_extra)
     source, moment = core_snapshot(path, at, revision, identity)
-    core_task = _core.plan_put_back(
+    access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
+    route = Route(access, containers, statefulset, context, image)
+    plan = partial(
+        _core.plan_put_back,
         source,
-        access=ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout),
         prefixes=prefixes,
         revision=moment.revision,
         deleted_from=deleted_from,
@@ -166,7 +185,7 @@ def plan_put_back(
         skip_hash_check=skip_hash_check,
         apply_plan=False,
     )
-    return StartableTask(core_task, partial(_build_plan, moment), progress)
+    return route.run(lambda access: StartableTask(plan(access=access), partial(_build_plan, moment, route), progress))
 
 
 def format_source(snapshot: StrPath | SnapshotAtRevision, identity: IdentityFiles | _core.Identities) -> str:
@@ -212,8 +231,9 @@ def _choose_revisions(
     return first, last
 
 
-def _build_plan(moment: Moment, core_plan: _core.PutBackPlan) -> PutBackPlan:
+def _build_plan(moment: Moment, route: Route, core_plan: _core.PutBackPlan) -> PutBackPlan:
     plan = PutBackPlan(core_plan, moment.warnings)
+    plan._route = route
     issue_warnings(plan._properties["warnings"])
     return plan
 
@@ -229,6 +249,7 @@ class PutBackPlan(ReportDisplay):
         "_held",
         "_properties",
         "_refusals",
+        "_route",
         "_warnings",
         "cluster_revision",
         "counts",
@@ -239,6 +260,7 @@ class PutBackPlan(ReportDisplay):
     def __init__(self, core: _core.PutBackPlan, warnings: Iterable[str] = ()) -> None:
         """Use `plan_put_back` instead."""
         self._core = core
+        self._route: Route | None = None
         self._properties = core.properties()
         self._warnings: tuple[str, ...] = (*warnings, *self._properties["warnings"], *self._properties.pop("risks"))
         self._refusals: tuple[PutBackRefusal, ...] = self._properties.pop("refusals")
@@ -329,7 +351,7 @@ class PutBackPlan(ReportDisplay):
         return PrintableReport("Put-back plan", (FieldList(pairs), *refused), self.warnings)
 
     @make_blocking
-    def apply(self, *, progress: ProgressArgument = None) -> StartableTask[PutBackReport]:
+    def apply(self, *, progress: ProgressArgument = None) -> Task[PutBackReport]:
         """Write the planned changes, in transactions of at most 128 keys and about 1 MiB.
 
         A key is only written if it was not changed since the plan was made. If another client has changed it, the key
@@ -356,4 +378,5 @@ class PutBackPlan(ReportDisplay):
             AccessDeniedError: etcd rejected the certificate or the user. Nothing was written.
             InvalidArgumentError: The endpoints now belong to another cluster.
         """
-        return StartableTask(self._core.apply(), self._build_report, progress, completion_note=_COMPLETION_NOTE)
+        task = StartableTask(self._core.apply(), self._build_report, progress, completion_note=_COMPLETION_NOTE)
+        return self._route.run(lambda _: task) if self._route else task

@@ -2,6 +2,7 @@
 
 import argparse
 import os
+from functools import partial
 from typing import Any
 
 from dcos_etcd import _core
@@ -16,19 +17,22 @@ from dcos_etcd._calls.arguments import (
     to_rate,
 )
 from dcos_etcd._calls.steps import run_blocking
-from dcos_etcd._calls.tasks import run_raw
+from dcos_etcd._calls.tasks import StartableTask, run_raw
 from dcos_etcd._commands.drill.choice import choose, find_backup
 from dcos_etcd._commands.drill.damage import shows_damage
 from dcos_etcd._commands.drill.runner import Drill
+from dcos_etcd._commands.route import Route
 from dcos_etcd.cli._output import print_json, print_stderr, print_warnings, would
 from dcos_etcd.exceptions import EtcdError, SnapshotError
 
 
 def plan_backup(path: str, options: dict[str, Any], connection: dict[str, Any]) -> dict[str, Any]:
     """Make the checks of a backup. `options` and `connection` are the arguments of `dcos_etcd.backup`."""
-    task = _core.back_up_cluster(
+    given = {"endpoints": DEFAULT_ENDPOINTS, **connection}
+    chosen = {name: given.pop(name, None) for name in ("containers", "statefulset", "context", "image")}
+    create = partial(
+        _core.back_up_cluster,
         core_path(path),
-        access=ClusterAccess(**{"endpoints": DEFAULT_ENDPOINTS, **connection}),
         stall_timeout=options["stall_timeout"],
         max_rate=to_rate(options["max_rate"]),
         kind="db" if options.get("as_database") else None,
@@ -37,7 +41,8 @@ def plan_backup(path: str, options: dict[str, Any], connection: dict[str, Any]) 
         pin=options.get("pin"),
         dry_run=True,
     )
-    plan = run_raw(task)
+    route = Route(ClusterAccess(**given), **chosen)
+    plan: Any = route.run(lambda access: StartableTask(create(access=access), lambda result: result)).run()
     if _core.is_object_url(path):
         plan["warnings"].append("the right to write to the object store was not checked")
     print_warnings(f"{one['endpoint']} would be skipped: {one['reason']}" for one in plan["skipped"])

@@ -20,7 +20,8 @@ from dcos_etcd._calls.arguments import (
 from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.progress import check_callback, open_line
 from dcos_etcd._calls.quantities import parse_size
-from dcos_etcd._calls.tasks import make_blocking
+from dcos_etcd._calls.tasks import Task, make_blocking
+from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import DefragProgress
 
@@ -41,6 +42,10 @@ TIMEOUT = 600.0
 def defrag(
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
     *,
+    containers: str | Iterable[str] | None = None,
+    statefulset: str | None = None,
+    context: str | None = None,
+    image: str | None = None,
     tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     dial_timeout: Duration = DIAL_TIMEOUT,
@@ -52,7 +57,7 @@ def defrag(
     timeout: Duration = TIMEOUT,
     dry_run: bool = False,
     progress: ProgressArgument = None,
-) -> Job[DefragReport]:
+) -> Task[DefragReport]:
     """Free the unused space of each member while the cluster serves, and clear the alarm `NOSPACE` if there is room.
 
     One member at a time does not answer. The leader is the last, and first passes on its role. The work goes on only
@@ -61,6 +66,10 @@ def defrag(
 
     Args:
         endpoints: Any member. The others are found through its list.
+        containers: The Docker containers of the members, instead of `endpoints`.
+        statefulset: Their StatefulSet as `"NAMESPACE/NAME"`, instead of `endpoints`.
+        context: The context of kubectl for `statefulset`.
+        image: The image of dcos-etcd that runs next to these members.
         tls: The certificates.
         user: Name and password. The user needs the role root.
         dial_timeout: The timeout for a connection.
@@ -83,8 +92,12 @@ def defrag(
         compact=bool(compact), repository=repository, min_gain=check_integer("min_gain", gain), member=member
     )
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
-    work = partial(_run, access, request, to_seconds("timeout", timeout), dry_run=dry_run)
-    return Job(with_flags(access.to_flags(), work), _open_progress(progress))
+
+    def create(access: ClusterAccess) -> Job[DefragReport]:
+        work = partial(_run, access, request, to_seconds("timeout", timeout), dry_run=dry_run)
+        return Job(with_flags(access.to_flags(), work), _open_progress(progress))
+
+    return Route(access, containers, statefulset, context, image).run(create)
 
 
 def _run(access: ClusterAccess, request: Request, timeout: float, caller: Caller, *, dry_run: bool) -> DefragReport:

@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.commands import USER_FLAGS
 from dcos_etcd._base.output.options import option
 from dcos_etcd._machine.discovery.api import discover_member
 from dcos_etcd._machine.discovery.container import find_data_dir
@@ -66,7 +67,7 @@ def _find_address(cluster: Cluster, diagnosis: Diagnosis, facts: EndpointFacts) 
     advertised = {member.id: member.client_urls for member in diagnosis.members}
     urls = advertised.pop(facts.member_id or "", ())
     own = [url for url in urls if not any(url in others for others in advertised.values())]
-    if facts.endpoint in own or not advertised:
+    if facts.endpoint in own or not advertised or _is_forwarded():
         return facts.endpoint
     for url in dict.fromkeys((*own, facts.endpoint, *cluster.access.endpoints)):
         tries = 1 if url in own else len(diagnosis.members) + 1
@@ -82,6 +83,8 @@ def _find_address(cluster: Cluster, diagnosis: Diagnosis, facts: EndpointFacts) 
 
 def find_data_dirs(diagnosis: Diagnosis, members: list[DefragMember]) -> dict[str, Path]:
     """Return the data directories on this machine, by the ids of their members."""
+    if _is_forwarded():
+        return {}
     peer_urls = {member.id: member.peer_urls for member in diagnosis.members}
     found = {}
     for member in members:
@@ -91,6 +94,11 @@ def find_data_dirs(diagnosis: Diagnosis, members: list[DefragMember]) -> dict[st
         if not is_elsewhere and (path := find_data_dir(urls)):
             found[member.id] = path
     return found
+
+
+def _is_forwarded() -> bool:
+    """Each socket of a tunnel leads to one member, whose URLs and files are not those of this machine."""
+    return bool(USER_FLAGS.get().tunnel)
 
 
 def _is_here(url: str) -> bool:

@@ -75,7 +75,7 @@ def ask_cluster(
 
 
 def to_diagnosis(result: DiagnosisResult) -> Diagnosis:
-    diagnosis = build_model(Diagnosis, {**result, "findings": ()})
+    diagnosis = build_model(Diagnosis, _omit(result, "details") | {"findings": ()})
     return replace(diagnosis, findings=tuple(map(_to_finding, result["findings"])))
 
 
@@ -87,7 +87,11 @@ def _to_finding(fields: Mapping[str, Any]) -> Finding:
         else on_etcd(Command(part["program"], *part["arguments"], *map(Need, part["needs"])))
         for part in fields["advice"]
     )
-    return replace(build_model(Finding, {**fields, "advice": ""}), **advise(parts))
+    return replace(build_model(Finding, _omit(fields, "member_id") | {"advice": ""}), **advise(parts))
+
+
+def _omit(values: Mapping[str, object], name: str) -> dict[str, Any]:
+    return {key: value for key, value in values.items() if key != name}
 
 
 def to_answers(result: DiagnosisResult) -> Answers:

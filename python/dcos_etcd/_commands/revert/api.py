@@ -33,7 +33,7 @@ from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.moments import choose_window
 from dcos_etcd._calls.plans import apply_at_once
 from dcos_etcd._calls.progress import forward_progress
-from dcos_etcd._calls.tasks import make_blocking
+from dcos_etcd._calls.tasks import Task, make_blocking
 from dcos_etcd._commands.put_back import format_source
 from dcos_etcd._commands.revert.cases import CLAIMS, VOLUMES
 from dcos_etcd._commands.revert.changes import Changes
@@ -41,6 +41,7 @@ from dcos_etcd._commands.revert.edges import find_edges
 from dcos_etcd._commands.revert.kubectl import Kubectl
 from dcos_etcd._commands.revert.request import ETCD_FINDER, Request
 from dcos_etcd._commands.revert.work import make_work
+from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Mistake, NearbyChanges, RevertReport, RevertStep
 from dcos_etcd.models.revert import FAULTS, WRITES, count_actions, nearby_blocks, steps_table
@@ -83,7 +84,7 @@ class RevertPlan(ReportDisplay):
     nearby: tuple[NearbyChanges, ...] = ()
     wider: tuple[str, ...] = ()
     unchecked: tuple[str, ...] = ()
-    _work: Callable[[Caller], RevertReport] = field(repr=False, compare=False, metadata={"json": False})
+    _work: Callable[[ProgressArgument], Task[RevertReport]] = field(repr=False, compare=False, metadata={"json": False})
 
     @property
     def ok(self) -> bool:
@@ -91,7 +92,7 @@ class RevertPlan(ReportDisplay):
         return not any(one.action in FAULTS for one in self.steps)
 
     @make_blocking
-    def apply(self, *, progress: ProgressArgument = None) -> Job[RevertReport]:
+    def apply(self, *, progress: ProgressArgument = None) -> Task[RevertReport]:
         """Carry out the steps, and read everything back. What another client has changed meanwhile is left alone.
 
         If the report is not complete, or the work is interrupted, a new plan for the same revisions does the rest.
@@ -103,7 +104,7 @@ class RevertPlan(ReportDisplay):
             KubectlError: The API server can't be reached. No object was written.
             InvalidArgumentError: kubectl now reaches another cluster. Nothing was written.
         """
-        return _start(self._work, progress)
+        return self._work(progress)
 
     def to_pandas(self, table: str | None = None) -> Any:  # noqa: ANN401 - pandas has no types
         """Return `steps` or `nearby` as a `pandas.DataFrame`. The default is `steps`.
@@ -155,12 +156,15 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
     etcd_prefix: Key | None = None,
     timeout: Duration = TIMEOUT,
     identity: IdentityFiles = None,
+    containers: str | Iterable[str] | None = None,
+    statefulset: str | None = None,
+    image: str | None = None,
     tls: Tls | None = None,
     user: tuple[str, str] | None = None,
     dial_timeout: Duration = DIAL_TIMEOUT,
     command_timeout: Duration = COMMAND_TIMEOUT,
     progress: ProgressArgument = None,
-) -> Job[RevertPlan]:
+) -> Task[RevertPlan]:
     """Plan to give each key that a span has changed or deleted its value from before. Nothing is written yet.
 
     Plain keys are written into etcd. Kubernetes objects go through the API server, with the system's `kubectl`. Only
@@ -186,12 +190,15 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
             use this for a lock.
         new_addresses: Create Services with new cluster IPs and node ports, because others have taken the old ones.
         kubeconfig: The file for kubectl. `None` leaves the choice to it.
-        context: The context in that file.
+        context: The context in that file. Both also apply to `statefulset`.
         allow_other_cluster: Accept a cluster with other member ids, or another UID of `kube-system`, than the data has.
         encryption_config: The `EncryptionConfiguration` of Kubernetes. Encrypted objects need it.
         etcd_prefix: The API server's `--etcd-prefix`. It is needed only if etcd has several clusters.
         timeout: How long `apply` waits for deletions to end and for new kinds, and then for volumes and pods.
         identity: The file with the private key, if the files are encrypted.
+        containers: The Docker containers of the members, instead of `endpoints`.
+        statefulset: Their StatefulSet as `"NAMESPACE/NAME"`, instead of `endpoints`.
+        image: The image of dcos-etcd that runs next to these members.
         tls: The certificates for etcd.
         user: Name and password for etcd.
         dial_timeout: The timeout for a connection to etcd.
@@ -205,6 +212,8 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         KubectlError: kubectl is missing, or can't reach the API server.
     """
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
+    config = None if kubeconfig is None else expand_path(kubeconfig)
+    route = Route(access, containers, statefulset, statefulset and context, image, kubeconfig=config)
     if isinstance(path, Mistake):
         if any((revisions, since, until, prefix, exact_key, deleted, namespace, kind, name, object)):
             raise InvalidArgumentError(
@@ -230,7 +239,9 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         raise InvalidArgumentError("name needs kind")
     window, notes = choose_window(since, until, revisions)
     prefixes, exact_keys = encode_filter(prefix, exact_key)
-    request = Request(
+    decoder = _core.KubernetesDecoder(None if encryption_config is None else expand_path(encryption_config))
+    build_request = partial(
+        Request,
         source=format_source(source, identity),
         key_files=list_identities(identity),
         reading=(
@@ -238,7 +249,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
             *(flag("--etcd-prefix", os.fsdecode(encode_key("etcd_prefix", etcd_prefix))) if etcd_prefix else ()),
         ),
         is_by_time=revisions is None,
-        decoder=_core.KubernetesDecoder(None if encryption_config is None else expand_path(encryption_config)),
+        decoder=decoder,
         etcd_prefix=etcd_prefix,
         namespaces=to_names("namespace", namespace),
         kind=kind,
@@ -249,8 +260,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         force=force,
         new_addresses=new_addresses,
         allow_other_cluster=allow_other_cluster,
-        find_etcd=partial(ETCD_FINDER.get(), access),
-        kubectl=Kubectl(None if kubeconfig is None else expand_path(kubeconfig), context),
+        kubectl=Kubectl(config, context),
         timeout=to_seconds("timeout", timeout, allow_zero=True),
     )
     changes = Changes(
@@ -258,10 +268,15 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         window=window,
         filter=(prefixes, exact_keys),
         only_deleted=deleted,
-        decoder=request.decoder,
+        decoder=decoder,
         identities=read_identities(identity),
     )
-    return _start(with_flags(access.to_flags(), partial(_plan, changes, request, notes)), progress)
+
+    def create(access: ClusterAccess) -> Job[RevertPlan]:
+        request = build_request(find_etcd=partial(ETCD_FINDER.get(), access))
+        return _start(with_flags(access.to_flags(), partial(_plan, changes, request, route, notes)), progress)
+
+    return route.run(create)
 
 
 revert = apply_at_once(
@@ -280,10 +295,11 @@ def _start(work: Callable[[Caller], R], progress: ProgressArgument) -> Job[R]:
     return Job(lambda caller: context.run(work, caller), forward_progress(progress))
 
 
-def _plan(changes: Changes, request: Request, notes: tuple[str, ...], caller: Caller) -> RevertPlan:
+def _plan(changes: Changes, request: Request, route: Route, notes: tuple[str, ...], caller: Caller) -> RevertPlan:
     work = make_work(changes, request, caller)
     found = work.span.properties()
     edges = work.edges = find_edges(work.span, work.steps, changes, request, caller)
+    carry_out = with_flags(USER_FLAGS.get(), work.carry_out)
     return RevertPlan(
         path=found["path"],
         first_revision=found["first"],
@@ -294,7 +310,7 @@ def _plan(changes: Changes, request: Request, notes: tuple[str, ...], caller: Ca
         nearby=edges.nearby,
         wider=edges.wider,
         unchecked=edges.unchecked,
-        _work=with_flags(USER_FLAGS.get(), work.carry_out),
+        _work=lambda progress: route.run(lambda _: _start(carry_out, progress)),
     )
 
 

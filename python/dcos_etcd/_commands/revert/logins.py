@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import Need, identity_flags, using
+from dcos_etcd._base.output.commands import Need, identity_flags, path_word, using
 from dcos_etcd._commands.compare import is_live_cluster
 from dcos_etcd._commands.lost_logins import warn_about_lost
 from dcos_etcd._commands.revert.request import run_core
@@ -35,7 +35,7 @@ def check_logins(span: _core.Span, request: Request, caller: Caller, *, uses_etc
                 cause = f"they can't be listed ({error.message})"
         after = run_core(span.logins_after(), caller)
         if after is not None and after["path"] != before["path"]:
-            return warn_about_lost(before, after, key_flags)
+            return warn_about_lost(before, after, [path_word(after["path"]), *key_flags])
         cause += ", and there is no newer backup to compare with"
     except (EtcdError, OSError) as error:
         cause = f"a backup can't be read ({getattr(error, 'message', error)})"
@@ -47,7 +47,9 @@ def _compare_with_cluster(before: Logins, request: Request, caller: Caller, key_
     endpoint, users, roles = run_core(_core.list_logins(access), caller)
     # `diff` takes the cluster as a URL, and refuses `--endpoints`.
     url = endpoint if is_live_cluster(endpoint) else f"{'https' if access.tls else 'http'}://{endpoint}"
-    with using(access.to_flags()._replace(endpoints="")):
+    flags = access.to_flags()
+    side = [] if flags.tunnel else [url]
+    with using(flags._replace(endpoints="")):
         return warn_about_lost(
-            before, {"path": url, "users": users, "roles": roles}, [*key_flags, Need.ENV_FILES, Need.CLUSTER]
+            before, {"path": url, "users": users, "roles": roles}, [*side, *key_flags, Need.ENV_FILES, Need.CLUSTER]
         )

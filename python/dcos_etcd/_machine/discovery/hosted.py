@@ -68,11 +68,8 @@ def describe_hosted(container: Container) -> MemberSetup:
     if os.geteuid() != 0:
         setup = replace(setup, owner=(os.geteuid(), os.getegid()))
     obstacles += _check_volume(setup)
-    if _runs_bitnami(start) and start.variables.get("ETCD_DISASTER_RECOVERY", "").lower() in ("1", "yes", "true"):
-        obstacles.append(
-            "with ETCD_DISASTER_RECOVERY, the start script deletes restored data; turn it off (in the chart: "
-            "disasterRecovery.enabled=false)"
-        )
+    if _runs_bitnami(start):
+        obstacles += _check_bitnami(setup, start)
     return replace(setup, obstacles=(*setup.obstacles, *obstacles))
 
 
@@ -192,3 +189,15 @@ def _check_volume(setup: MemberSetup) -> Iterator[str]:
         for path in dict.fromkeys((nearest_dir(setup.data_dir), nearest_dir(setup.data_dir / "member"))):
             if not os.access(path, os.W_OK):
                 yield f"etcd's user {os.geteuid()} can't write {path}; give it to that user"
+
+
+def _check_bitnami(setup: MemberSetup, launch: Launch) -> Iterator[str]:
+    """Yield the reasons for which the start script would delete the restored data."""
+    if launch.variables.get("ETCD_DISASTER_RECOVERY", "").lower() in ("1", "yes", "true"):
+        yield (
+            "with ETCD_DISASTER_RECOVERY, the start script deletes restored data; turn it off (in the chart: "
+            "disasterRecovery.enabled=false)"
+        )
+    note = setup.data_dir.parent / "member_removal.log"
+    if note.exists() and not os.access(note.parent, os.W_OK):
+        yield f"{note} makes the start script delete all data, and etcd's user can't move it; delete it from the volume"

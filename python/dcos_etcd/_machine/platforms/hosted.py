@@ -216,9 +216,6 @@ class _Container:
     def start(self) -> None:
         # Bitnami's script caches the member's id here, and fails with that of the data before.
         (self._setup.data_dir / "member_id").unlink(missing_ok=True)
-        # After a preStop hook has written this note, the script would delete the data, and try to join again.
-        with suppress(FileNotFoundError, PermissionError):
-            (self._setup.data_dir.parent / "member_removal.log").unlink()
         self._control("start")
 
     def dependents(self) -> tuple[str, ...]:

@@ -5,8 +5,7 @@ import os
 import shutil
 import sys
 import tempfile
-from collections.abc import Generator
-from contextlib import contextmanager, redirect_stdout, suppress
+from contextlib import redirect_stdout, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -165,8 +164,7 @@ def _copy_to_stdout(path: str) -> None:
 def _back_up(path: str, options: dict[str, Any], connection: dict[str, Any], flags: argparse.Namespace) -> BackupReport:
     master = _find_master(flags, connection)
     if master is None:
-        with _connect(flags, connection) as completed:
-            return api.backup(path, **options, **completed)
+        return api.backup(path, **options, **_connect(flags, connection))
     from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master
 
     if (local_path := as_local_path(path)) and not is_repository(path):
@@ -188,8 +186,7 @@ def _print_plan(options: dict[str, Any], connection: dict[str, Any], flags: argp
     path = flags.path
     if path == "-":
         path = f"{tempfile.gettempdir()}/{os.urandom(8).hex()}.tar.gz{'.age' if options['recipients'] else ''}"
-    with _connect(flags, connection) as completed:
-        _plans.print_backup(flags, _plans.plan_backup(path, options, completed))
+    _plans.print_backup(flags, _plans.plan_backup(path, options, _connect(flags, connection)))
 
 
 def _find_master(flags: argparse.Namespace, connection: dict[str, Any]) -> dict[str, Any] | None:
@@ -197,17 +194,8 @@ def _find_master(flags: argparse.Namespace, connection: dict[str, Any]) -> dict[
     return read_master_flags(flags, [*given_connection_flags(connection), *containers])
 
 
-@contextmanager
-def _connect(flags: argparse.Namespace, connection: dict[str, Any]) -> Generator[dict[str, Any]]:
-    if not (containers := shared.read_container_flags(flags)):
-        yield complete_connection(connection)
-        return
-    from dcos_etcd._cluster.fleet.tunnel import open_tunnel  # noqa: PLC0415 - slow, and mostly not needed
-
-    if hasattr(flags, "endpoints"):
-        raise UsageError(f"--endpoints cannot be used with --{next(iter(containers))}")
-    with open_tunnel(**containers, client_tls=shared.read_client_files(flags), user=connection["user"]) as reached:
-        yield connection | reached
+def _connect(flags: argparse.Namespace, connection: dict[str, Any]) -> dict[str, Any]:
+    return shared.route_connection(flags, connection) or complete_connection(connection)
 
 
 def _print_report(report: BackupReport, flags: argparse.Namespace) -> None:

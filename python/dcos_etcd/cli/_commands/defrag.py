@@ -38,10 +38,12 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     accept_always_on(parser, "--cluster")
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
+    shared.add_container_flags(parser)
 
 
 def _run(flags: argparse.Namespace) -> int:
-    connection = complete_connection(read_connection(flags, os.environ))
+    connection = read_connection(flags, os.environ)
+    connection = shared.route_connection(flags, connection) or complete_connection(connection)
     if flags.repository is None and os.environ.get(defaults.REPOSITORY, "").strip():
         flags.repository = defaults.default_repository(os.environ)
     options = {name: getattr(flags, name) for name in ("compact", "repository", "min_gain", "member", "timeout")}

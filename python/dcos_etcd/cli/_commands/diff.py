@@ -7,6 +7,7 @@ from collections.abc import Generator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
+from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._base.output.formats import dump_json, escape_bytes
 from dcos_etcd._calls.progress import open_progress
 from dcos_etcd._commands import compare
@@ -27,7 +28,11 @@ _KEY_ROW = "{:10} {:>10} {:>10} {:>10} {:>10}  {}"
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("a", metavar="A", help="snapshot file, or endpoints of a cluster (http://... or https://...)")
-    parser.add_argument("b", metavar="B", help="the snapshot or cluster to compare with A")
+    second = parser.add_argument(
+        "b", metavar="B", help="the snapshot or cluster to compare with A; omit it with --containers or --statefulset"
+    )
+    second.required = False  # with nargs="?", no flag could stand between A and B
+    parser.usage = f"{PROGRAM} diff A B [flags]"
     shared.add_prefix_flag(parser, "compare only keys that start with P")
     shared.add_revision_flag(parser, "read A", "--revision-a")
     shared.add_revision_flag(parser, "read B", "--revision-b")
@@ -44,6 +49,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_identity_flag(parser)
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
+    shared.add_container_flags(parser)
 
 
 def _connection(flags: argparse.Namespace) -> dict[str, Any]:
@@ -52,12 +58,14 @@ def _connection(flags: argparse.Namespace) -> dict[str, Any]:
         raise UsageError(
             "diff does not accept --endpoints", "give the endpoints as A or B, such as http://127.0.0.1:2379"
         )
+    if flags.b is None and not shared.read_container_flags(flags):
+        raise UsageError("the following arguments are required: B")
     # The `ETCDCTL_*` variables are not read for two snapshots, because `ETCDCTL_USER` can cause a password prompt.
-    if not (compare.is_live_cluster(flags.a) or compare.is_live_cluster(flags.b)):
+    if not (compare.is_live_cluster(flags.a) or compare.is_live_cluster(flags.b) or shared.read_container_flags(flags)):
         return {}
     connection = read_connection(flags, os.environ)
     connection.pop("endpoints", None)
-    return connection
+    return shared.route_connection(flags, connection) or connection
 
 
 @contextmanager
@@ -98,7 +106,9 @@ def _run(flags: argparse.Namespace) -> int:
                 _print_values(difference, objects)
         has_printed = True
 
-    snapshots = [side for side in ((flags.a, "_a"), (flags.b, "_b")) if not compare.is_live_cluster(side[0])]
+    snapshots = [
+        side for side in ((flags.a, "_a"), (flags.b, "_b")) if side[0] and not compare.is_live_cluster(side[0])
+    ]
     with _explain_flags(flags), hide_warnings(), ExitStack() as progress_bar:
         identity = resolve_prefixes(flags, "prefix", sources=snapshots)
         update_bar = progress_bar.enter_context(open_progress(flags.progress))

@@ -60,6 +60,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
+    shared.add_container_flags(parser)
 
 
 def _run(flags: argparse.Namespace) -> int:
@@ -69,7 +70,7 @@ def _run(flags: argparse.Namespace) -> int:
             "put-back cannot ask for confirmation without a terminal or with -w json",
             "use --yes to write, or --dry-run to see the changes",
         )
-    connection = complete_connection(connection)
+    connection = shared.route_connection(flags, connection) or complete_connection(connection)
     as_json = flags.write_out == "json"
     identity = resolve_prefixes(flags, "prefix")
     with hide_warnings():

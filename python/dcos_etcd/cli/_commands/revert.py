@@ -44,7 +44,12 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
     parser.add_argument("--kubeconfig", metavar="FILE", help="the configuration for kubectl (default: its own choice)")
-    parser.add_argument("--context", metavar="NAME", help="the context in this configuration")
+    parser.add_argument(
+        "--context",
+        dest="kube_context",
+        metavar="NAME",
+        help="the context in this configuration; both apply to --statefulset too",
+    )
     parser.add_argument(
         "--allow-other-cluster", action="store_true", help="write to a cluster that the backup was not taken from"
     )
@@ -60,14 +65,16 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_identity_flag(parser)
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
+    shared.add_container_flags(parser, has_context=True)
 
 
 def _run(flags: argparse.Namespace) -> int:
     span, connection = read_span(flags), read_connection(flags, os.environ)
+    routed = shared.route_connection(flags, connection)
 
     @functools.cache
-    def find_etcd(_default: object) -> ClusterAccess:
-        return ClusterAccess(**{"endpoints": DEFAULT_ENDPOINTS, **complete_connection(connection)})
+    def find_etcd(given: ClusterAccess) -> ClusterAccess:
+        return given if routed else ClusterAccess(**{"endpoints": DEFAULT_ENDPOINTS, **complete_connection(connection)})
 
     ETCD_FINDER.set(find_etcd)
     kind, names = _read_words(flags.words)
@@ -82,14 +89,14 @@ def _run(flags: argparse.Namespace) -> int:
         force=flags.force,
         new_addresses=flags.new_addresses,
         kubeconfig=flags.kubeconfig,
-        context=flags.context,
+        context=flags.kube_context,
         allow_other_cluster=flags.allow_other_cluster,
         encryption_config=flags.encryption_config,
         etcd_prefix=flags.etcd_prefix,
         timeout=flags.timeout,
         identity=flags.identity,
         progress=flags.progress,
-        **connection,
+        **(routed or connection),
     )
     as_json = flags.write_out == "json"
     print_warnings(plan.warnings)

@@ -375,7 +375,7 @@ def add_transport_flags(add: Callable[..., object]) -> None:
 
 
 def add_container_flags(parser: argparse.ArgumentParser, *, has_context: bool = False) -> None:
-    """With `has_context`, the command has added `--context` itself."""
+    """With `has_context`, the command has added `--context` itself, with another `dest`."""
     add = parser.add_argument_group("flags for containers").add_argument
     add("--containers", action="append", metavar="NAME,...", help="Docker containers of the members")
     add("--statefulset", metavar="NAMESPACE/NAME", help="StatefulSet of the members, which kubectl reaches")
@@ -391,7 +391,7 @@ def read_container_flags(flags: argparse.Namespace) -> dict[str, Any]:
         "containers": containers,
         "statefulset": flags.statefulset,
         "image": flags.image,
-        "context": flags.context,
+        "context": getattr(flags, "context", None),
     }
     return {name: value for name, value in values.items() if value is not None}
 
@@ -400,3 +400,16 @@ def read_client_files(flags: argparse.Namespace) -> Tls | None:
     """Return the certificates for containers. `ETCDCTL_CERT` is usually meant for the etcd of this machine."""
     files = {name: getattr(flags, name) for name in ("cacert", "cert", "key") if hasattr(flags, name)}
     return Tls(**files) if files else None
+
+
+def route_connection(flags: argparse.Namespace, connection: dict[str, Any]) -> dict[str, Any] | None:
+    """Return the arguments that reach etcd in containers, or `None` if the flags name none.
+
+    The endpoints and the certificates of `ETCDCTL_*` variables are dropped, because they are meant for another etcd.
+    """
+    if not (chosen := read_container_flags(flags)):
+        return None
+    if hasattr(flags, "endpoints"):
+        raise UsageError(f"--endpoints cannot be used with --{next(iter(chosen))}")
+    kept = {name: connection[name] for name in ("user", "dial_timeout", "command_timeout")}
+    return kept | chosen | {"tls": read_client_files(flags)}

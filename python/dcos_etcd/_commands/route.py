@@ -1,0 +1,68 @@
+"""The way to a running cluster: straight to its endpoints, or through a tunnel to its containers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import is_dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from dcos_etcd._base.output.commands import USER_FLAGS, using
+from dcos_etcd._base.output.options import option
+from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS, ClusterAccess
+from dcos_etcd._calls.steps import Runner, Steps
+from dcos_etcd._calls.tasks import BlockingTask, Task
+from dcos_etcd.exceptions import InvalidArgumentError
+
+if TYPE_CHECKING:
+    from dcos_etcd._cluster.fleet.tunnel import Tunnel
+
+R = TypeVar("R")
+
+
+class Route:
+    """The checked arguments with which a function reaches etcd. `dcos_etcd.api` describes them."""
+
+    def __init__(
+        self,
+        access: ClusterAccess,
+        containers: str | Iterable[str] | None,
+        statefulset: str | None,
+        context: str | None,
+        image: str | None,
+        *,
+        kubeconfig: str | None = None,
+    ) -> None:
+        self._access = access
+        self._tunnel: Tunnel | None = None
+        if (containers, statefulset, context, image) == (None, None, None, None):
+            return
+        from dcos_etcd._cluster.fleet.tunnel import Tunnel  # noqa: PLC0415 - slow, and mostly not needed
+
+        self._tunnel = Tunnel(
+            containers, statefulset, context, image, tls=access.tls, user=access.user, kubeconfig=kubeconfig
+        )
+        if tuple(access.endpoints) != DEFAULT_ENDPOINTS:
+            chooser = option("containers" if statefulset is None else "statefulset")
+            raise InvalidArgumentError(f"{option('endpoints')} cannot be used with {chooser}; leave one out")
+
+    def run(self, create: Callable[[ClusterAccess], Task[R]]) -> Task[R]:
+        """Return the task that `create` makes. A tunnel is open only while this task runs."""
+        return create(self._access) if self._tunnel is None else Steps(partial(self._forward, self._tunnel, create))
+
+    async def _forward(self, tunnel: Tunnel, create: Callable[[ClusterAccess], Task[R]], run: Runner) -> R:
+        try:
+            reached = await run(tunnel.open())
+            access = ClusterAccess(
+                **reached, dial_timeout=self._access.dial_timeout, command_timeout=self._access.command_timeout
+            )
+            given = USER_FLAGS.get()
+            with using(tunnel.flags._replace(path=given.path, identities=given.identities, env_files=given.env_files)):
+                result: R = _add_warnings(await run(create(access)), tunnel.warnings)
+                return result
+        finally:
+            await run(BlockingTask(tunnel.close))
+
+
+def _add_warnings(report: Any, warnings: list[str]) -> Any:  # noqa: ANN401 - any report or plan
+    return replace(report, warnings=(*warnings, *report.warnings)) if is_dataclass(type(report)) else report
