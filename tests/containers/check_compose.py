@@ -1,7 +1,6 @@
 """`--containers` with a real Docker. No set-up publishes a port."""
 
 import json
-import re
 import shlex
 import sys
 
@@ -25,7 +24,7 @@ def test_a_single_member_with_a_removal_note_is_recovered(host):
     with Project(host, "bitnami") as project:
         backup = steps.back_up(project)
         note = steps.write_removal_note(project.members[0])
-        steps.check_refusal(project, ["recover", backup], "chmod g+w /bitnami/etcd")
+        steps.check_refusal(project, ["recover", backup], "member_removal.log")
         host.machine.run_checked("chmod", "g+w", project.members[0].volume)
 
         steps.recover(project, backup)
@@ -70,17 +69,14 @@ def test_diagnostic_says_how_to_end_a_killed_replacement(host):
             steps.replace_member(project, point)
 
 
-def test_recover_prints_the_backup_that_a_member_with_defaults_needs(host):
+def test_backups_of_a_member_with_defaults_go_on_after_a_recovery(host):
     with Project(host, "milvus") as project:
         repository = f"{project.directory}/backups/"
         project.put(steps.SAVED)
         project.run("backup", repository)
 
         for words in ((repository, "--at=now"), ("--undo",)):
-            output = project.run("recover", *words, "--yes")
-            [command] = re.findall(r'run "(dcos-etcdctl backup [^"]*)"', output)
-            project.run("backup", repository, status=2)
-            project.paste(command)
+            project.run("recover", *words, "--yes")
             project.run("backup", repository)
 
 

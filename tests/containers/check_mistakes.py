@@ -141,7 +141,7 @@ def test_the_base_of_a_salvage_is_a_path_in_the_container(host):
         host.machine.run_checked("truncate", "--size=8K", f"{member.data_dir}/member/snap/db")
         words = ("recover", f"--from-member={member.container}", "--yes")
 
-        assert "by its path in the container" in project.run(*words, f"--salvage-base={backup}", status=1)
+        assert "its path in the container" in project.run(*words, f"--salvage-base={backup}", status=1)
         host.machine.run_checked("install", "--owner=1001", backup, str(member.volume))
         project.run(*words, "--salvage-base=/bitnami/etcd/base.tar.zst")
 
@@ -180,3 +180,110 @@ def test_what_the_agent_cannot_see_is_not_missing(host):
         set_up.run("backup", f"{set_up.directory}/backup.db")
         host.docker("stop", "hidden")
         assert list_commands(set_up.run("diagnostic", status=1)) == ["docker start hidden"]
+
+
+class Trio:
+    """Three containers of user 1001 on the host's network. Their volumes have other paths on the host."""
+
+    def __init__(self, host, set_up):
+        self.host, self.set_up = host, set_up
+        self.cluster = ",".join(f"t{number}=http://127.0.0.1:2{number}80" for number in (1, 2, 3))
+
+    def create(self, number, *more, peer_port=80):
+        volume = f"{self.set_up.directory}/{number}"
+        self.set_up.paste(f"install -d -o 1001 {volume}")
+        ports = {
+            "listen-client": 79,
+            "advertise-client": 79,
+            "listen-peer": peer_port,
+            "initial-advertise-peer": peer_port,
+        }
+        flags = [f"--{flag}-urls=http://127.0.0.1:2{number}{port}" for flag, port in ports.items()]
+        options = ("--detach", f"--name=t{number}", "--user=1001:0", "--network=host", f"--volume={volume}:/data")
+        self.host.docker(
+            "run", *options, *ETCD, f"--name=t{number}", f"--initial-cluster={self.cluster}", *flags, *more
+        )
+
+    def paste(self, command):
+        self.set_up.paste(f"cd {self.set_up.directory} && {command}")
+
+    def follow(self, text, *flags):
+        return steps.follow_advice(self.set_up, text, *flags)
+
+    def etcdctl(self, *words):
+        return etcdctl(self.host, 2179, *words)
+
+    def check(self):
+        for port in (2179, 2279, 2379):
+            assert etcdctl(self.host, port, "get", "mark", "--print-value-only") == steps.SAVED
+        self.set_up.run("diagnostic")
+
+
+@pytest.fixture
+def trio(host):
+    with by_hand(host, "t1", "t2", "t3") as set_up:
+        started = Trio(host, set_up)
+        for number in (1, 2, 3):
+            started.create(number)
+        started.etcdctl("put", "mark", steps.SAVED)
+        yield started
+
+
+def test_the_advice_for_files_and_containers_works_as_pasted(trio):
+    trio.paste("docker stop t3")
+    trio.follow("docker start")
+    trio.check()
+
+    trio.paste("docker stop t3 && chown -R 0:1 3 && chmod 700 3")
+    trio.follow("chown")
+    trio.check()
+
+
+def test_the_advice_for_the_list_of_members_works_as_pasted(trio):
+    trio.etcdctl("member", "add", "typo", "--peer-urls=http://127.0.0.1:2980")
+    trio.follow("member remove", "--without=127.0.0.1")
+    trio.check()
+
+    trio.paste("docker rm --force t3")
+    trio.create(3, peer_port=81)
+    trio.follow("member update")
+    trio.check()
+
+    trio.etcdctl("member", "remove", re.search(r"(\w+), started, t3", trio.etcdctl("member", "list"))[1])
+    trio.paste("docker rm --force t3 && rm -r 3")
+    trio.etcdctl("member", "add", "t3", "--learner", "--peer-urls=http://127.0.0.1:2380")
+    trio.create(3, "--initial-cluster-state=existing")
+    trio.follow("member promote")
+    trio.check()
+
+
+def test_the_advice_for_a_clone_works_as_pasted(trio):
+    trio.paste("docker stop t2 t3 && rm -r 3/member && cp -a 2/member 3/ && docker start t2 t3")
+
+    trio.follow("docker stop")
+    trio.follow("replace-member")
+
+    trio.check()
+
+
+def test_the_advice_for_deleted_files_works_as_pasted(trio):
+    trio.paste("rm -r ?/member")
+    report = trio.follow("dcos-etcdctl backup")
+    trio.paste(f"{list_commands(report)[-1]} --yes")
+    trio.check()
+
+    trio.paste("docker stop t1 t2 t3 && rm -r ?/* && mv etcd-rescue-*.zst BACKUP")
+    trio.follow("recover BACKUP")
+    trio.check()
+
+
+def test_no_agent_takes_the_fixed_address_of_a_stopped_member(host):
+    host.docker("network", "create", "--subnet=10.99.0.0/24", "fixed")
+    with by_hand(host, "first") as set_up:
+        host.docker(
+            "run", "--detach", "--name=first", "--network=fixed", "--ip=10.99.0.2", "--volume=/data", *ETCD, *CLIENTS
+        )
+        host.docker("exec", "first", "etcdctl", "--command-timeout=1m", "put", "mark", steps.SAVED)
+        host.docker("stop", "first")
+
+        set_up.run("recover", "--from-member=first", "--yes")

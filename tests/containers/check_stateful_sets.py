@@ -14,6 +14,8 @@ from support.machines.containers.stateful_sets import StatefulSet, start_cluster
 from support.machines.kubeadm.node import ETCDCTL
 from support.paths import ROOT
 
+CONTEXT = "kubernetes-admin@kubernetes"
+
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
@@ -90,12 +92,42 @@ def test_refuses_a_missing_image_an_active_operator_and_missing_rights(cluster):
         steps.check_refusal(stateful_set, words, "patch", "pods")
 
 
-def test_refuses_a_hook_that_removes_the_member(cluster):
+def test_recovers_in_spite_of_a_hook(cluster):
     stateful_set = StatefulSet(cluster, "chart", replicas=1)
-    stateful_set.container["lifecycle"] = {"preStop": {"exec": {"command": ["/opt/bitnami/scripts/etcd/prestop.sh"]}}}
+    note = "echo Member 1 removed from cluster 2 >/bitnami/etcd/member_removal.log"
+    stateful_set.container["lifecycle"] = {"preStop": {"exec": {"command": ["sh", "-c", note]}}}
     with running(stateful_set):
-        words = ["recover", steps.back_up_with_etcdctl(stateful_set)]
-        steps.check_refusal(stateful_set, words, "preStop", "removeMemberOnContainerTermination=false")
+        assert "preStop" in stateful_set.run("recover", steps.back_up(stateful_set), "--yes")
+
+        [member] = stateful_set.members
+        assert stateful_set.read() == {steps.SAVED}
+        assert not member.host.host_path(f"{member.volume}/member_removal.log").exists()
+
+
+def test_a_pod_that_cannot_mount_its_volume_is_skipped_with_its_event(cluster):
+    with StatefulSet(cluster, "kamaji") as stateful_set:
+        member = stateful_set.members[2]
+        member.host.run(f"mv {member.volume} {member.volume}.away")
+        stateful_set.kubectl("delete", "pod", member.name, "--now")
+
+        assert "FailedMount" in stateful_set.run(
+            "backup", f"{stateful_set.directory}/backup.db", f"--context={CONTEXT}"
+        )
+        assert "FailedMount" in stateful_set.run("diagnostic", status=1)
+        assert "other" in stateful_set.run("diagnostic", "--context=other", status=1)
+
+
+def test_the_advice_for_files_of_root_works_as_pasted(cluster):
+    with StatefulSet(cluster, "chart", replicas=1) as stateful_set:
+        [member] = stateful_set.members
+        stateful_set.put(steps.SAVED)
+        stateful_set.kubectl("label", "namespace", stateful_set.name, "pod-security.kubernetes.io/enforce-")
+        member.host.run(f"chown -R 0:1 {member.data_dir}/member")
+        member.crash()
+
+        steps.follow_advice(stateful_set, "chown")
+
+        assert stateful_set.read() == {steps.SAVED}
 
 
 def test_refuses_an_empty_dir(cluster):

@@ -98,12 +98,15 @@ def list_databases(member):
     return sorted(member.host.machine.path(member.volume).rglob("snap/db"))
 
 
-def follow_advice(set_up, text, *, status=1):
-    """Paste the first command with this text that `diagnostic` prints, and add `--yes`."""
-    report = set_up.run("diagnostic", status=status)
-    commands = [command for command in re.findall(r"(?m)^ +run: +(dcos-etcdctl .*)", report) if text in command]
+def follow_advice(set_up, text, *flags, status=1):
+    """Paste the first command with this text that `diagnostic` prints. A plan gets `--yes`."""
+    report = set_up.run("diagnostic", *flags, status=status)
+    commands = [command for command in re.findall(r"(?m)^ +run: +(.*)", report) if text in command]
     assert commands, report
-    set_up.paste(f"{commands[0]} --yes")
+    assert "run on" not in report, report
+    is_plan = re.match("dcos-etcdctl (recover|replace-member|defrag)", commands[0])
+    set_up.paste(f"cd {set_up.directory} && {commands[0]}{' --yes' if is_plan else ''}")
+    return report
 
 
 def recover(set_up, backup):

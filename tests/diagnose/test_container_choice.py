@@ -62,7 +62,7 @@ def test_a_member_with_a_loopback_url_can_be_replaced_on_a_shared_network(etcd_c
         assert dcos_etcd.plan_replacement(cluster.members[2].name, containers="a,b,c").host == "c"
 
 
-def test_the_advice_for_a_full_database_runs_the_image_next_to_etcd(etcd_cluster, register):
+def test_the_advice_for_a_full_database_uses_the_tunnel(etcd_cluster, register):
     with etcd_cluster(1, extra_args=[*QUICK_START, "--quota-backend-bytes=100000"]) as cluster:
         with pytest.raises(Exception, match=r"space|429"):
             put(cluster, b"key", bytes(200_000))
@@ -71,8 +71,9 @@ def test_the_advice_for_a_full_database_runs_the_image_next_to_etcd(etcd_cluster
         finding = dcos_etcd.diagnose_all_members(containers="full", image="ours").findings[0]
 
     assert (finding.id, finding.host) == ("alarm-nospace", None)
-    assert "\n  docker run --rm " in finding.advice
-    assert "--network=container:full --volumes-from=full ours defrag " in finding.advice
+    [command] = [step for step in finding.steps if step.kind == "command"]
+    assert (command.needs, command.words[:2]) == ("etcd", ("dcos-etcdctl", "defrag"))
+    assert command.text.endswith(" --containers full --image ours")
 
 
 @pytest.mark.damages
@@ -104,7 +105,7 @@ def test_a_base_that_the_container_lacks_is_refused_with_the_remedy(etcd_cluster
         cluster.members[0].stop()
         register(cluster, "etcd")
 
-        with pytest.raises(RecoveryError, match="by its path in the container"):
+        with pytest.raises(RecoveryError, match="its path in the container"):
             dcos_etcd.plan_recovery(from_member="etcd", salvage=tmp_path / "missing.db", containers="etcd")
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from dcos_etcd._cluster.advice.adviser import Adviser
 from dcos_etcd._cluster.judge.steps import judge
+from dcos_etcd._machine.platforms.base import build_controls
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.models import MemberSetup
 from dcos_etcd.models.advice import format_advice
@@ -35,6 +36,9 @@ COMMANDS = {
 """What the advice of each platform must contain, so that an operator can take an action by hand."""
 
 FORBIDDEN = {"container": "systemctl|SSH", "dcos": "member add m", "k3s": "member add m", "rke2": "member add m"}
+
+HOSTED = ("docker", "statefulset")
+"""These platforms are examined only through agents, so they have no steps by hand."""
 
 THROUGH_ENDPOINTS = ("systemd", "kubeadm", "unknown")
 """These platforms print steps by hand only with `--endpoints`."""
@@ -77,6 +81,12 @@ def read_controls(kind):
     data_dir = Path(f"/var/lib/rancher/{kind}/server/db/etcd")
     unknown = {"source": "", "name": "", "peer_urls": (), "client_url": "", "tls": None, "owner": (0, 0)}
     setup = MemberSetup(kind=kind, data_dir=data_dir, unit="etcd", **unknown)
+    if kind in HOSTED:
+        return (
+            build_controls(setup, start="docker start m", stop="docker stop m")
+            if kind == "docker"
+            else build_controls(setup, stop="kubectl patch pod m")
+        )
     return replace(find_platform(setup).read_controls(setup), may_have_peers=False)
 
 

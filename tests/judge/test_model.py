@@ -15,9 +15,10 @@ from dcos_etcd._cluster.judge.steps import judge
 from dcos_etcd._cluster.judge.verdict import Action
 from judge.cases import list_cases
 from judge.model import OLD_WRITES, RARE_STATES, STATES, World
-from judge.operators import COMMANDS, HandOperator, read_controls, take
+from judge.operators import COMMANDS, HOSTED, HandOperator, read_controls, take
 
 STRICT, LENIENT = (3, 4, 23), (3, 6, 16)
+WITH_COMMAND = ("remove", "replace", "back-up", "recover", "salvage", "choose")
 
 
 def repair(world, kind=None):
@@ -53,7 +54,20 @@ def check_proof(world, verdict):
 def check_wording(verdict, step, kind):
     controls = {one: read_controls(kind) for one in verdict.members if one.is_examined}
     adviser = Adviser(verdict=verdict, controls=controls, here=None, is_local=False, hint=read_controls(kind))
-    assert adviser.advise(step).steps or step.action == "log-in"
+    worded = adviser.advise(step)
+    assert worded.steps or step.action == "log-in"
+    commands = [part for part in worded.steps if part.kind == "command"]
+    assert commands or step.action not in WITH_COMMAND, step.action
+    assert all(command.needs for command in commands)
+    if kind in HOSTED:
+        assert not any("SSH" in part.text for part in worded.steps), worded.steps
+        for command in commands:
+            is_runnable = {
+                "shell": command.text.startswith(("dcos-etcdctl", "docker", "kubectl")),
+                "files": worded.place,
+                "etcd": command.words,
+            }
+            assert is_runnable[command.needs], command
 
 
 def check_local_steps(world, steps):
@@ -126,7 +140,7 @@ def test_a_majority_with_whole_data_is_started_and_not_recovered(size):
             assert not {"recover", "salvage"} & {*dict(steps)}, others
 
 
-@pytest.mark.parametrize("kind", COMMANDS)
+@pytest.mark.parametrize("kind", [*COMMANDS, *HOSTED])
 def test_each_action_is_worded_and_leads_to_a_healthy_cluster(kind):
     cases = [(state,) for state in STATES if state != "gone"]
     cases += [("running", "running", state) for state in STATES | RARE_STATES]

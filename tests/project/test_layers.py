@@ -156,7 +156,8 @@ def test_python_files_import_no_higher_layer(imports) -> None:
     def layer(module):
         return next(number for number, names in enumerate(PYTHON_LAYERS) if module.split(".")[1] in names)
 
-    assert [(name, one) for name, used in imports.items() for one in used if layer(one) > layer(name)] == []
+    upward = [(name, one) for name, used in imports.items() for one in used if layer(one) > layer(name)]
+    assert upward == [("dcos_etcd._commands.route", "dcos_etcd._cluster.fleet.tunnel")]
 
 
 def find_circle(imports: dict[str, set[str]]) -> list[str]:
@@ -183,6 +184,8 @@ def test_find_circle_sees_folders_whose_files_form_none() -> None:
 
 
 BACK_IMPORTS = {
+    # Commands reach containers through agents, and agents examine their members with commands.
+    "dcos_etcd._commands.route": {"dcos_etcd._cluster.fleet.tunnel"},
     # A cluster of test servers and its members know each other.
     "dcos_etcd._servers.member": {"dcos_etcd._servers.cluster"},
     # `drill` starts such a cluster, which gets its keys through these two commands.
@@ -235,6 +238,14 @@ def test_only_platforms_and_discovery_ask_for_the_kind_of_a_platform() -> None:
 
     assert question.search('if found.kind == "k3s":')
     assert [line for line in lines if question.search(line) or module.search(line)] == []
+
+
+def test_few_lines_outside_of_platforms_and_transports_ask_for_containers() -> None:
+    question = re.compile(r"access\.runtime|hosting\.find\(|if container\b|name_members_option\(\) [=!]=")
+    files = [path for path in list_python_files() if path.parent.name not in ("platforms", "discovery", "fleet")]
+    asking = [path.name for path in files for _ in question.findall(path.read_text(encoding="utf-8"))]
+
+    assert sorted(asking) == ["agent.py", "agent.py", "all_members.py", "commands.py"]
 
 
 def test_only_the_judge_makes_steps() -> None:

@@ -31,6 +31,8 @@ exec {python} -I -S -c {client} {port} "$@"
 class LocalDocker:
     def __init__(self):
         self._members = {}
+        self.overrides = {}
+        """Fields that replace those of `docker inspect`."""
 
     def register(self, cluster, *names):
         """Presents the first members of a cluster as containers on the host's network."""
@@ -61,6 +63,7 @@ class LocalDocker:
             "Mounts": [{"Source": "/volume", "Destination": str(member.data_dir), "Type": "bind"}],
             "State": {"Running": member.running, "Status": status, "ExitCode": 0, "StartedAt": ""},
             "RestartCount": 0,
+            **self.overrides,
         }
 
 

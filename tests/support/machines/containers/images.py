@@ -22,7 +22,12 @@ def write_images(directory: Path) -> list[Path]:
     directory.mkdir(parents=True, exist_ok=True)
     product, plain, bitnami = (directory / f"{name}.tar" for name in ("product", "plain", "bitnami"))
     shutil.copyfile(IMAGE, product)
-    pack(plain, "localhost/plain-etcd:1", with_libraries(find_etcd("3.6").etcd), {"Env": _VARIABLES})
+    pack(
+        plain,
+        "localhost/plain-etcd:1",
+        with_libraries(find_etcd("3.6").etcd, find_etcd("3.6").etcdctl),
+        {"Env": _VARIABLES},
+    )
     _write_bitnami(bitnami)
     return [product, plain, bitnami]
 

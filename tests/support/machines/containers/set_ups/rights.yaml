@@ -8,7 +8,8 @@ kind: Role
 metadata: {name: operator}
 rules:
   - {apiGroups: [apps], resources: [statefulsets], verbs: [get]}
-  - {apiGroups: [""], resources: [pods], verbs: [get, patch]}
+  - {apiGroups: [""], resources: [pods], verbs: [get, list, watch, patch, delete]}
+  - {apiGroups: [""], resources: [events], verbs: [list]}
   - {apiGroups: [""], resources: [pods/ephemeralcontainers], verbs: [get, patch]}
   - {apiGroups: [""], resources: [pods/exec], verbs: [create, get]}
   - {apiGroups: [""], resources: [pods/log], verbs: [get]}
