@@ -81,6 +81,7 @@ __all__ = [
     "find_nearby",
     "find_saved_revision",
     "find_span",
+    "find_state",
     "find_times",
     "find_users",
     "format_age",
@@ -194,6 +195,7 @@ class PutBackPlan:
     def properties(self) -> dict[str, Any]: ...
     def last_report(self) -> PutBackResult | None: ...
     def apply(self) -> StartableTask[PutBackResult]: ...
+    def read_values(self) -> StartableTask[tuple[list[tuple[bytes, bytes]], list[tuple[bytes, bytes]]]]: ...
     def changes_from(self, first_index: int) -> list[Data[models.PlannedKeyChange]]: ...
 
 @final
@@ -295,7 +297,7 @@ def plan_put_back(
     snapshot: SnapshotReader | _PathTimeAndIdentities,
     *,
     access: ClusterAccess,
-    prefixes: list[bytes],
+    key_filter: tuple[list[bytes], list[bytes]],
     revision: int | None,
     deleted_from: int | None,
     delete_extra: bool,
@@ -368,6 +370,15 @@ def find_span(
     window: tuple[int | None, int | None, int | None, int | None],
     key_filter: tuple[list[bytes], list[bytes]],
     only_deleted: bool,
+    decoder: KubernetesDecoder,
+    identities: Identities,
+) -> StartableTask[Span]: ...
+def find_state(
+    path: StrPath | tuple[str, str, str],
+    *,
+    at: int | None,
+    key_filter: tuple[list[bytes], list[bytes]],
+    namespaces: list[str],
     decoder: KubernetesDecoder,
     identities: Identities,
 ) -> StartableTask[Span]: ...

@@ -10,10 +10,11 @@ use pyo3::types::PyDict;
 
 use super::access::PyAccess;
 use super::error::refusal_tuple;
+use super::log::{PyFilter, to_filter};
 use super::read::PySnapshotInput;
 use super::results::dict;
 use super::work::{PyStartableTask, TaskReporter};
-use crate::commands::put_back::{PlannedChange, PutBackOptions, PutBackPlan, PutBackReport};
+use crate::commands::put_back::{Live, PlannedChange, PutBackOptions, PutBackPlan, PutBackReport};
 use crate::kubernetes::Layout;
 use crate::kubernetes::put_back::{CheckOptions, CheckedPlan};
 use crate::kubernetes::{Decoder, Keys};
@@ -37,7 +38,7 @@ pub(super) struct PyPutBackPlan {
 /// changes.
 #[pyfunction]
 #[pyo3(signature = (
-    snapshot, *, access, prefixes, revision, deleted_from, delete_extra, only_missing, force, encryption_config, shown_path,
+    snapshot, *, access, key_filter, revision, deleted_from, delete_extra, only_missing, force, encryption_config, shown_path,
     skip_hash_check, apply_plan
 ))]
 #[expect(clippy::too_many_arguments, clippy::fn_params_excessive_bools, reason = "each by its name")]
@@ -45,7 +46,7 @@ pub(super) fn plan_put_back(
     py: Python<'_>,
     snapshot: PySnapshotInput<'_>,
     access: PyAccess,
-    prefixes: Vec<Vec<u8>>,
+    key_filter: PyFilter,
     revision: Option<i64>,
     deleted_from: Option<i64>,
     delete_extra: bool,
@@ -57,14 +58,19 @@ pub(super) fn plan_put_back(
     apply_plan: bool,
 ) -> PyResult<PyStartableTask> {
     let snapshot = snapshot.into_argument(py)?;
-    let access = access.into_access()?;
+    let (access, filter) = (access.into_access()?, to_filter(key_filter));
     let options =
-        PutBackOptions { access, prefixes, revision, deleted_from, delete_extra, only_missing, force, skip_hash_check };
+        PutBackOptions { access, filter, revision, deleted_from, delete_extra, only_missing, force, skip_hash_check };
     let work = move |reporter: Arc<TaskReporter>| async move {
         let decoder = Decoder::new(encryption_config.as_deref().map(Keys::read).transpose()?).into();
         let plan = PutBackPlan::new(snapshot.parse(&*reporter)?, &options, &*reporter).await?;
-        let options =
-            CheckOptions { layout: Layout::default(), force, decoder, prefixes: options.prefixes, source: shown_path };
+        let options = CheckOptions {
+            layout: Layout::default(),
+            force,
+            decoder,
+            prefixes: options.filter.prefixes,
+            source: shown_path,
+        };
         let checked = CheckedPlan::new(plan, options, &*reporter).await?;
         let report = Arc::default();
         if apply_plan {
@@ -103,6 +109,19 @@ impl PyPutBackPlan {
     /// the index of the first returned change. An empty list means that there are no more changes.
     fn changes_from(&self, first_index: usize) -> Vec<PlannedChange> {
         self.checked.plan.changes.iter().skip(first_index).take(MAX_CHANGES_PER_CALL).cloned().collect()
+    }
+
+    /// Creates a task that returns the live values of the changed keys, and those that they would get, each by its key.
+    fn read_values(&self) -> PyStartableTask {
+        let checked = Arc::clone(&self.checked);
+        PyStartableTask::with_runtime(CLEANUP_TIME, |reporter| async move {
+            let (plan, mut live) = (&checked.plan, Vec::new());
+            let mut keys: Vec<_> = plan.changes.iter().map(|change| change.key.as_slice()).collect();
+            keys.sort_unstable();
+            Live::new(plan, &*reporter).get(&keys, |now| live.push((now.key.clone(), now.value.clone()))).await?;
+            let stored = plan.read(keys.into_iter(), &*reporter)?;
+            Ok((live, stored.into_iter().map(|old| (old.key, old.value)).collect::<Vec<_>>()))
+        })
     }
 
     /// Creates a task that writes the planned changes to the cluster. The task returns a report.

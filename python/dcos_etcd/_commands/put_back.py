@@ -18,8 +18,8 @@ from dcos_etcd._calls.arguments import (
     DIAL_TIMEOUT,
     ClusterAccess,
     core_path,
+    encode_filter,
     encode_keys,
-    encode_prefixes,
     list_identities,
 )
 from dcos_etcd._calls.moments import check_revisions
@@ -49,7 +49,8 @@ def put_back(
     path: StrPath | SnapshotAtRevision,
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
     *,
-    prefix: Key | Iterable[Key],
+    prefix: Key | Iterable[Key] | None = None,
+    exact_key: Key | Iterable[Key] | None = None,
     revision: Revision = None,
     at: Time = None,
     revisions: Revisions | None = None,
@@ -76,6 +77,7 @@ def put_back(
         path: The path of a snapshot or a repository, an open `Snapshot`, or a view of it.
         endpoints: The members of the cluster. If one stops answering, the next one is used.
         prefix: Write only keys that begin with this prefix, or with one of a list. An empty prefix writes all keys.
+        exact_key: Write this key, or those of a list. This or `prefix` is required.
         revision: Use the keys as they were at this revision. `None` uses the newest revision of the snapshot, or that
             of the view. For a repository, `None` uses its newest backup, and `"latest"` adds the recorded changes.
         at: If `path` is a repository, use the keys as they were at this time. See `open`.
@@ -107,14 +109,14 @@ def put_back(
         PutBackStoppedError: Not all changes were made. Run it again to make the others.
     """
     deleted_from, revision = _choose_revisions(revisions, deleted, revision, delete_extra=delete_extra)
-    prefixes = _choose_prefixes(prefix, delete_extra=delete_extra)
+    key_filter = _choose_keys(prefix, exact_key, delete_extra=delete_extra)
     source, moment = core_snapshot(path, at, revision, identity)
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     route = Route(access, containers, statefulset, context, image)
     plan = partial(
         _core.plan_put_back,
         source,
-        prefixes=prefixes,
+        key_filter=key_filter,
         revision=moment.revision,
         deleted_from=deleted_from,
         delete_extra=delete_extra,
@@ -140,7 +142,8 @@ def plan_put_back(
     path: StrPath | SnapshotAtRevision,
     endpoints: str | Iterable[str] = DEFAULT_ENDPOINTS,
     *,
-    prefix: Key | Iterable[Key],
+    prefix: Key | Iterable[Key] | None = None,
+    exact_key: Key | Iterable[Key] | None = None,
     revision: Revision = None,
     at: Time = None,
     revisions: Revisions | None = None,
@@ -167,14 +170,14 @@ def plan_put_back(
     `put_back` would refuse the changes, `PutBackPlan.refusals` has the reasons.
     """
     deleted_from, revision = _choose_revisions(revisions, deleted, revision, delete_extra=delete_extra)
-    prefixes = _choose_prefixes(prefix, delete_extra=delete_extra)
+    key_filter = _choose_keys(prefix, exact_key, delete_extra=delete_extra)
     source, moment = core_snapshot(path, at, revision, identity)
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     route = Route(access, containers, statefulset, context, image)
     plan = partial(
         _core.plan_put_back,
         source,
-        prefixes=prefixes,
+        key_filter=key_filter,
         revision=moment.revision,
         deleted_from=deleted_from,
         delete_extra=delete_extra,
@@ -196,17 +199,21 @@ def format_source(snapshot: StrPath | SnapshotAtRevision, identity: IdentityFile
     return " ".join(map(quote, [word, *identity_flags(key_files)]))
 
 
-def _choose_prefixes(prefix: Key | Iterable[Key], *, delete_extra: bool) -> list[bytes]:
-    """Return the prefixes. One inside another may be meant to replace it, so nothing is deleted on a guess."""
-    given = encode_keys("prefix", prefix)
-    prefixes = encode_prefixes(given)
-    if delete_extra and (inner := min(set(given) - set(prefixes), default=None)):
+def _choose_keys(
+    prefix: Key | Iterable[Key] | None, exact_key: Key | Iterable[Key] | None, *, delete_extra: bool
+) -> tuple[list[bytes], list[bytes]]:
+    """One prefix inside another may be meant to replace it, so nothing is deleted on a guess."""
+    if prefix is None and exact_key is None:
+        raise InvalidArgumentError(f"choose the keys with {option('prefix')} or {option('exact_key')}")
+    given = None if prefix is None else encode_keys("prefix", prefix)
+    prefixes, keys = encode_filter(given, exact_key)
+    if delete_extra and (inner := min(set(given or ()) - set(prefixes), default=None)):
         outer = next(one for one in prefixes if inner.startswith(one))
         raise InvalidArgumentError(
             f'the prefix "{escape_bytes(inner)}" is inside the prefix "{escape_bytes(outer)}". Prefixes add up, so '
             f"{switch('delete_extra')} would delete keys in all of the wider one; give only the prefix that you mean"
         )
-    return prefixes
+    return prefixes, keys
 
 
 def _choose_revisions(

@@ -33,9 +33,10 @@ use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::client::{ClusterAccess, ClusterKeyReader, EndpointUrl};
 use crate::commands::compare::{KeyChangeKind, KeyDifference, KeySource, KeySpaceComparer};
+use crate::commands::log::KeyFilter;
 use crate::commands::open::{Input, Opened};
 use crate::snapshot::calico;
-use crate::snapshot::read::{KeyRange, SnapshotReader};
+use crate::snapshot::read::SnapshotReader;
 use crate::snapshot::schema::KeyVersion;
 
 /// Number of held keys that a warning names.
@@ -47,13 +48,13 @@ const MAX_NAMED: usize = 5;
 pub struct PutBackOptions {
     /// Cluster to write to.
     pub access: ClusterAccess,
-    /// Prefixes of the keys to put back, sorted. None begins with another one. An empty prefix selects all keys.
-    pub prefixes: Vec<Vec<u8>>,
+    /// The keys to put back. No prefix begins with another one.
+    pub filter: KeyFilter,
     /// Revision of the snapshot at which the keys are read. `None` is the newest revision.
     pub revision: Option<i64>,
     /// If set, only the keys are created that the revisions from this one to `revision` have deleted.
     pub deleted_from: Option<i64>,
-    /// If true, keys of the cluster that begin with one of `prefixes` and are not in the snapshot are deleted.
+    /// If true, keys of the cluster that `filter` chooses and that are not in the snapshot are deleted.
     pub delete_extra: bool,
     /// If true, keys that the cluster has keep their values.
     pub only_missing: bool,
@@ -167,7 +168,7 @@ impl PutBackPlan {
             None => snapshot.open(options.revision, Choice::ONLY, progress).map(|opened| (opened, None)),
         };
         let (Opened { reader: store, revision, warnings }, mut deletion) = timed!("opening the snapshot", open())?;
-        let ranges: Vec<_> = options.prefixes.iter().map(|prefix| KeyRange::with_prefix(prefix)).collect();
+        let ranges = options.filter.to_ranges();
         let first = ranges.first().ok_or_else(|| Error::invalid_argument("there is no prefix"))?;
         let revision = store.resolve_revision(revision)?;
         let open = || ClusterKeyReader::open(&options.access, first.start(), first.end_key(), None);

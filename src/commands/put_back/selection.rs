@@ -25,6 +25,8 @@ pub enum Expected {
     Written(i64),
     /// None: the data shows a later change.
     Nothing,
+    /// Any state, because the key returns to a backup whatever has happened since.
+    Anything,
 }
 
 /// A key that should get an earlier value.
@@ -43,6 +45,9 @@ pub struct Wanted {
 impl Wanted {
     /// Returns what takes back the changes of a key, or only its last deletion.
     pub fn of(span: &Span, key: Vec<u8>, touch: Touch, only_deleted: bool) -> Option<Self> {
+        if span.is_state {
+            return Some(Self { key, revision: span.last, expected: Expected::Anything, deletion: None });
+        }
         let revision = if only_deleted { touch.deletion? - 1 } else { span.before(touch) };
         let expected = match (touch.is_deleted(), touch.is_recreated) {
             (true, false) => Expected::Absent,
@@ -52,6 +57,20 @@ impl Wanted {
         // A revert of a part of the span must not stand in the way of one that undoes all of it.
         let expected = touch.rewritten.filter(|_| !only_deleted && !touch.is_new).map_or(expected, Expected::Written);
         Some(Self { key, revision, expected, deletion: touch.deletion })
+    }
+
+    /// Returns the live keys that the filter of a [`Span::of_state`] chooses. Only they show what was created since.
+    pub async fn list_live(span: &Span, access: &ClusterAccess) -> Result<Vec<Self>> {
+        let mut found = Vec::new();
+        for range in span.filter.to_ranges() {
+            let mut cluster = ClusterKeyReader::open(access, range.start(), range.end_key(), None).await?;
+            while let page = cluster.next_page(None).await?
+                && !page.is_empty()
+            {
+                found.extend(page.into_iter().filter_map(|live| Self::of(span, live.key, Touch::default(), false)));
+            }
+        }
+        Ok(found)
     }
 }
 
@@ -121,7 +140,7 @@ impl Selection {
         let read = |revision| self.versions.get(&wanted.key, revision, progress);
         let old = read(wanted.revision)?.as_ref().map(VersionDigest::from);
         let is_expected = match (wanted.expected, live) {
-            (Expected::Absent, None) => true,
+            (Expected::Absent, None) | (Expected::Anything, _) => true,
             (Expected::Written(revision), Some(live)) => live.mod_revision == revision,
             (Expected::Stored(revision), Some(live)) => read(revision)?.is_some_and(|left| {
                 (left.mod_revision, VersionDigest::from(&left).hash) == (live.mod_revision, live.hash)
@@ -141,7 +160,7 @@ impl Selection {
         let last_lease =
             || Ok::<_, Error>(wanted.deletion.map(|at| read(at - 1)).transpose()?.flatten().map(|last| last.lease));
         Ok(Some(match (old, live) {
-            (None, _) if !matches!(wanted.expected, Expected::Stored(_)) => return Ok(None),
+            (None, _) if !matches!(wanted.expected, Expected::Stored(_) | Expected::Anything) => return Ok(None),
             (None, None) => Err(Exemption::Unchanged),
             (None, Some(_)) if !self.delete_created => Err(Exemption::Created),
             (Some(old), Some(live)) if old.hash == live.hash && !has_gained_lease && !has_lost_lease => {

@@ -31,7 +31,10 @@ from dcos_etcd.models.put_back import conflict_warnings, unanswered_warning
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
-    shared.add_prefix_flag(parser, "write back only keys that start with P; use '' for all keys", required=True)
+    shared.add_prefix_flag(parser, "write back only keys that start with P; use '' for all keys")
+    parser.add_argument(
+        "--exact-key", metavar="KEY", type=os.fsencode, action="append", help="write back this key; can be repeated"
+    )
     shared.add_moment_flags(parser)
     parser.add_argument(
         "--deleted",
@@ -64,6 +67,8 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(flags: argparse.Namespace) -> int:
+    if not (flags.prefix or flags.exact_key):
+        raise UsageError("the following arguments are required: --prefix or --exact-key")
     connection = read_connection(flags, os.environ)
     if not (flags.dry_run or flags.yes or can_ask(flags)):
         raise UsageError(
@@ -72,11 +77,12 @@ def _run(flags: argparse.Namespace) -> int:
         )
     connection = shared.route_connection(flags, connection) or complete_connection(connection)
     as_json = flags.write_out == "json"
-    identity = resolve_prefixes(flags, "prefix")
+    identity = resolve_prefixes(flags, *(name for name in ("prefix", "exact_key") if getattr(flags, name)))
     with hide_warnings():
         plan = plan_put_back(
             flags.path,
             prefix=flags.prefix,
+            exact_key=flags.exact_key,
             revision=flags.revision,
             at=flags.at,
             deleted=flags.deleted,
