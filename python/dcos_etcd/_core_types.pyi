@@ -245,6 +245,7 @@ class Log(TypedDict):
 
     operations: list[FoundOperation]
     hidden_operations: list[int]
+    backups: list[tuple[int, int]]
     strays: list[MemberFields]
     created: list[tuple[ObjectName, int, int | None]]
     is_created_cut: bool

@@ -136,6 +136,7 @@ impl<'py> IntoPyObject<'py> for NamedLog {
             path: log.path.into_os_string(),
             has_times: log.is_recorded,
             compact_revision: log.compact_revision,
+            backups: log.periods.0,
             groups: groups,
             step: 1_u64 << log.activity.scale,
             steps: log.activity.steps,

@@ -78,7 +78,7 @@ use crate::snapshot::file::{Manifest, member_dir};
 use crate::storage::{Dir, Location};
 
 /// Directory of the archives and their manifests.
-const SNAPSHOT_DIR: &str = "snapshots";
+pub(crate) const SNAPSHOT_DIR: &str = "snapshots";
 
 /// A directory, or a prefix in a bucket, with the backups of one cluster.
 #[derive(Debug, Clone)]

@@ -49,7 +49,8 @@ def test_a_helm_upgrade_that_drops_an_object(scene, plane, tmp_path, tag):
         json.loads(accident.log("-w", "json", *flags))["mistakes"] for flags in ([], ["--deleted"])
     )
 
-    assert everything == deletions
+    assert [mistake["summary"] for mistake in everything] == [mistake["summary"] for mistake in deletions]
+    assert all(" --deleted" in mistake["revert"] for mistake in deletions)
     [upgrade] = (mistake for mistake in everything if mistake["manager"] == "helm")
     accident.take_back(upgrade["revert"], except_for=[f"ConfigMap {space}/theirs"])
     assert (len(everything), accident.list_differences()) == (2, [f"ConfigMap {space}/theirs is missing"])

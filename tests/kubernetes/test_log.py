@@ -24,8 +24,8 @@ def test_names_objects_and_prints_a_revert_for_each_mistake(stored):
     # The recording begins just before a policy and a quota are created.
     assert [line.strip() for line in done.stdout.splitlines() if line.startswith("  dcos-etcdctl")][1:] == [
         f"dcos-etcdctl revert {stored.repository} --revisions 477-{start} -n shop {config}",
-        f"dcos-etcdctl revert {stored.repository} --revisions 652 {config}",
         f"dcos-etcdctl revert {stored.repository} --revisions {start + 1}-651 --deleted -n shop-test {config}",
+        f"dcos-etcdctl revert {stored.repository} --revisions 652 {config}",
     ]
 
 

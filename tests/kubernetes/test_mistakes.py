@@ -92,7 +92,8 @@ def test_two_mistakes_on_a_busy_cluster_have_two_commands(story):
         ),
         ("Service shop/web deleted", "--deleted -n shop"),
     ]
-    assert "Application ci/shop changed 7 times (status or heartbeat)" in str(dcos_etcd.log(story.path))
+    summaries = [group.summary for group in dcos_etcd.log(story.path).groups]
+    assert "Application ci/shop changed 7 times (status or heartbeat)" in summaries
 
 
 def test_a_rare_change_of_a_heartbeat_object_is_a_mistake(story):
@@ -244,7 +245,7 @@ def test_a_deployment_has_its_changes_and_its_deletions(story, manager, prunes_f
     author = "" if manager.startswith("kubectl") else f" by {manager}"
     choice = "-n shop" if prunes_first else "--object configmaps/shop/policy --object deployments/shop/web -n shop"
     assert story.list_mistakes(deleted=deleted) == [
-        (f"Deployment shop/web changed{author}; ConfigMap shop/policy deleted", choice),
+        (f"Deployment shop/web changed{author}; ConfigMap shop/policy deleted", "--deleted " * deleted + choice),
         ("Service shop/theirs deleted", "--deleted -n shop"),
     ]
     assert [(found.changed, found.deleted) for found in story.log().mistakes] == [(1, 1), (0, 1)]

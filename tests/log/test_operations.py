@@ -31,6 +31,7 @@ def find_nearby(arguments, keys):
     changes = Changes(
         path=arguments["path"],
         window=(None, None, *arguments["revisions"]),
+        moment=None,
         filter=encode_filter(arguments["prefix"], arguments["exact_key"]),
         only_deleted=arguments["deleted"],
         decoder=_core.KubernetesDecoder(None),
@@ -38,7 +39,7 @@ def find_nearby(arguments, keys):
     )
     caller, request = SimpleNamespace(report=None), SimpleNamespace(delete_created=False, command=lambda *_: "")
     steps = [RevertStep(key=key.encode(), action="update") for key in keys]
-    edges = find_edges(changes.find_span(caller), steps, changes, request, caller)
+    edges = find_edges(changes.find_span(request, caller), steps, changes, request, caller)
     assert not any("corrupt" in cause for cause in edges.unchecked)
     return edges.nearby
 

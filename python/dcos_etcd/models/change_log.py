@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
 _SECONDS_PER_DAY = 86400
 _MIN_SHOWN_SECONDS = 2
+_DAY = "%a %m-%d %H:%MZ"
 
 
 class LoggedChange(NamedTuple):
@@ -72,6 +73,9 @@ class ChangeGroup:
         undo: For a single deletion, a shell command that undoes only this group, if there is one. For Kubernetes
             objects it does not ask. `Mistake.revert` is the command for people.
         note: What the command leaves out, or why a single deletion has none.
+        is_routine: True for the normal work of programs, which is printed only on request.
+        made_after: Without recorded changes, the time of the last backup before it, if there is one.
+        made_before: The time of the first backup after it.
     """
 
     started_at: datetime | None
@@ -87,6 +91,9 @@ class ChangeGroup:
     deleted: int
     undo: str | None = None
     note: str | None = None
+    is_routine: bool = False
+    made_after: datetime | None = None
+    made_before: datetime | None = None
 
 
 class _Revertible:
@@ -111,6 +118,8 @@ class Mistake(_Revertible):
         created: The number of new webhooks, policies, quotas and default classes.
         manager: The field manager that has made a change. It is `None` for kubectl, and deletions show none.
         taken_back_at: When `revert` has undone it, by its note in the repository.
+        made_after: Without recorded changes, the time of the last backup before it, if there is one.
+        made_before: The time of the first backup after it.
     """
 
     summary: str
@@ -124,6 +133,8 @@ class Mistake(_Revertible):
     created: int = 0
     manager: str | None = None
     taken_back_at: datetime | None = None
+    made_after: datetime | None = None
+    made_before: datetime | None = None
     if TYPE_CHECKING:
         _arguments: dict[str, Any] | None = None
     else:
@@ -177,13 +188,14 @@ class ChangeLog(ReportDisplay):
             these keys.
         hidden_mistakes: The number of further ones, above the limit.
         undo: A command as in `ChangeGroup` that undoes the last deletion, if there is one. If its operation has
-            changed a key and then deleted it, the command undoes the whole operation.
+            changed a key and then deleted it, the key gets its value from before both steps.
         step: The length of each item of `counts`, in seconds. Without times, it is in revisions.
         counts: The changes over time, in at most 240 steps. Steps without changes and `routine` changes are left out.
         compact_revision: In a backup, the revision before which etcd has removed the history. Otherwise 0.
         gaps: A message for each part of the span that was not recorded or was compacted.
         damaged: A message for each change file of the span that can't be read, so that its changes are missing.
         warnings: All warnings, with those of `gaps` and `damaged`.
+        ends_at: The time of the backup that was read, if it lies in a repository. Later changes are missing.
     """
 
     path: str
@@ -200,6 +212,8 @@ class ChangeLog(ReportDisplay):
     hidden_mistakes: int = 0
     operations: tuple[Mistake, ...] = ()
     hidden_operations: int = 0
+    ends_at: datetime | None = None
+    _ending: tuple[str, str | None] | None = field(default=None, repr=False, compare=False, metadata={"json": False})
     _hints: tuple[str, ...] = field(default=(), repr=False, compare=False, metadata={"json": False})
 
     @property
@@ -228,16 +242,19 @@ class ChangeLog(ReportDisplay):
         """
         return plot_changes(self, ax)
 
-    def _table(self) -> ReportTable:
-        rows = [(format_arrival(one.started_at, is_late=one.is_late), _span(one), _text(one)) for one in self.groups]
-        start = 0 if self.has_times else 1
-        return ReportTable("Changes", ("TIME", "REVISION", "CHANGES")[start:], (row[start:] for row in rows))
+    def _list_changes(self, *, with_routine: bool = False) -> list[ReportTable | FieldList]:
+        rows = [(_when(one), _span(one), _text(one)) for one in self.groups if with_routine or not one.is_routine]
+        start = 0 if self.has_times or self.ends_at else 1
+        table = ReportTable("Changes", ("TIME", "REVISION", "CHANGES")[start:], (row[start:] for row in rows))
+        hidden = len(self.groups) - len(rows)
+        note = f"Not shown: {format_large_count(hidden, 'row')} of routine changes. See {either('--all', '`groups`')}."
+        return [*[table] * bool(rows), *[FieldList((), note)] * bool(hidden)]
 
     def _advice(self) -> list[tuple[str, str | None]]:
-        """Return a text and a command for each operation, after the texts about what has no command."""
+        """Return a text and a command for each operation, between what has no command and the end of the data."""
         advice: list[tuple[str, str | None]] = [(text, None) for text in _explain_others(self)]
-        for one in self.operations:
-            time = f"{format_time(one.started_at)}, " if one.started_at else ""
+        for one in sorted(self.operations, key=lambda entry: (entry.started_at or 0, entry.first_revision)):
+            time = f"{when}, " if (when := _when(one)) else ""
             name = f'"{one.summary}" ({time}revision {_span(one)})'
             if one.taken_back_at:
                 advice.append((f"{name} was undone at {format_time(one.taken_back_at)}.", None))
@@ -245,17 +262,24 @@ class ChangeLog(ReportDisplay):
                 advice.append((f"No command can undo {name}: {one.note}.", None))
             else:
                 advice.append((f"To undo {name}{f'; {one.note}' if one.note else ''}:", one.revert))
-        return advice
+        return [*advice, self._ending] if self._ending else advice
 
     def _printable(self) -> PrintableReport:
         advice = (FieldList([("run", ShellLine(command))] if command else [], text) for text, command in self._advice())
-        changes = self._table() if self.groups or self.operations else FieldList((), "no changes were found")
-        return PrintableReport(f"Changes in {self.path}", (changes, *advice), self.warnings)
+        changes = self._list_changes() if self.groups or self.operations else [FieldList((), "no changes were found")]
+        return PrintableReport(f"Changes in {self.path}", (*changes, *advice), self.warnings)
 
 
 def format_arrival(time: datetime | None, *, is_late: bool) -> str:
     """Format the time at which the recorder received a change."""
     return "" if time is None else f"{'before ' if is_late else ''}{format_time(time)}"
+
+
+def _when(entry: ChangeGroup | Mistake) -> str:
+    after, before = entry.made_after, entry.made_before
+    if before is None:
+        return format_arrival(entry.started_at, is_late=isinstance(entry, ChangeGroup) and entry.is_late)
+    return f"between {after:{_DAY}} and {before:{_DAY}}" if after else f"before {before:{_DAY}}"
 
 
 def _span(group: ChangeGroup | Mistake) -> str:

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::snapshot::read::KeyRange;
+
 /// Keys that are chosen by a prefix or by their whole name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeyFilter {
@@ -15,6 +17,14 @@ impl KeyFilter {
     /// Returns whether a key is chosen.
     pub fn contains(&self, key: &[u8]) -> bool {
         self.find_prefix(key).is_some() || self.keys.contains(key)
+    }
+
+    /// Returns the ranges of the chosen keys, sorted.
+    pub fn to_ranges(&self) -> Vec<KeyRange> {
+        let keys = self.keys.iter().filter(|key| self.find_prefix(key).is_none()).map(|key| KeyRange::single_key(key));
+        let mut ranges: Vec<_> = self.prefixes.iter().map(|prefix| KeyRange::with_prefix(prefix)).chain(keys).collect();
+        ranges.sort_by(|a, b| a.start().cmp(b.start()));
+        ranges
     }
 
     /// Returns the filter for those of the chosen keys that begin with `prefix`.

@@ -27,7 +27,7 @@ pub(super) struct Lookahead {
 impl Lookahead {
     /// Takes the next change. If it is not wanted, it only explains later ones.
     pub(super) fn add(&mut self, mut entry: Entry, sink: Sink<'_>) {
-        if entry.stamp.history != self.routine.end.history {
+        if (entry.stamp.history, entry.stamp.period) != (self.routine.end.history, self.routine.end.period) {
             self.finish(sink);
             self.routine = Routine::default();
         }

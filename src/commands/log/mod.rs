@@ -4,7 +4,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `source` | reads the changes |
+//! | `source`, `periods` | read the changes, and date those of a backup |
 //! | `entry`, `writes` | copy each change, with what is known about its key |
 //! | `grouping` | runs the next four rows on a second thread |
 //! | `routine`, `pulse` | learn the normal work of programs on plain keys |
@@ -22,6 +22,7 @@ mod lookahead;
 mod notes;
 mod operation;
 mod operations;
+mod periods;
 mod pulse;
 mod routine;
 mod runs;
@@ -43,6 +44,7 @@ use self::grouping::group_changes;
 use self::notes::Notes;
 pub use self::operation::{Member, Operation};
 pub use self::operations::Found;
+pub use self::periods::Periods;
 pub use self::pulse::Pulse;
 pub use self::runs::{DELETION_PAUSE, JOB_AGE, Pause, WRITE_PAUSE};
 use self::source::Source;
@@ -166,6 +168,8 @@ pub struct Log {
     pub is_recorded: bool,
     /// The last compaction of a snapshot, or 0.
     pub compact_revision: i64,
+    /// The backups that date the changes of a snapshot.
+    pub periods: Periods,
     /// Oldest first.
     pub groups: Vec<Group>,
     /// For each mistake of the [`Namer`], what [`Group::address`] is for a deletion.
@@ -191,7 +195,7 @@ pub struct Log {
 /// Lists the changes in a repository or a snapshot. `on_change` gets each listed change.
 ///
 /// # Errors
-/// [`Error::InvalidArgument`] for a window with times if no changes were recorded.
+/// [`Error::InvalidArgument`] for a window with times in a single snapshot.
 /// [`Error::NoKey`]. A damaged snapshot is an error, but a damaged change file is not.
 pub fn log(
     location: &Location,
@@ -200,8 +204,12 @@ pub fn log(
     on_change: &mut dyn FnMut(&Change<'_>) -> Result<()>,
     progress: &dyn Progress,
 ) -> Result<Log> {
-    let window = options.window;
-    let mut source = Source::open(location, window, &options.identities, progress)?;
+    let mut source = Source::open(location, options.window, &options.identities, progress)?;
+    let window = match &source {
+        Source::Recorded { .. } => options.window,
+        Source::Snapshot(_, periods) => periods.to_revisions(options.window, location)?,
+    };
+    let options = &LogOptions { window, ..options.clone() };
     // All of a snapshot is read anyway.
     let first = if source.snapshot().is_some() { 0 } else { (window.first - LEAD_REVISIONS).max(0) };
     let mut lead = Window { since: window.since.saturating_sub(LEADS[0]), first, ..window };
@@ -250,13 +258,14 @@ pub fn log(
             let flaws = timeline.flaws_in(window).into_iter();
             log.warnings.extend(flaws.filter_map(|(message, has_copy)| has_copy.then_some(message)));
         }
-        Source::Snapshot(reader) => {
+        Source::Snapshot(reader, periods) => {
+            log.periods = periods.clone();
             let compacted = reader.compact_revision().unwrap_or_default();
             (log.compact_revision, log.warnings) = (compacted, reader.warnings().to_vec());
             log.gaps.extend((compacted > 1 && window.first <= compacted).then(|| {
                 format!(
                     "etcd has compacted the history up to revision {compacted}, so earlier changes and deleted keys \
-                     are missing. An older backup can have them"
+                     are missing. An older backup can have them, and 'revert' returns keys to its state"
                 )
             }));
         }

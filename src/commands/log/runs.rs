@@ -19,7 +19,8 @@ use super::routine::{Verdict, parent};
 use super::source::Stamp;
 use crate::snapshot::schema::folder;
 
-/// A distance between two changes, in milliseconds. Without times, it is in revisions.
+/// A distance between two changes, in milliseconds. Without times, it is in revisions, and
+/// each backup between them counts as longer.
 #[derive(Debug, Clone, Copy)]
 pub struct Pause(u64, i64);
 
@@ -45,7 +46,7 @@ impl Pause {
     pub fn is_between(self, earlier: Stamp, later: Stamp) -> bool {
         match earlier.time.zip(later.time) {
             Some((earlier, later)) => earlier.abs_diff(later) > self.0,
-            None => later.revision - earlier.revision > self.1,
+            None => later.period != earlier.period || later.revision - earlier.revision > self.1,
         }
     }
 }

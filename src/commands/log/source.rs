@@ -9,10 +9,10 @@ use std::sync::Arc;
 use zstd::zstd_safe::DCtx;
 
 use super::notes::Notes;
+use super::periods::Periods;
 use super::versions::{History, Versions};
 use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
-use crate::base::option::{SINCE, UNTIL};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::repository::changes::{
     ARRIVAL_STEP, ChangeFileHeader, ChangeFileId, ChangeFileName, CompressedFile, GapReason,
@@ -32,6 +32,8 @@ const PROGRESS_REVISIONS: i64 = 1024;
 pub struct Stamp {
     /// Number of the history. It grows at each restore of the cluster, after which revisions can repeat.
     pub history: u32,
+    /// Without recorded changes, the number of backups of the repository that were taken before it.
+    pub period: u32,
     /// The revision.
     pub revision: i64,
     /// Unix time in milliseconds at which the recorder received the change. `None` in a snapshot.
@@ -67,7 +69,7 @@ type Visit<'a> = &'a mut dyn FnMut(&Change<'_>) -> Result<()>;
 /// The files that have the changes.
 pub(super) enum Source<'a> {
     Recorded { survey: Box<Survey<'a>>, identities: &'a Identities, notes: Notes },
-    Snapshot(Arc<SnapshotReader>),
+    Snapshot(Arc<SnapshotReader>, Periods),
 }
 
 impl<'a> Source<'a> {
@@ -87,14 +89,8 @@ impl<'a> Source<'a> {
             }
         }
         let (reader, _) = open_reader(location, Selection::default(), false, identities, progress)?;
-        if (window.since, window.until) != (Window::ALL.since, Window::ALL.until) {
-            let kind = if repository.is_some() { "has no recorded changes" } else { "is a single snapshot" };
-            return Err(Error::invalid_argument(format!(
-                "{location} {kind}, and etcd stores no times: omit {SINCE} and {UNTIL}, and look at the last lines. \
-                 Times are saved by 'dcos-etcdctl record'"
-            )));
-        }
-        Ok(Self::Snapshot(Arc::new(reader)))
+        let periods = Periods::read(location, &reader);
+        Ok(Self::Snapshot(Arc::new(reader), periods))
     }
 
     /// Visits the changes of `window`, and before them those of `lead`, which is the same window with an earlier start.
@@ -116,7 +112,7 @@ impl<'a> Source<'a> {
                 Scan { window, lead, progress, visit, zstd, cursors, recording, history, done, total }
                     .run(survey, identities)
             }
-            Self::Snapshot(reader) => scan_snapshot(reader, window, progress, visit),
+            Self::Snapshot(reader, periods) => scan_snapshot(reader, periods, window, progress, visit),
         }
     }
 
@@ -124,7 +120,7 @@ impl<'a> Source<'a> {
     pub(super) fn snapshot(&self) -> Option<&SnapshotReader> {
         match self {
             Self::Recorded { .. } => None,
-            Self::Snapshot(reader) => Some(reader),
+            Self::Snapshot(reader, _) => Some(reader),
         }
     }
 
@@ -135,7 +131,7 @@ impl<'a> Source<'a> {
     pub(super) fn highest_revision(&self) -> Option<i64> {
         match self {
             Self::Recorded { survey, .. } => survey.timeline().highest_revision(),
-            Self::Snapshot(reader) => Some(reader.current_revision()),
+            Self::Snapshot(reader, _) => Some(reader.current_revision()),
         }
     }
 
@@ -143,7 +139,7 @@ impl<'a> Source<'a> {
     pub(super) fn address(&mut self, before: i64, last: Stamp) -> Result<std::result::Result<Option<u64>, String>> {
         let survey = match self {
             Self::Recorded { survey, .. } => survey,
-            Self::Snapshot(reader) => {
+            Self::Snapshot(reader, _) => {
                 let reason = || format!("etcd has compacted revision {before}; an older backup can have the keys");
                 return Ok(reader.resolve_revision(Some(before)).map(|_| None).map_err(|_| reason()));
             }
@@ -166,7 +162,7 @@ impl<'a> Source<'a> {
                 let at = find_time(survey.timeline(), before, last);
                 Versions::of_history(History { location: location.clone(), at, identities: (*identities).clone() })
             }
-            Self::Snapshot(reader) => Versions::of_snapshot(Arc::clone(reader)),
+            Self::Snapshot(reader, _) => Versions::of_snapshot(Arc::clone(reader)),
         }
     }
 
@@ -214,6 +210,7 @@ fn find_time(timeline: &Timeline, before: i64, last: Stamp) -> Option<u64> {
 /// The versions before the last compaction are not wanted: they are only what is left of the older changes.
 fn scan_snapshot(
     reader: &Arc<SnapshotReader>,
+    periods: &Periods,
     window: Window,
     progress: &dyn Progress,
     visit: Visit<'_>,
@@ -222,7 +219,8 @@ fn scan_snapshot(
     progress.report_progress(ProgressStage::Read, 0, Some(reader.database_size()))?;
     let mut scan = RevisionScan::all(Arc::clone(reader), KeyRange::with_prefix(b"")).ending_at(window.last);
     scan.visit(progress, &mut |entry| {
-        let stamp = Stamp { revision: entry.at.revision.main, ..Stamp::default() };
+        let revision = entry.at.revision.main;
+        let stamp = Stamp { revision, period: periods.find(revision), ..Stamp::default() };
         let is_wanted = stamp.revision >= first;
         result = visit(&Change { stamp, kv: entry.kv, is_deletion: entry.at.tombstone, is_wanted, is_own: false });
         if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }

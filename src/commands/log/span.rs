@@ -12,7 +12,8 @@ use crate::base::clock::{format_rfc3339, now_seconds};
 use crate::base::error::{Error, Result};
 use crate::base::option::{REVISIONS, SINCE, UNTIL};
 use crate::base::progress::Progress;
-use crate::repository::{KeyHash, Repository, RevertNote};
+use crate::repository::{KeyHash, Repository, RevertNote, Selection, open_reader};
+use crate::snapshot::read::KeyCursor;
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
@@ -72,6 +73,8 @@ pub struct Span {
     pub is_moving: bool,
     /// True if the window ends now, and so can end after the recorded changes.
     pub is_open: bool,
+    /// True for [`Self::of_state`].
+    pub is_state: bool,
     /// The first keys whose first value has the name of this program, as objects do that it has written.
     pub signed: Vec<Vec<u8>>,
     /// The first and the last change.
@@ -208,6 +211,12 @@ impl Span {
         progress: &dyn Progress,
     ) -> Result<Self> {
         let mut source = Source::open(location, window, identities, progress)?;
+        if source.snapshot().is_some() && (window.since, window.until) != (Window::ALL.since, Window::ALL.until) {
+            return Err(Error::invalid_argument(format!(
+                "{location} has no recorded changes, so their times are unknown: instead of {SINCE} and {UNTIL}, pass \
+                 the {REVISIONS} that 'log' prints, or choose the keys or objects that return to the state of a backup"
+            )));
+        }
         let mut found = Collector::default();
         source.scan(window, window, progress, &mut |change| {
             if change.is_wanted {
@@ -252,10 +261,50 @@ impl Span {
             reverted,
             is_moving,
             is_open,
+            is_state: false,
             signed,
             bounds,
             location,
             identities,
+        })
+    }
+
+    /// Reads the chosen keys of a backup, or of a repository at a time, as if the next revision had deleted them all.
+    /// Undoing this span returns them to that state. `last` is the revision of the state.
+    pub fn of_state(
+        location: &Location,
+        at: Option<u64>,
+        filter: KeyFilter,
+        identities: &Identities,
+        progress: &dyn Progress,
+    ) -> Result<Self> {
+        let (reader, revision) =
+            open_reader(location, Selection { at, ..Selection::default() }, false, identities, progress)?;
+        reader.check_trailer(progress)?;
+        let (last, reader) = (reader.resolve_revision(revision)?, Arc::new(reader));
+        let (touch, mut keys) =
+            (Touch { last: last + 1, deletion: Some(last + 1), ..Touch::default() }, BTreeMap::new());
+        for range in filter.to_ranges() {
+            let mut cursor = KeyCursor::new(Arc::clone(&reader), &range, Some(last), None, true, progress)?;
+            let pages = std::iter::repeat_with(|| cursor.next_keys()).take_while(|page| !page.is_empty());
+            keys.extend(pages.flatten().map(|key| (key, touch)));
+        }
+        Ok(Self {
+            path: reader.path().to_owned(),
+            first: last + 1,
+            last,
+            filter,
+            keys,
+            warnings: reader.warnings().to_vec(),
+            versions: Arc::new(Versions::of_snapshot(reader)),
+            reverted: 0,
+            is_moving: false,
+            is_open: false,
+            is_state: true,
+            signed: Vec::new(),
+            bounds: Default::default(),
+            location: location.clone(),
+            identities: identities.clone(),
         })
     }
 
@@ -272,6 +321,9 @@ impl Span {
         counts: &mut dyn FnMut(&Change<'_>) -> bool,
         progress: &dyn Progress,
     ) -> Result<Vec<Vec<u8>>> {
+        if self.is_state {
+            return Ok(Vec::new());
+        }
         let since = self.bounds.0.time.map_or(0, |time| (time / 1000).saturating_sub(LEADS[0]));
         let window = Window { since, ..Window::ALL };
         let mut pulses: BTreeMap<_, _> = keys.into_iter().map(|key| (key, Pulse::default())).collect();

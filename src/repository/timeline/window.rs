@@ -5,6 +5,8 @@ use super::recording::Recording;
 use crate::base::clock::format_rfc3339;
 use crate::repository::changes::{ChangeFileId, ChangeFileName, GapReason};
 
+const NEW_BACKUP: &str = ". For those that etcd still has, run 'dcos-etcdctl backup FILE' now, and pass that file";
+
 /// Seconds after its last status for which a recorder counts as running. It writes one every minute.
 const MAX_STATUS_AGE: u64 = 120;
 
@@ -168,6 +170,7 @@ impl Timeline {
         let has_stopped = saved_until + MAX_STATUS_AGE < window.until.min(self.now);
         (saved_until <= window.until && (has_stopped || !offer.is_empty())).then(|| {
             let (time, revision) = (format_rfc3339(saved_until), end.last_revision);
+            let offer = if offer.is_empty() { NEW_BACKUP } else { &offer };
             format!("the recorded changes end at {time} with revision {revision}, so later ones are missing{offer}")
         })
     }

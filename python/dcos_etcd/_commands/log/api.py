@@ -2,13 +2,23 @@
 
 from __future__ import annotations
 
+from datetime import datetime, timedelta, timezone
 from functools import partial
 from typing import TYPE_CHECKING, Literal
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.commands import PROGRAM, Command, Need, path_word
+from dcos_etcd._base.output.formats import format_time
 from dcos_etcd._base.output.options import either, option
 from dcos_etcd._base.paths import expand_path
-from dcos_etcd._calls.arguments import check_integer, core_path, encode_filter, list_identities, read_identities
+from dcos_etcd._calls.arguments import (
+    check_integer,
+    core_path,
+    encode_filter,
+    is_repository,
+    list_identities,
+    read_identities,
+)
 from dcos_etcd._calls.moments import choose_window
 from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
 from dcos_etcd._commands.log.groups import build_groups
@@ -27,6 +37,7 @@ if TYPE_CHECKING:
 
 
 DEFAULT_LIMIT = 50
+_FRESH = timedelta(minutes=1)
 
 
 @make_blocking
@@ -52,13 +63,13 @@ def log(
 
     Args:
         path: A repository with recorded changes. Any other snapshot, and the newest backup of a repository without
-            them, has the changes since its last compaction, but no times.
+            them, has the changes since its last compaction, dated only by the earlier backups.
         since: The first second, such as `"30m"` for half an hour ago. It has the forms of `at` in `open`.
         until: The last second.
         revisions: The first and the last revision, as a pair or as text such as `"38-45"`. `"38-"` has no end.
         prefix: List only keys that begin with this prefix, or with one of a list.
         exact_key: List only this key, or those of a list. With `prefix`, the keys of both are listed.
-        deleted: List only deletions.
+        deleted: List only deletions. The commands then write only keys that were deleted.
         limit: The number of groups above which similar ones are summed up. The largest and the newest deletions stay.
             With `None` or 0, nothing is summed up, and the memory is not limited.
         on_change: A function that is called with each single change, in order.
@@ -67,7 +78,7 @@ def log(
         progress: See `dcos_etcd.api`.
 
     Raises:
-        InvalidArgumentError: `since` or `until` is given, but no changes were recorded.
+        InvalidArgumentError: `since` or `until` is given for a single snapshot.
 
     Warns:
         SnapshotWarning: Changes of the span are missing, because they were not recorded, were compacted, or their file
@@ -90,8 +101,10 @@ def log(
     )
 
     def build_log(found: Log) -> ChangeLog:
-        request = Request(found["path"], prefixes + keys, key_files, config, found["has_locked"])
-        return _build_log(found, request, notes)
+        request = Request(
+            found["path"], prefixes + keys, key_files, config, found["has_locked"], deleted, found["backups"]
+        )
+        return _build_log(found, request, notes, core_path(path))
 
     handlers = {"found": None if on_change is None else partial(_pass_changes, on_change)}
     return StartableTask(core_task, build_log, progress, handlers)
@@ -105,11 +118,12 @@ def _pass_changes(on_change: Callable[[LoggedChange], object], batch: list[Chang
         on_change(LoggedChange(to_time(millis), is_late, revision, action, key, size))
 
 
-def _build_log(found: Log, request: Request, notes: tuple[str, ...]) -> ChangeLog:
+def _build_log(found: Log, request: Request, notes: tuple[str, ...], source: str) -> ChangeLog:
     warnings = (*found["warnings"], *found["gaps"], *found["damaged"])
     issue_warnings(warnings)
     groups, step = build_groups(found["groups"], request), found["step"]
     entries = build_entries(found, request)
+    ends_at = to_time(found["backups"][-1][1] * 1000) if found["backups"] else None
     return ChangeLog(
         path=found["path"],
         has_times=found["has_times"],
@@ -128,8 +142,21 @@ def _build_log(found: Log, request: Request, notes: tuple[str, ...]) -> ChangeLo
         gaps=tuple(found["gaps"]),
         damaged=tuple(found["damaged"]),
         warnings=(*notes, *warnings, *compare_backups(found["logins"], request.key_files)),
+        ends_at=ends_at,
+        _ending=None if found["has_times"] else _describe_end(ends_at, source, request),
         _hints=tuple(_list_hints(groups, request)),
     )
+
+
+def _describe_end(ends_at: datetime | None, source: str, request: Request) -> tuple[str, str | None]:
+    if ends_at is None:
+        return "This log ends when the backup was taken. For later changes, take a new backup.", None
+    text = f"This log ends with the backup of {format_time(ends_at)}."
+    if datetime.now(timezone.utc) - ends_at < _FRESH or not is_repository(source):
+        return text, None
+    recipient = ["--recipient", "PUBLIC_KEY"] * request.path.endswith(".age")
+    command = Command(PROGRAM, "backup", path_word(source), *recipient, Need.ENV_FILES, Need.CLUSTER)
+    return f"{text} For later changes, take a backup before etcd compacts them, and repeat this:", str(command)
 
 
 def _list_hints(groups: tuple[ChangeGroup, ...], request: Request) -> Iterator[str]:

@@ -45,6 +45,8 @@ def _build(found: FoundGroup, groups: list[FoundGroup], request: Request) -> Cha
         summary=summary,
         undo=undo,
         note=note,
+        is_routine=found["kind"] in ("routine", "transient") or found["role"] in ("beat", "routine"),
+        **request.date(found),
     )
 
 

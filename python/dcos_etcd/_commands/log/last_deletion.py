@@ -1,11 +1,11 @@
 """Writes the command of `ChangeLog.undo`, which `log --quiet` prints.
 
-Scripts run this command unseen, and expect it to undo only a deletion. So it undoes overwrites only if an operation has
-changed a key and then deleted it: with its last value, that key would come back half deleted.
+Scripts run this command unseen, and expect it to write only keys that were deleted.
 """
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd._commands.log import keys
@@ -25,7 +25,7 @@ def undo_last_deletion(log: Log, groups: tuple[ChangeGroup, ...], request: Reque
         return None
     found, group = max(deletions, key=lambda pair: (pair[0]["ended_at"] or 0, pair[0]["last_revision"]))
     undo_operation = _undo_objects if found["subject"] else _undo_keys
-    return undo_operation(found, log, request) or group.undo
+    return undo_operation(found, log, replace(request, only_deleted=True)) or group.undo
 
 
 def _undo_keys(deletion: FoundGroup, log: Log, request: Request) -> str | None:
@@ -41,15 +41,10 @@ def _undo_keys(deletion: FoundGroup, log: Log, request: Request) -> str | None:
 def _undo_objects(deletion: FoundGroup, log: Log, request: Request) -> str | None:
     """A group has only one kind of objects, so the command is that of all deletions of the operation."""
     for mistake in reversed(log["mistakes"]):
-        if not _can_undo(mistake, deletion):
-            continue
         objects = mistake["objects"]
-        arguments = choose_objects(mistake, log["subjects"], request)
-        if not (arguments["deleted"] or objects["dropped"]):
-            continue
-        if set(objects["changed"]).isdisjoint(objects["dropped"]):
-            arguments.update(deleted=True, delete_created=False)
-        return request.revert(arguments, mistake, "--yes")
+        is_deletion = objects["dropped"] or (objects["sort"] == "deleted" and not objects["is_replacement"])
+        if is_deletion and _can_undo(mistake, deletion):
+            return request.revert(choose_objects(mistake, log["subjects"], request), mistake, "--yes")
     return None
 
 

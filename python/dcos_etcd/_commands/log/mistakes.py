@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd._base.output.formats import escape_line, format_large_count
+from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.log import keys, objects
 from dcos_etcd._commands.log.request import to_time
 from dcos_etcd.kubernetes._errors import list_some
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._commands.log.request import Request
     from dcos_etcd._core_types import (
+        Found,
         FoundMistake,
         FoundOperation,
         Log,
@@ -24,6 +26,7 @@ if TYPE_CHECKING:
         Teardown,
     )
 
+_UNDATED = "the times of these changes are unknown, so they can be unrelated"
 _MAX_LISTED = 5
 _MAX_NAMED = 3
 _MAX_OBJECTS = 10
@@ -69,27 +72,47 @@ def _order(entry: Mistake) -> tuple[bool, float, int]:
 
 def choose_keys(found: FoundOperation, request: Request) -> dict[str, Any]:
     """Return the arguments of `plan_revert` that undo an operation on plain keys."""
-    return request.choose(
-        found["first_revision"],
-        found,
-        deleted=not found["has_writes"],
-        prefix=found["prefixes"] or None,
-        exact_key=found["keys"] or None,
-    )
+    choice = {
+        "deleted": not found["has_writes"],
+        "prefix": found["prefixes"] or None,
+        "exact_key": found["keys"] or None,
+    }
+    if request.only_deleted and found["changed"]:
+        deleted = [member for member in keys.read_members(found["members"]) if member.is_deleted]
+        # With its last value, a key that was changed and then deleted would come back half deleted.
+        if len(deleted) == found["deleted"] and any(member.is_changed for member in deleted):
+            choice |= {"prefix": None, "exact_key": [member.key for member in deleted]}
+        else:
+            choice["deleted"] = True
+    return request.choose(found["first_revision"], found, **choice)
 
 
 def choose_objects(found: FoundMistake, subjects: list[Subject], request: Request) -> dict[str, Any]:
     """Return the arguments of `plan_revert` that undo an operation on Kubernetes objects."""
     mistake = found["objects"]
     sort, namespaces = mistake["sort"], mistake["namespaces"]
-    return request.choose(
-        found["first_revision"],
-        found,
-        deleted=sort == "deleted" and not mistake["is_replacement"],
-        delete_created=deletes_created(mistake),
-        **(_narrow(mistake, subjects) or {}),
-        **objects.choose(namespaces[0] if len(namespaces) == 1 else None, mistake["root"], request),
-    )
+    choice = {
+        "deleted": sort == "deleted" and not mistake["is_replacement"],
+        "delete_created": deletes_created(mistake),
+    }
+    narrowed = _narrow(mistake, subjects) or {}
+    if request.only_deleted and _outlives_deletions(mistake):
+        has_steps = mistake["is_replacement"] or not set(mistake["changed"]).isdisjoint(mistake["dropped"])
+        choice = {"deleted": not (has_steps and mistake["is_named"]), "delete_created": False}
+        if not choice["deleted"]:
+            narrowed = {
+                "object": sorted(
+                    objects.format_found(name, subjects) for name in {*mistake["dropped"], *mistake["pending"]}
+                )
+            }
+    place = objects.choose(namespaces[0] if len(namespaces) == 1 else None, mistake["root"], request)
+    return request.choose(found["first_revision"], found, **choice, **narrowed, **place)
+
+
+def _outlives_deletions(mistake: MistakeObjects) -> bool:
+    """Whether the command for the whole operation can write an object that was not deleted."""
+    is_all_deleted = mistake["is_named"] and set(mistake["changed"]) <= set(mistake["dropped"])
+    return mistake["sort"] != "deleted" and (deletes_created(mistake) or not is_all_deleted)
 
 
 def deletes_created(mistake: MistakeObjects) -> bool:
@@ -101,15 +124,18 @@ def _of_keys(found: FoundOperation, request: Request) -> Mistake:
     notes = []
     if found["is_crowded"]:
         notes.append("other keys changed there at the same time and would be undone too, so read its plan")
-    has_times = found["started_at"] is not None and not found["is_late"]
-    if not has_times and found["has_writes"] and found["first_revision"] < found["last_revision"]:
-        notes.append("the times of these changes are unknown, so they can be unrelated")
+    if found["is_late"] and found["has_writes"] and found["first_revision"] < found["last_revision"]:
+        notes.append(_UNDATED)
+    notes += _doubt(found)
     if found["is_burst"]:
         notes.append("it was overwritten many times, so this can also be a heartbeat that has stopped")
     members = keys.read_members(found["members"])
-    if found["deleted"] and any(member.is_changed for member in members):
-        notes.append("it also undoes the overwrites, so add --deleted if those were intended")
     counts = {"changed": found["changed"], "deleted": found["deleted"]}
+    if request.only_deleted and found["changed"]:
+        members, counts["changed"] = [member for member in members if member.is_deleted] or members, 0
+        notes.append(_describe_rest())
+    elif found["deleted"] and any(member.is_changed for member in members):
+        notes.append("it also undoes the overwrites, so add --deleted if those were intended")
     summary = keys.summarize(members, counts, found["prefix"])
     note = found["obstacle"] or "; ".join(notes) or None
     return _build(found, choose_keys(found, request), request, summary=summary, **counts, note=note)
@@ -122,7 +148,11 @@ def _of_objects(found: FoundMistake, subjects: list[Subject], request: Request) 
     counts["deleted"] += sum(mistake["dropped_counts"].values())
     counts["deleted"] += sum(teardown["objects"] + teardown["is_finished"] for _, teardown in teardowns)
     notes = [found["obstacle"]] if found["obstacle"] else [*_warn(mistake["pending"], teardowns, subjects, request)]
-    notes += ["it also deletes what this upgrade of Helm has created"] * mistake["is_release"]
+    if request.only_deleted and _outlives_deletions(mistake):
+        notes.append(_describe_rest())
+    elif mistake["is_release"]:
+        notes.append("it also deletes what this upgrade of Helm has created")
+    notes += [] if len(teardowns) == 1 else _doubt(found)
     notes += ["other clients wrote at the same time, so read its plan"] * (_narrow(mistake, subjects) is None)
     return _build(
         found,
@@ -133,6 +163,14 @@ def _of_objects(found: FoundMistake, subjects: list[Subject], request: Request) 
         manager=None if mistake["sort"] == "deleted" else mistake["author"],
         note=escape_line("; ".join(notes)) or None,
     )
+
+
+def _doubt(found: Found) -> list[str]:
+    return [_UNDATED] * (found["started_at"] is None and found["first_revision"] < found["last_revision"])
+
+
+def _describe_rest() -> str:
+    return f"it restores only what was deleted; without {option('deleted')}, the log has the other changes too"
 
 
 def _build(
@@ -149,6 +187,7 @@ def _build(
         last_revision=found["last_revision"],
         revert=request.revert(arguments, found) if is_possible else None,
         taken_back_at=to_time(found["taken_back"] and found["taken_back"] * 1000),
+        **request.date(found),
         _arguments=arguments if is_possible else None,
     )
 

@@ -31,6 +31,8 @@ class Request:
         key_files: The files with private keys.
         encryption_config: The file with the keys of Kubernetes.
         has_locked: True if some Kubernetes objects could not be decrypted.
+        only_deleted: True if no command may write a key that was not deleted.
+        backups: The revision and the Unix time of each backup that dates the changes.
     """
 
     path: str
@@ -38,6 +40,14 @@ class Request:
     key_files: list[str]
     encryption_config: str | None
     has_locked: bool
+    only_deleted: bool
+    backups: list[tuple[int, int]]
+
+    def date(self, found: Found) -> dict[str, Any]:
+        """Return the fields with the times of the backups before and after some changes."""
+        after = [time * 1000 for revision, time in self.backups if revision < found["first_revision"]]
+        before = [time * 1000 for revision, time in self.backups if revision >= found["last_revision"]]
+        return {"made_after": to_time(max(after, default=None)), "made_before": to_time(min(before, default=None))}
 
     def put_back(self, found: Found, *words: str) -> str:
         """Return the `put-back` command for a deletion."""

@@ -27,6 +27,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--keys", action="store_true", help="list every change on its own line instead of grouping them"
     )
+    parser.add_argument("--all", action="store_true", help="also show routine changes, such as heartbeats and Events")
     parser.add_argument(
         "--limit",
         metavar="N",
@@ -69,11 +70,13 @@ def _run(flags: argparse.Namespace) -> int:
         print_json(found)
     elif not (found.groups or found.operations):
         _warn_empty(flags)
+        if found._ending:
+            print_stderr("warning", " ".join(filter(None, found._ending)))
     elif flags.quiet:
         print(end=f"{found.undo}\n" if found.undo else "")
     else:
         if found.groups and not flags.keys:
-            print_report(PrintableReport("", (found._table(),)))
+            print_report(PrintableReport("", tuple(found._list_changes(with_routine=flags.all))))
         for text, command in found._advice():
             print()
             print_report(PrintableReport("", (FieldList((), text),)))
