@@ -112,12 +112,20 @@ impl Division {
             }
         }
         found.keys.sort_unstable_by(|a, b| a.key.cmp(&b.key));
-        divider.add_contents(&mut candidates)?;
+        if !span.is_state {
+            divider.add_contents(&mut candidates)?;
+        }
         divider.add_orphans(&mut candidates, changed)?;
         for (key, candidate) in candidates {
             found.objects.extend(divider.describe(key, candidate)?);
         }
         Ok(found)
+    }
+
+    /// Returns whether a key belongs to an API server.
+    pub fn is_managed(&self, key: &[u8]) -> bool {
+        let is_own_root = |parts: ObjectKey<'_>| self.layout.roots.iter().any(|root| *root == cluster_root(parts.root));
+        self.layout.is_internal(key) || self.layout.parse(key).is_some_and(is_own_root)
     }
 
     /// Returns a function that gets puts in order, and tells whether each has changed more than a status.
@@ -157,6 +165,9 @@ impl Divider<'_> {
         let Some(last) = self.get(key, revision)? else { return Ok(Some(None)) };
         let Some(form) = Form::of(&last.value) else { return Ok(None) };
         let is_marked = Metadata::read(key, &last.value, parts, form, self.decoder).is_some_and(|one| one.is_marked);
+        if is_marked && self.span.is_state {
+            return Ok(Some(None)); // its deletion had begun before the backup
+        }
         // Most deleted objects are the pods of an owner, which are left out in any version.
         let is_owned = deletion.is_some() && Metadata::find_owner(&last.value, parts).is_some();
         let judged = if is_marked && !is_owned { self.find_whole(key, revision)? } else { revision };

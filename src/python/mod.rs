@@ -101,7 +101,7 @@ mod _core {
     #[pymodule_export]
     use super::restore::{export_file, restore_snapshot};
     #[pymodule_export]
-    use super::revert::{PySpan, find_span, is_recorded, list_logins};
+    use super::revert::{PySpan, find_span, find_state, is_recorded, list_logins};
     #[pymodule_export]
     use super::rules::{
         can_defragment, check_json_size, default_quota, format_age, format_size, kind_of_extension, name_arguments,

@@ -18,14 +18,14 @@ use crate::client::ClusterKeyReader;
 use crate::commands::log::{self, Span};
 use crate::commands::put_back::{Exemption, Expected, Obstacle, PutBackPlan, Selection, Wanted};
 use crate::kubernetes::put_back::{CheckOptions, CheckedPlan};
-use crate::kubernetes::{Decoder, Division, Layout};
+use crate::kubernetes::{Decoder, Division, Layout, ObjectKey};
 use crate::snapshot::schema::KeyVersion;
 
 /// The keys and the objects that some revisions have touched.
 #[pyclass(name = "Span", module = "dcos_etcd._core", frozen)]
 pub(super) struct PySpan {
     span: Arc<Span>,
-    division: Division,
+    division: Arc<Division>,
     decoder: Arc<Decoder>,
 }
 
@@ -45,7 +45,29 @@ pub(super) fn find_span(
         let location = path.locate(&identities.0, reporter)?;
         let mut span = Span::find(&location, to_window(window), to_filter(key_filter), &identities.0, reporter)?;
         let division = Division::new(&mut span, only_deleted, &decoder, reporter)?;
-        Ok(PySpan { span: Arc::new(span), division, decoder })
+        Ok(PySpan { span: Arc::new(span), division: Arc::new(division), decoder })
+    })
+}
+
+/// Creates a task for [`Span::of_state`]. If `namespaces` are given, the objects of other namespaces are not read.
+#[pyfunction]
+#[pyo3(signature = (path, *, at, key_filter, namespaces, decoder, identities))]
+pub(super) fn find_state(
+    path: PySource,
+    at: Option<u64>,
+    key_filter: PyFilter,
+    namespaces: Vec<String>,
+    decoder: &PyDecoder,
+    identities: PyIdentities,
+) -> PyStartableTask {
+    let decoder = Arc::clone(&decoder.0);
+    PyStartableTask::blocking(move |reporter| {
+        let location = path.locate(&identities.0, reporter)?;
+        let mut span = Span::of_state(&location, at, to_filter(key_filter), &identities.0, reporter)?;
+        let is_chosen = |home: &str| namespaces.is_empty() || namespaces.iter().any(|chosen| chosen == home);
+        span.keys.retain(|key, _| ObjectKey::parse(key).and_then(|parts| parts.namespace).is_none_or(is_chosen));
+        let division = Division::new(&mut span, false, &decoder, reporter)?;
+        Ok(PySpan { span: Arc::new(span), division: Arc::new(division), decoder })
     })
 }
 
@@ -161,21 +183,21 @@ impl PySpan {
         let is_moving = self.span.is_moving && rescued.is_none();
         let rescue =
             |(key, revision, live)| Wanted { key, revision, expected: Expected::Written(live), deletion: None };
-        let mut keys =
-            rescued.map_or_else(|| self.division.keys.clone(), |keys| keys.into_iter().map(rescue).collect());
-        keys.sort_by(|a, b| a.key.cmp(&b.key));
-        let selection = Selection {
-            versions: Arc::clone(&self.span.versions),
-            keys,
-            delete_created,
-            force,
-            allow_other_cluster,
-            is_moving,
-        };
+        let lists_live = self.span.is_state && rescued.is_none();
+        let keys = rescued.map_or_else(|| self.division.keys.clone(), |keys| keys.into_iter().map(rescue).collect());
+        let (span, division) = (Arc::clone(&self.span), Arc::clone(&self.division));
+        let versions = Arc::clone(&span.versions);
+        let mut selection = Selection { versions, keys, delete_created, force, allow_other_cluster, is_moving };
         let (access, decoder) = (access.into_access()?, Arc::clone(&self.decoder));
         let options =
             CheckOptions { layout: Layout::default(), force: false, decoder, prefixes: Vec::new(), source: shown_path };
         Ok(PyStartableTask::with_runtime(CLEANUP_TIME, move |reporter| async move {
+            if lists_live {
+                let live = Wanted::list_live(&span, &access).await?;
+                selection.keys.extend(live.into_iter().filter(|wanted| !division.is_managed(&wanted.key)));
+            }
+            selection.keys.sort_by(|a, b| a.key.cmp(&b.key));
+            selection.keys.dedup_by(|a, b| a.key == b.key);
             let (plan, exempt, returned) = PutBackPlan::of_selection(selection, &access, &*reporter).await?;
             let checked = CheckedPlan::new(plan, options, &*reporter).await?;
             Ok((PyPutBackPlan::new(checked, None), exempt, returned))

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import re
-import sys
-import textwrap
 from pathlib import Path
 
 import yaml
@@ -13,29 +11,25 @@ import dcos_etcd
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main
 from support.kubernetes.control_plane import ControlPlane, fill_namespace
-from support.paths import ROOT
 from support.waiting import wait_until
-
-PROGRAM = f"{sys.executable} -m dcos_etcd"
 
 
 def list_uids(plane: ControlPlane, namespace: str) -> set[str]:
     return {one["metadata"]["uid"] for one in plane.dump(namespace) if one["kind"] != "Event"}
 
 
-def test_the_steps_of_the_guide_keep_all_uids(plane: ControlPlane, tmp_path: Path) -> None:
+def test_the_keys_of_a_namespace_return_with_all_uids(plane: ControlPlane, tmp_path: Path) -> None:
     fill_namespace(plane, "back")
     backup, uids = plane.backup(tmp_path / "etcd.tar.zst"), list_uids(plane, "back")
     plane.delete_namespace("back")
     refused = call_main("put-back", backup, "--prefix=/registry/deployments/back/", "--yes", *plane.flags)
     assert (refused.returncode, "its namespace back does not exist" in refused.stderr) == (1, True)
 
-    guide = (ROOT / "docs/guide/undo.md").read_text(encoding="utf-8")
-    [steps] = re.findall(r"^ +dcos-etcdctl keys .*?--dry-run", guide, re.DOTALL | re.MULTILINE)
-    steps = textwrap.dedent(steps).replace("dcos-etcdctl", PROGRAM).replace("/shop", "/back")
-    steps = steps.replace("/var/backups/etcd --at 2h", str(backup)).replace("--dry-run", " ".join(plane.flags))
+    with dcos_etcd.open(backup) as snapshot:
+        keys = [entry.key.decode() for entry in snapshot.range()]
+    chosen = [key for key in keys if re.search("/back(/|$)", key) and not key.startswith("/registry/events/")]
     with plane.without_controllers():
-        done = plane.run("sh", "-ec", f"{steps} --yes")
+        done = call_main("put-back", backup, *(f"--exact-key={key}" for key in chosen), "--yes", *plane.flags)
     assert done.returncode == 0, done.stderr
     assert "NodePort" in done.stderr
 

@@ -34,25 +34,20 @@ def gateway(cluster):
     return gateway
 
 
-def test_the_wider_command_finishes_a_revert_of_only_the_deletion(cluster, gateway, tmp_path):
+def test_the_nearby_commands_finish_a_revert_of_only_the_deletion(cluster, gateway, tmp_path):
     with record(tmp_path / "repository", cluster.endpoints) as recorder:
-        first, last = delete_pool(gateway)
+        _, last = delete_pool(gateway)
         recorder.wait_for(gateway.put(b"/other/key", b"2"))
         flags = (f"--revisions={last}", "--deleted", "--yes", *cluster_flags(cluster.access))
 
         done = call_main("revert", recorder.repository, *flags)
 
-        plan, result = done.stdout.split("\ndone:")
-        for text in (plan, result):
-            assert "/net/pool changed earlier, and that is not undone" in text
-            assert "/net/block changed" in text
-            assert "/other/key" not in text
-        assert "1 of 1 restored and read back from the cluster; this run did not undo the changes below" in result
+        assert "/other/key" not in done.stdout
         assert (done.returncode, read(gateway)[b"/net/pool"]) == (0, b"disabled")
         recorder.wait_for(gateway.read_revision())
-        wider = shlex.split(result.splitlines()[-1].partition("dcos-etcdctl ")[2])
-        assert f"{first}-{last}" in wider
-        assert call_main(*wider, "--yes").returncode == 0
+        commands = [line.partition("run: dcos-etcdctl ")[2] for line in done.stdout.splitlines() if "run: " in line]
+        commands = [command for command in commands if "--delete-created" not in command]  # the fixture's writes
+        assert [call_main(*shlex.split(command), "--yes").returncode for command in commands] == [0, 0]
 
     assert read(gateway) == BEFORE | {b"/other/key": b"2"}
 
@@ -94,3 +89,13 @@ def test_changes_before_the_recording_are_called_unchecked(cluster, gateway, tmp
     [cause] = plan.unchecked
     assert f"after revision {start}" in cause
     assert (plan.nearby, plan.warnings) == ((), ())
+
+
+def test_a_log_of_deletions_restores_only_deleted_keys_from_before_the_operation(cluster, gateway, tmp_path):
+    with record(tmp_path / "repository", cluster.endpoints) as recorder:
+        recorder.wait_for(delete_pool(gateway)[1])
+        [mistake] = dcos_etcd.log(recorder.repository, deleted=True).mistakes
+
+        assert dcos_etcd.revert(mistake, **cluster.access).ok
+
+    assert read(gateway) == BEFORE | {b"/net/block": b"no host"}

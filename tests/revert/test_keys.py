@@ -212,7 +212,7 @@ def test_refuses_spans_that_it_does_not_know_whole(cluster, tmp_path):
         (store, [], "--revisions or --since"),
         (backup, ["--revisions=30-35"], "compacted"),
         (backup, ["--revisions=35-45"], "45"),
-        (backup, ["--since=5m"], "stores no times"),
+        (backup, ["--since=5m"], "times are unknown"),
     ):
         done = call_main("revert", path, *flags, "--yes", *cluster_flags(cluster.access))
         assert (done.returncode in (1, 2), part in done.stderr) == (True, True), (flags, done.stderr)

@@ -59,7 +59,7 @@ def test_revert_names_them_although_the_newest_backup_lacks_them(repository):
         [warning] = list_warnings(plan)
         assert LOST in warning
         assert list_warnings(plan.apply()) == [warning]
-        assert (done.returncode, done.stderr.count(LOST), cluster.get("/tenant/a")) == (0, 2, "1")
+        assert (done.returncode, done.stderr.count(LOST), cluster.get("/tenant/a")) == (0, 1, "1")
         for text in (warning, next(line for line in done.stderr.splitlines() if LOST in line)):
             shown = run_diff(text)
             assert shown.returncode == 1, shown.stderr

@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
-from dcos_etcd._base.output.formats import escape_bytes, format_large_count, format_span
+from dcos_etcd._base.output.formats import escape_bytes, format_large_count
 from dcos_etcd._base.output.frames import rows_frame, table_frame
 from dcos_etcd._base.output.options import either, option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportTable, ShellLine
@@ -14,7 +14,7 @@ from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.models._caches import RESTART_CACHES
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Collection, Iterable, Iterator
 
     from dcos_etcd._base.output.printable import Highlight, ReportBlock
 
@@ -40,13 +40,6 @@ WRITES = ("rescue", "protect", "wait", "create", "update", "link", "delete")
 FAULTS = ("conflict", "blocked")
 """The actions of what can't be undone."""
 
-_STATES: dict[State, str] = {
-    "back": "restored",
-    "renewed": "recreated by their owners",
-    "left-alone": "left alone",
-    "not-back": "NOT restored",
-}
-
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RevertStep:
@@ -62,7 +55,8 @@ class RevertStep:
         namespace: The namespace of an object, or `None`.
         name: The name of an object, or `None`.
         detail: The reason, or what will be different from before.
-        fields: For an update, each field as `path  now -> afterwards`. The values of Secrets are hidden.
+        fields: For an update, each field as `path  now -> afterwards`. The values of Secrets are hidden. With
+            `values`, a plain key has `- now` and `+ afterwards`.
         state: `None` in a plan. In a report, `back` was read back, and `renewed` was seen to be recreated by its owner.
             `left-alone` loses nothing by staying as it is. Everything else is `not-back`.
     """
@@ -87,6 +81,7 @@ class NearbyChanges:
         summary: A text such as `/app/limits changed earlier, and that is not undone`.
         keys: The plain keys. It is empty for Kubernetes objects.
         is_doubtful: True if such changes are normal work in their folder. No wider command undoes them.
+        revert: The shell command that undoes these changes. It prints its plan, and asks.
     """
 
     first_revision: int
@@ -94,6 +89,7 @@ class NearbyChanges:
     summary: str
     keys: tuple[bytes, ...] = ()
     is_doubtful: bool = False
+    revert: str = ""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -134,44 +130,35 @@ class RevertReport(ReportDisplay):
         """Return `done`, `left`, `ledger` or `nearby` as a `pandas.DataFrame`. The default is the first two."""
         return steps_frame((*self.done, *self.left)) if table is None else table_frame(self, table)
 
-    def _printable(self) -> PrintableReport:
-        states = Counter(one.state for one in self.ledger)
-        counts = ", ".join(f"{states[state]:,} {text}" for state, text in _STATES.items() if states[state])
-        rest = (
-            f"INCOMPLETE: {len(self.left):,} could not be restored. Apply the fixes in the table above; "
-            f"{advise_repeating(*self.revisions)}"
-        )
-        scope = "this run did not undo the changes below" if self.nearby else "only the chosen changes were checked"
-        verdict = f"{states['back']:,} of {len(self.ledger):,} restored and read back from the cluster; {scope}"
-        pairs = [
-            ("done", count_actions(self.done) or "nothing"),
-            *[("total", counts)] * bool(counts),
-            *[("next", RESTART_CACHES)] * bool(self.done),
-            ("result", verdict if self.complete else rest),
-        ]
-        highlight: Highlight = "warning" if self.nearby or self.unchecked else "good"
-        summary = FieldList(pairs, highlight=highlight if self.complete else "critical")
-        left = [steps_table("Left", self.left)] * (not self.complete)
-        edges = nearby_blocks(self.nearby, self.wider, self.unchecked)
-        return PrintableReport("Revert result", (*left, summary, *edges), self.warnings)
-
-
-def nearby_blocks(
-    nearby: tuple[NearbyChanges, ...], wider: tuple[str, ...], unchecked: tuple[str, ...]
-) -> Iterator[ReportBlock]:
-    """Show the changes that are left next to the chosen ones, and the commands that undo more."""
-    if nearby:
-        rows = (
-            (
-                format_span(changes.first_revision, changes.last_revision),
-                Prose(f"{changes.summary} (probably routine)" if changes.is_doubtful else changes.summary),
+    def _printable(self, shown: Collection[RevertStep] | None = None) -> PrintableReport:
+        """After a plan with the steps `shown`, nothing of it is repeated."""
+        verdict = f"{len(self.done):,} restored and read back from the cluster"
+        if not self.complete:
+            verdict = (
+                f"INCOMPLETE: {len(self.left):,} could not be restored, and {len(self.done):,} were. Apply the fixes "
+                f"above; {advise_repeating(*self.revisions)}"
             )
-            for changes in nearby
+        elif not self.done:
+            verdict = "nothing had to be written"
+        if self.nearby or self.unchecked:
+            verdict += "; the nearby changes above were not undone"
+        highlight: Highlight = "warning" if self.nearby or self.unchecked else "good"
+        pairs = [*[("next", RESTART_CACHES)] * bool(self.done), ("result", verdict)]
+        known = {(step.key, step.detail) for step in shown or ()}
+        left = [step for step in self.left if (step.key, step.detail) not in known]
+        edges = nearby_blocks(self.nearby, self.unchecked) if shown is None else ()
+        summary = FieldList(pairs, highlight=highlight if self.complete else "critical")
+        return PrintableReport(
+            "Revert result", (*edges, *[steps_table("Left", left)] * bool(left), summary), self.warnings
         )
-        yield ReportTable("Nearby changes", ("REVISION", "NEARBY CHANGES THAT ARE NOT UNDONE"), rows)
-    if wider:
-        heading = "If the closest of these changes belong to the mistake, undo all of it:"
-        yield FieldList([("run", ShellLine(command)) for command in wider], heading)
+
+
+def nearby_blocks(nearby: tuple[NearbyChanges, ...], unchecked: tuple[str, ...]) -> Iterator[ReportBlock]:
+    """Show the changes that are left next to the chosen ones, each with its command."""
+    for changes in nearby:
+        remark = " (probably routine)" if changes.is_doubtful else ""
+        heading = f"Nearby: {changes.summary}{remark}. Only if this belongs to the mistake, undo it afterwards:"
+        yield FieldList([("run", ShellLine(changes.revert))], heading)
     if unchecked:
         heading = "Some nearby changes could not be checked, so a part of the mistake may be left:"
         yield FieldList([("cause", Prose(cause)) for cause in unchecked], heading)
@@ -179,6 +166,8 @@ def nearby_blocks(
 
 def advise_repeating(first: int, last: int) -> str:
     """Name the revisions, because a span of time or one without an end would have others by then."""
+    if first > last:  # a state has no span
+        return "to finish, repeat this with the same arguments"
     revisions = option("revisions", f"{first}-{last}")
     return either(
         f"to finish, run the same command with {revisions}",

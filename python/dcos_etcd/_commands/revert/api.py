@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import USER_FLAGS, flag, with_flags
-from dcos_etcd._base.output.formats import format_large_count
+from dcos_etcd._base.output.formats import format_large_count, format_time
 from dcos_etcd._base.output.frames import table_frame
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
@@ -24,16 +24,18 @@ from dcos_etcd._calls.arguments import (
     core_path,
     encode_filter,
     encode_key,
+    is_repository,
     list_identities,
     read_identities,
     to_names,
     to_seconds,
 )
 from dcos_etcd._calls.job import Job
-from dcos_etcd._calls.moments import choose_window
+from dcos_etcd._calls.moments import Moment, choose_moment, choose_window
 from dcos_etcd._calls.plans import apply_at_once
 from dcos_etcd._calls.progress import forward_progress
 from dcos_etcd._calls.tasks import Task, make_blocking
+from dcos_etcd._commands.log.request import to_time
 from dcos_etcd._commands.put_back import format_source
 from dcos_etcd._commands.revert.cases import CLAIMS, VOLUMES
 from dcos_etcd._commands.revert.changes import Changes
@@ -61,17 +63,18 @@ TIMEOUT = 60
 
 @dataclass(frozen=True, kw_only=True)
 class RevertPlan(ReportDisplay):
-    """What undoes a span of changes. It shows no value of a Secret or of a plain key.
+    """What undoes a span of changes. It shows no value of a Secret, and those of plain keys only on request.
 
     Attributes:
         path: The repository, or the backup that was read.
         first_revision: The first revision of the span.
-        last_revision: Its last revision.
+        last_revision: Its last revision. For a return to a state, it is that of the state, and the span is empty.
         steps: A step for each key and object, urgent ones first.
         routine: The number of Events, renewed Leases and own keys of the API server, which are never undone.
         warnings: The warnings. Read them before you apply the plan.
         nearby: The changes next to the chosen ones that are not routine, and that this plan does not undo.
-        wider: The shell commands that undo the closest of these together with the chosen ones.
+        wider: The shell commands that undo the closest of these together with the chosen ones. They can undo
+            the work of others, so prefer `NearbyChanges.revert`.
         unchecked: Why some changes next to the chosen ones could not be read, and so are missing from `nearby`.
     """
 
@@ -116,8 +119,9 @@ class RevertPlan(ReportDisplay):
 
     def _printable(self) -> PrintableReport:
         table = steps_table("Steps", self.steps)
+        first, last = self.first_revision, self.last_revision
         pairs = [
-            ("revisions", f"{self.first_revision}-{self.last_revision}"),
+            ("revisions", f"{first}-{last}") if first <= last else ("back to", f"{self.path}, revision {last}"),
             ("steps", count_actions(self.steps) or None),
         ]
         if self.routine:
@@ -126,7 +130,7 @@ class RevertPlan(ReportDisplay):
             )
         if any(one.resource and one.action in ("create", "wait") for one in self.steps):
             pairs.append(("new objects", "get new UIDs and a new status, and are linked to their owners again"))
-        edges = nearby_blocks(self.nearby, self.wider, self.unchecked)
+        edges = nearby_blocks(self.nearby, self.unchecked)
         blocks = (*[table] * bool(table.rows), FieldList(pairs), *edges)
         return PrintableReport("Revert plan", blocks, self.warnings)
 
@@ -139,6 +143,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
     revisions: Revisions | None = None,
     since: Time = None,
     until: Time = None,
+    to: Time = None,
     prefix: Key | Iterable[Key] | None = None,
     exact_key: Key | Iterable[Key] | None = None,
     deleted: bool = False,
@@ -148,6 +153,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
     object: str | Iterable[str] | None = None,  # noqa: A002 - the name of the flag
     delete_created: bool = False,
     force: bool = False,
+    values: bool = False,
     new_addresses: bool = False,
     kubeconfig: StrPath | None = None,
     context: str | None = None,
@@ -171,12 +177,14 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
     those that are still being deleted need etcd.
 
     Args:
-        path: A repository with recorded changes, or a backup that has the span. A `Mistake` of `log` chooses what its
+        path: A repository or a backup that has the span or the state. A `Mistake` of `log` chooses what its
             command does, so that only the cluster is left to name.
         endpoints: The members of the cluster.
-        revisions: The first and the last revision, as in `log`. A path needs this or `since`.
+        revisions: The first and the last revision, as in `log`.
         since: The first second, as in `log`.
         until: The last second.
+        to: Instead of a span: return the chosen keys or objects to their state at this time, as `at` in `open`. A
+            backup file without a span needs no `to`. What was created since is listed, and kept.
         prefix: Undo only keys that begin with this prefix, or with one of a list.
         exact_key: Undo only this key, or those of a list. With `prefix`, the keys of both are undone.
         deleted: Undo only deletions, each with the value from just before it.
@@ -188,6 +196,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         delete_created: Also delete what the span has created, except for namespaces, CRDs, and what has a disk.
         force: Also restore a key that the span has overwritten with another lease. It keeps the new lease, so never
             use this for a lock.
+        values: Put the present and the restored value of each plain key into `RevertStep.fields`.
         new_addresses: Create Services with new cluster IPs and node ports, because others have taken the old ones.
         kubeconfig: The file for kubectl. `None` leaves the choice to it.
         context: The context in that file. Both also apply to `statefulset`.
@@ -215,7 +224,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
     config = None if kubeconfig is None else expand_path(kubeconfig)
     route = Route(access, containers, statefulset, statefulset and context, image, kubeconfig=config)
     if isinstance(path, Mistake):
-        if any((revisions, since, until, prefix, exact_key, deleted, namespace, kind, name, object)):
+        if any((revisions, since, until, to, prefix, exact_key, deleted, namespace, kind, name, object)):
             raise InvalidArgumentError(
                 "a Mistake chooses its changes itself; to choose others, pass the path of the log"
             )
@@ -229,15 +238,17 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         delete_created |= given.get("delete_created", False)
     else:
         source, objects = path, object
-    if revisions is None and since is None:
-        raise InvalidArgumentError(
-            f"choose the changes with {option('revisions')} or {option('since')}; 'log' lists them"
-        )
+    has_span = revisions is not None or since is not None
+    if to is not None and (has_span or until is not None):
+        raise InvalidArgumentError(f"{option('to')} names a state, and no span; leave out one of them")
+    has_selector = prefix is not None or any((exact_key, namespace, kind, objects))
+    moment = None if has_span else _choose_state(source, to, is_state=has_selector and not deleted and until is None)
     if kind is not None and not kind:
         raise InvalidArgumentError("the kind is empty; to undo the changes of all kinds, leave it out")
     if name is not None and kind is None:
         raise InvalidArgumentError("name needs kind")
     window, notes = choose_window(since, until, revisions)
+    notes += moment.warnings if moment else ()
     prefixes, exact_keys = encode_filter(prefix, exact_key)
     decoder = _core.KubernetesDecoder(None if encryption_config is None else expand_path(encryption_config))
     build_request = partial(
@@ -248,7 +259,10 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
             *(flag("--encryption-config", expand_path(encryption_config)) if encryption_config else ()),
             *(flag("--etcd-prefix", os.fsdecode(encode_key("etcd_prefix", etcd_prefix))) if etcd_prefix else ()),
         ),
-        is_by_time=revisions is None,
+        state=_to_flags(moment, to) if moment else None,
+        is_by_time=has_span and revisions is None,
+        prefixes=tuple(prefixes),
+        shows_values=values,
         decoder=decoder,
         etcd_prefix=etcd_prefix,
         namespaces=to_names("namespace", namespace),
@@ -266,6 +280,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
     changes = Changes(
         path=core_path(source),
         window=window,
+        moment=moment,
         filter=(prefixes, exact_keys),
         only_deleted=deleted,
         decoder=decoder,
@@ -290,6 +305,25 @@ revert = apply_at_once(
 )
 
 
+def _choose_state(source: StrPath, to: Time, *, is_state: bool) -> Moment:
+    """Nothing returns to a state by default, because that would drop all work since then."""
+    if not is_state or (to is None and is_repository(source)):
+        raise InvalidArgumentError(
+            f"choose the changes with {option('revisions')} or {option('since')}; 'log' lists them. Or return to the "
+            f"state of a backup file, or of a repository at {option('to', 'TIME')}: for that, choose what returns with "
+            f"{option('prefix')}, {option('exact_key')}, {option('namespace')} or {option('object')}, and without "
+            f"{option('deleted')}"
+        )
+    return choose_moment(to, None)
+
+
+def _to_flags(moment: Moment, to: Time) -> tuple[str, ...]:
+    """A time such as `2h` would mean another state later."""
+    is_time = moment.at not in (None, _core.LATEST) and not moment.is_history
+    time = to_time(moment.at * 1000) if is_time and moment.at else None
+    return () if to is None else (*flag("--to", format_time(time) if time else to),)
+
+
 def _start(work: Callable[[Caller], R], progress: ProgressArgument) -> Job[R]:
     context = copy_context()
     return Job(lambda caller: context.run(work, caller), forward_progress(progress))
@@ -298,7 +332,9 @@ def _start(work: Callable[[Caller], R], progress: ProgressArgument) -> Job[R]:
 def _plan(changes: Changes, request: Request, route: Route, notes: tuple[str, ...], caller: Caller) -> RevertPlan:
     work = make_work(changes, request, caller)
     found = work.span.properties()
-    edges = work.edges = find_edges(work.span, work.steps, changes, request, caller)
+    if changes.moment is None:
+        work.edges = find_edges(work.span, work.steps, changes, request, caller)
+    edges = work.edges
     carry_out = with_flags(USER_FLAGS.get(), work.carry_out)
     return RevertPlan(
         path=found["path"],

@@ -1,4 +1,4 @@
-"""Sorts the chosen objects of a span by what they need. No request is sent here."""
+"""Sorts the chosen objects of a span by what they need."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._commands.read import SnapshotAtRevision
-from dcos_etcd._commands.revert import fields
+from dcos_etcd._commands.revert import fields, state
 from dcos_etcd._commands.revert.cases import KEPT_POLICY, Case
 from dcos_etcd._commands.revert.choice import Choice
-from dcos_etcd._commands.revert.kubectl import Ref
+from dcos_etcd._commands.revert.kubectl import Api, Ref
 from dcos_etcd.exceptions import NoKubernetesDataError, ObjectDecodeError
 from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.kubernetes._field import Field
@@ -41,7 +41,13 @@ class Casebook:
         namespaces: Those of all objects of the span, even if they are not chosen.
     """
 
-    def __init__(self, span: _core.Span, request: Request, open_at: Callable[[int], _core.SnapshotReader]) -> None:
+    def __init__(
+        self,
+        span: _core.Span,
+        request: Request,
+        open_at: Callable[[int], _core.SnapshotReader],
+        connect: Callable[[], Api],
+    ) -> None:
         self._request, properties = request, span.properties()
         try:
             start = properties["start"]
@@ -56,6 +62,13 @@ class Casebook:
         self.short_lived = 0
         found = list(filter(None, map(self._build, filter(None, map(span.object, range(properties["objects"]))))))
         self.namespaces = {case.home for case in found if case.home and not case.is_short_lived}
+        self.warnings: list[str] = []
+        # Only a deleted object brings its parents and its content, so the objects are chosen again afterwards.
+        if request.state is not None and (chosen := list(Choice(request, self.store, found).choose())):
+            found = [
+                *state.compare_live(connect(), chosen),
+                *state.list_created(connect(), self.store, request, self.warnings),
+            ]
         choice = Choice(request, self.store, found)
         for case in choice.choose():
             is_wanted = case.reason == _core.FINISHED and case.old is not None and choice.is_named(case)
@@ -127,7 +140,7 @@ class Casebook:
         if not case.find_changes(old, new):
             if fields.keeps_disk(old, new):
                 return case.step("keep", KEPT_POLICY)
-            return case.step("skip", "only controllers have changed it")
+            return case.step("skip", "only controllers have changed it") if self._request.state is None else None
         if advice.is_release(Field(new)) and not self._request.delete_created:
             return case.step(
                 "blocked", f"Helm keeps its newest revision; {switch('delete_created')} deletes that revision too"

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._commands.revert.request import run_core
+from dcos_etcd._commands.revert.request import Request, run_core
 
 if TYPE_CHECKING:
-    from dcos_etcd._calls.moments import Window
+    from dcos_etcd._calls.moments import Moment, Window
     from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._core_types import Log
 
@@ -23,16 +23,29 @@ class Changes:
 
     Attributes:
         filter: The prefixes and the whole keys.
+        moment: The state to return to, instead of `window`.
     """
 
     path: str
     window: Window
+    moment: Moment | None
     filter: tuple[list[bytes], list[bytes]]
     only_deleted: bool
     decoder: _core.KubernetesDecoder
     identities: _core.Identities
 
-    def find_span(self, caller: Caller) -> _core.Span:
+    def find_span(self, request: Request, caller: Caller) -> _core.Span:
+        if self.moment:
+            homes = [namespace or "" for _, namespace, _ in request.objects]
+            task = _core.find_state(
+                self.moment.source(self.path),
+                at=self.moment.at,
+                key_filter=self.filter,
+                namespaces=[*request.namespaces] or (homes if all(homes) else []),
+                decoder=self.decoder,
+                identities=self.identities,
+            )
+            return run_core(task, caller)
         task = _core.find_span(
             self.path,
             window=self.window,

@@ -17,7 +17,7 @@ from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.kubernetes._field import Field
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Collection, Iterable, Iterator
 
     from dcos_etcd._commands.revert.cases import Case
     from dcos_etcd._commands.revert.kubectl import Api, Kubectl
@@ -65,8 +65,10 @@ def expect_pods(case: Case) -> Case | None:
     return replace(case, ref=ref, owner=(case.resource.kind, case.ref.name or "")) if had_pods else None
 
 
-def observe(api: Api, kubectl: Kubectl, cases: Iterable[Case]) -> Iterator[tuple[Case, Sight]]:
-    """Read the cluster once."""
+def observe(
+    api: Api, kubectl: Kubectl, cases: Iterable[Case], rescued: Collection[str | None]
+) -> Iterator[tuple[Case, Sight]]:
+    """Read the cluster once. `rescued` are the namespaces whose deletion was stopped."""
 
     @cache
     def read(ref: Ref) -> Field:
@@ -92,7 +94,7 @@ def observe(api: Api, kubectl: Kubectl, cases: Iterable[Case]) -> Iterator[tuple
         owners = (
             read(Ref(*_OWNERS[one], namespace, its)) for one, its in (name_workload(kind, name), (kind, name)) if its
         )
-        return _explain(case, next(filter(None, owners), Field(None)), kubectl)
+        return _explain(case, next(filter(None, owners), Field(None)), kubectl, is_rescued=namespace in rescued)
 
     for case in cases:
         try:
@@ -185,7 +187,7 @@ def _unless_dying(live: Field) -> Field:
     return Field(None) if live["metadata.deletionTimestamp"] else live
 
 
-def _explain(case: Case, owner: Field, kubectl: Kubectl) -> Sight:
+def _explain(case: Case, owner: Field, kubectl: Kubectl, *, is_rescued: bool) -> Sight:
     """Judge a dependent that is missing."""
     kind, target = owner["kind"].text, f"{owner['kind'].text.lower()}/{owner['metadata.name'].text}"
     place = f"--namespace={case.ref.namespace}"
@@ -205,10 +207,14 @@ def _explain(case: Case, owner: Field, kubectl: Kubectl) -> Sight:
     if owner["spec.paused"].value:
         resume = Command("kubectl", "rollout", "resume", target, place, *kubectl.flags)
         return Sight("not-back", f"the Deployment is paused, and so creates no pods. To resume it, run: {resume}")
-    return _miss(case, kubectl, "describe", target, place)
+    # While the namespace was terminating, it refused new pods. A controller does not try again after that error.
+    verb = (
+        ("rollout", "restart") if is_rescued and kind in ("Deployment", "StatefulSet", "DaemonSet") else ("describe",)
+    )
+    return _miss(case, kubectl, *verb, target, place)
 
 
 def _miss(case: Case, kubectl: Kubectl, *words: str) -> Sight:
-    way = "To see why, run" if words[0] == "describe" else "Any change of the namespace makes it try again"
+    way = "To see why, run" if words[0] == "describe" else "To make it try again, run"
     detail = f"Kubernetes has created no new {case.ref.plural} yet. {way}: {Command('kubectl', *words, *kubectl.flags)}"
     return Sight("not-back", detail, may_come=True)

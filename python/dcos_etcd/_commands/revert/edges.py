@@ -1,4 +1,4 @@
-"""Finds the changes next to the chosen ones that `revert` leaves, and writes the command that undoes them too.
+"""Finds the changes next to the chosen ones that `revert` leaves, and writes a command for each of them.
 
 No grouping of changes is always right, and a user can choose too few. So what `log` does not take for routine is named
 if it can belong to the same mistake: an earlier change of a chosen key, or one in the same top folder or namespace.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd._base.output.commands import flag
 from dcos_etcd._base.output.formats import escape_line, format_span, format_time
@@ -22,7 +22,7 @@ from dcos_etcd.models import NearbyChanges
 from dcos_etcd.models.revert import WRITES
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
     from dcos_etcd import _core
     from dcos_etcd._calls.moments import Window
@@ -41,6 +41,8 @@ _NAMED_REVISIONS = 100
 
 _MAX_CHOICES = 100
 _MAX_LISTED = 5
+_FLAGS = {frozenset({"created"}): ("--delete-created",), frozenset({"deleted"}): ("--deleted",)}
+"""What the command for keys needs, by their actions."""
 
 Name = tuple[str, str | None, str | None]
 """An object: its resource without the group, its namespace and its name."""
@@ -72,7 +74,9 @@ def find_edges(
         log = changes.list_around(bounds.widen(), caller)
     except (EtcdError, OSError) as error:
         return Edges(unchecked=(getattr(error, "message", str(error)),))
-    finder = _Finder(log, bounds, steps, changes, request)
+    finder = _Finder(
+        log, bounds._replace(backups=tuple(revision for revision, _ in log["backups"])), steps, changes, request
+    )
     wider = (finder.visit_keys(), finder.visit_objects())
     return Edges(
         nearby=tuple(sorted(finder.nearby, key=lambda nearby: nearby.first_revision)),
@@ -83,21 +87,23 @@ def find_edges(
 
 
 class _Bounds(NamedTuple):
-    """The first and the last change of the span."""
+    """The first and the last change of the span, and the revisions of the backups that date it."""
 
     first: Moment
     last: Moment
+    backups: tuple[int, ...] = ()
 
     def widen(self) -> Window:
-        first, last = self
+        first, last, _ = self
         if first.time is None or last.time is None:
             return None, None, max(first.revision - _NAMED_REVISIONS, 1), last.revision + _NAMED_REVISIONS
         return max(first.time // 1000 - _NAMED_SECONDS, 0), last.time // 1000 + _NAMED_SECONDS, None, None
 
     def measure(self, first: Moment, last: Moment) -> float | None:
-        """Return the seconds between the span and other changes, or `None` if a restore lies between them."""
+        """Return the seconds between the span and other changes, or `None` if a restore or a backup parts them."""
         if first.time is None or last.time is None or self.first.time is None or self.last.time is None:
-            return 0
+            start, end = min(last.revision, self.last.revision), max(first.revision, self.first.revision)
+            return None if any(start <= backup < end for backup in self.backups) else 0
         before, after = self.first.time - last.time, first.time - self.last.time
         if (before > 0 and last.revision >= self.first.revision) or (
             after > 0 and first.revision <= self.last.revision
@@ -120,7 +126,7 @@ class _Finder:
 
     def list_overwritten(self) -> frozenset[bytes]:
         members = (member for operation in self._log["operations"] for member in read_members(operation["members"]))
-        first, last = self._bounds
+        first, last, _ = self._bounds
         return frozenset(
             member.key
             for member in members
@@ -139,7 +145,15 @@ class _Finder:
         strays = read_members(self._log["strays"])
         # A line names only a few keys, so the deletions of a queue would hide the overwrites next to them.
         self._name_keys([member for member in strays if member.is_deleted], is_doubtful=True)
-        self._name_keys([member for member in strays if member.action == "changed"], is_doubtful=True)
+        changed = [member for member in strays if member.action == "changed"]
+        # The command for the close overwrites must not reach back into earlier work on the same keys.
+        close = {
+            member.key: member if self._is_joined(member.first, member.first) else member._replace(first=member.last)
+            for member in changed
+            if member.key not in self._chosen and self._is_joined(member.last, member.last)
+        }
+        self._name_keys([*close.values()], is_doubtful=True)
+        self._name_keys([member for member in changed if member.key not in close], is_doubtful=True)
         created = [member for member in strays if member.action == "created" and member.key not in self._chosen]
         self._name_keys([member for member in created if self._is_part(member.first)])
         return self._widen_keys(joined) if joined else None
@@ -173,16 +187,38 @@ class _Finder:
                 continue
             keys = [member.key for member in part]
             summary = summarize(part, Counter(member.action for member in part), common_prefix(keys), remark)
-            self.nearby.append(
-                NearbyChanges(
-                    first_revision=min(member.first.revision for member in part),
-                    last_revision=max(member.last.revision for member in part),
-                    summary=summary,
-                    keys=tuple(keys),
-                    is_doubtful=is_doubtful,
-                )
-            )
+            first, last = min(member.first for member in part), max(member.last for member in part)
+            choice = self._choose_keys(keys)
+            if remark:  # the chosen change has followed, so it is undone once more
+                command = self._undo(first, max(last, self._bounds.last), *choice)
+            else:
+                command = self._undo(first, last, *choice, *_FLAGS.get(frozenset(member.action for member in part), ()))
+            self._add(first, last, summary=summary, keys=tuple(keys), is_doubtful=is_doubtful, revert=command)
         return left
+
+    def _choose_keys(self, keys: list[bytes]) -> list[str]:
+        """Many keys are chosen by their common prefix, unless that would change what this plan restores."""
+        prefix = common_prefix(keys)
+        is_apart = bool(prefix) and not any(key.startswith(prefix) for key in self._chosen.difference(keys))
+        return prefix_flags([prefix]) if len(keys) > _MAX_LISTED and is_apart else key_flags(keys)
+
+    def _undo(self, first: Moment, last: Moment, *choice: str) -> str:
+        # After a restore, revisions repeat. Then a time selects their timeline.
+        until = to_time(last.time) if self._changes.window[1] is not None else None
+        timeline = flag("--until", format_time(until)) if until else ()
+        return self._request.command(format_span(first.revision, last.revision), *choice, *timeline)
+
+    def _add(self, first: Moment, last: Moment, **fields: Any) -> None:  # noqa: ANN401 - those of NearbyChanges
+        self.nearby.append(NearbyChanges(first_revision=first.revision, last_revision=last.revision, **fields))
+
+    def _add_objects(self, names: Collection[ObjectName], verb: str, first: Moment, last: Moment, *flags: str) -> None:
+        subjects = self._log["subjects"]
+        listed = list_some(sorted(objects.name_object(name, subjects) for name in names), _MAX_LISTED)
+        words = sorted(objects.format_found(name, subjects) for name in names)
+        is_chosen = any(_format_step(step) in words for step in self._steps if step.resource)
+        end = max(last, self._bounds.last) if is_chosen else last
+        command = self._undo(first, end, *(part for word in words for part in flag("--object", word)), *flags)
+        self._add(first, last, summary=escape_line(f"{listed} {verb}"), revert=command)
 
     def _widen_keys(self, operations: list[FoundOperation]) -> str:
         prefixes = {prefix for operation in operations for prefix in operation["prefixes"]}
@@ -213,10 +249,7 @@ class _Finder:
         joined, last_birth = [], self._find_last_birth()
         created = {name for name, _, _ in self._log["created"]}
         for mistake in self._log["mistakes"]:
-            first, last = (
-                Moment(mistake["first_revision"], mistake["started_at"]),
-                Moment(mistake["last_revision"], mistake["ended_at"]),
-            )
+            first, last = _find_ends(mistake)
             if mistake["taken_back"] or self._bounds.measure(first, last) is None:
                 continue
             if not mistake["objects"]["is_named"] and not homes.isdisjoint(mistake["objects"]["namespaces"]):
@@ -262,23 +295,21 @@ class _Finder:
     def _is_repetition(self, joined: list[FoundMistake], words: set[str]) -> bool:
         """Return whether the wider command would choose nothing that this one has not chosen."""
         given = {"/".join(filter(None, parts)) for parts in self._request.objects}
-        first, last = self._bounds
+        first, last, _ = self._bounds
         return words <= given and self._join_revisions(joined) == (first.revision, last.revision)
 
     def _name_created(self, chosen: set[Name], homes: set[str | None]) -> None:
         """Name the new objects that the plan lacks. A wrong manifest often creates some before it changes one."""
         subjects = self._log["subjects"]
         left = {
-            objects.name_object((tag, namespace, name), subjects): revision
+            (tag, namespace, name): Moment(revision, time)
             for (tag, namespace, name), revision, time in self._log["created"]
             if namespace in homes
             and (subjects[tag]["resource"], namespace, name) not in chosen
             and self._is_part(Moment(revision, time))
         }
         if left:
-            summary = escape_line(f"{list_some(sorted(left), _MAX_LISTED)} created")
-            first, last = min(left.values()), max(left.values())
-            self.nearby.append(NearbyChanges(first_revision=first, last_revision=last, summary=summary))
+            self._add_objects(left, "created", min(left.values()), max(left.values()), "--delete-created")
 
     def _name_objects(self, mistake: FoundMistake, chosen: set[Name], homes: set[str | None]) -> bool:
         """Name the objects of a mistake that are left, and return whether there are any."""
@@ -292,13 +323,11 @@ class _Finder:
             # `revert` follows a deletion back to its start by itself, but not from the object that has replaced it.
             return is_earlier and (sort == "changed" or full_name in self._new_objects)
 
-        left = sorted(objects.name_object(name, subjects) for name in _list_objects(mistake) if is_left(*name))
+        left = [name for name in _list_objects(mistake) if is_left(*name)]
         if left:
             verb: str = "changed or deleted" if mistake["objects"]["dropped"] else sort
             verb += " or replaced" if mistake["objects"]["is_replacement"] else ""
-            summary = escape_line(f"{list_some(left, _MAX_LISTED)} {verb}")
-            first, last = mistake["first_revision"], mistake["last_revision"]
-            self.nearby.append(NearbyChanges(first_revision=first, last_revision=last, summary=summary))
+            self._add_objects(left, verb, *_find_ends(mistake), *["--delete-created"] * (sort == "created"))
         return bool(left)
 
     def _join_revisions(self, parts: Sequence[FoundOperation | FoundMistake]) -> tuple[int, int]:
@@ -314,6 +343,12 @@ class _Finder:
         if ends and (until := to_time(max(*ends, self._bounds.last.time or 0))):
             words += flag("--until", format_time(until))
         return self._request.command(format_span(*self._join_revisions(parts)), *words)
+
+
+def _find_ends(mistake: FoundMistake) -> tuple[Moment, Moment]:
+    return Moment(mistake["first_revision"], mistake["started_at"]), Moment(
+        mistake["last_revision"], mistake["ended_at"]
+    )
 
 
 def _list_objects(mistake: FoundMistake) -> set[ObjectName]:

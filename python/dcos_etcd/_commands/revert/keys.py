@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
+from dcos_etcd._base.output.formats import escape_bytes
 from dcos_etcd._base.output.options import switch
 from dcos_etcd._commands.log.request import key_flags
 from dcos_etcd._commands.put_back import PutBackPlan
@@ -71,6 +73,15 @@ def plan_keys(span: _core.Span, request: Request, caller: Caller, rescued: list[
             action, detail = exemptions["heartbeat" if key in heartbeats else why]
             steps.append(RevertStep(key=key, action=action, detail=detail.replace("LEASE", f"{lease:x}")))
     return KeyPlan(plan, steps, returned)
+
+
+def add_values(planned: KeyPlan, caller: Caller) -> list[RevertStep]:
+    live, stored = map(dict, run_core(planned.put_back._core.read_values(), caller))
+
+    def describe(key: bytes) -> tuple[str, ...]:
+        return tuple(f"{sign} {escape_bytes(side[key])}" for sign, side in (("-", live), ("+", stored)) if key in side)
+
+    return [replace(step, fields=describe(step.key)) for step in planned.steps]
 
 
 def _describe_exemptions() -> dict[str, tuple[Action, str]]:

@@ -30,6 +30,7 @@ class Request:
     Attributes:
         source: The path and its keys, as words of a shell command.
         reading: The flags without which its objects can't be read.
+        state: The flags that choose the state to return to, or `None` if a span is undone.
         is_by_time: True if no revision fixes the start of the span.
         exact_keys: The keys that were chosen by their whole names.
         objects: The kind, the namespace and the name of each chosen object.
@@ -40,16 +41,19 @@ class Request:
     source: str
     key_files: list[str]
     reading: tuple[str, ...]
+    state: tuple[str, ...] | None
     is_by_time: bool
     decoder: _core.KubernetesDecoder
     etcd_prefix: Key | None
     namespaces: tuple[str, ...]
     kind: str | None
     names: tuple[str, ...]
+    prefixes: tuple[bytes, ...]
     exact_keys: frozenset[bytes]
     objects: tuple[tuple[str, str | None, str], ...]
     delete_created: bool
     force: bool
+    shows_values: bool
     new_addresses: bool
     allow_other_cluster: bool
     find_etcd: Callable[[], ClusterAccess]
@@ -68,7 +72,8 @@ class Request:
     def command(self, revisions: str, *choice: str) -> str:
         """Return the `revert` command for other changes of the same source and cluster."""
         flags = (*self.reading, *self.kubectl.flags, *["--allow-other-cluster"] * self.allow_other_cluster)
-        words = Command("--revisions", revisions, *choice, *flags, Need.ENV_FILES, Need.CLUSTER)
+        span = ("--revisions", revisions) if self.state is None else self.state
+        words = Command(*span, *choice, *flags, Need.ENV_FILES, Need.CLUSTER)
         return f"{PROGRAM} revert {self.source} {words}"
 
 

@@ -254,10 +254,16 @@ class Run:
 
     def _wait_for_dependents(self) -> None:
         workloads = {pods: case for case in self._cases if case not in self._failures and (pods := expect_pods(case))}
+        # A namespace that was deleted and is unchanged has been rescued by an earlier run.
+        rescued = {
+            case.home
+            for case, step in self._planned.items()
+            if case.resource.name == NAMESPACES and case.is_deleted and step.action in ("rescue", "unchanged")
+        }
         cases = [*workloads, *filter(is_expected, self._scene.book.dependents)]
         deadline = time.monotonic() + self._scene.request.timeout
         while cases:
-            found, cases = list(observe(self._api, self._scene.request.kubectl, cases)), []
+            found, cases = list(observe(self._api, self._scene.request.kubectl, cases, rescued)), []
             for case, (state, detail, may_come) in found:
                 if case in workloads:
                     self._idle[workloads[case]] = detail

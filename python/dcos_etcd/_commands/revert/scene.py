@@ -87,11 +87,10 @@ class Scene:
             self.span.properties(),
             sorted({one.key[: one.key.rindex(b"/") + 1].decode() for one in deleted}),
         )
-        words = [
-            "--deleted",
-            f"{found['first']}-{found['last']}",
-            *(word for one in folders for word in flag("--prefix", one)),
-        ]
+        words = ["--deleted", f"{found['first']}-{found['last']}"]
+        if self.request.state is not None:
+            words = ["--missing", "--revision", str(found["last"])]
+        words += (word for one in folders for word in flag("--prefix", one))
         command = f"{PROGRAM} put-back {self.request.source} {Command(*words, Need.ENV_FILES, Need.CLUSTER)}"
         return f"If your own rights were deleted, put them back through etcd first: {command}"
 

@@ -14,7 +14,7 @@ from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._commands.revert.casebook import Casebook
 from dcos_etcd._commands.revert.dependents import is_expected
 from dcos_etcd._commands.revert.edges import Edges
-from dcos_etcd._commands.revert.keys import apply_keys, plan_keys
+from dcos_etcd._commands.revert.keys import add_values, apply_keys, plan_keys
 from dcos_etcd._commands.revert.ledger import Ledger
 from dcos_etcd._commands.revert.logins import check_logins
 from dcos_etcd._commands.revert.request import run_core
@@ -88,7 +88,8 @@ class Work:
             self.steps.append(RevertStep(key=found["first_raw"], action="blocked", detail=detail))
         if found["keys"] and not is_only_objects:
             self.keys = plan_keys(self.span, request, caller)
-            self.steps += sorted(self.keys.steps, key=lambda one: one.key)
+            steps = add_values(self.keys, caller) if request.shows_values else self.keys.steps
+            self.steps += sorted(steps, key=lambda one: one.key)
             self.warnings += self.keys.put_back.warnings
             self.revision = self.keys.put_back.cluster_revision
         signed = {one.key for one in self.objects.values() if one.action in ("update", "delete")} & set(found["signed"])
@@ -113,7 +114,8 @@ class Work:
 
     def _plan_objects(self, connect: Callable[[], Api], caller: Caller) -> None:
         span = self.span
-        book = self.book = Casebook(span, self.request, lambda revision: run_core(span.open(revision), caller))
+        book = self.book = Casebook(span, self.request, lambda revision: run_core(span.open(revision), caller), connect)
+        self.warnings += book.warnings
         if book.cases:
             scene = Scene(span, self.request, book, connect(), caller)
             self.cluster, doubts = scene.identify()
@@ -130,6 +132,10 @@ class Work:
         if self.steps or self.routine:
             return
         found = self.span.properties()
+        if self.request.state is not None:
+            raise ObjectNotFoundError(
+                f"{found['path']} has nothing that matches these arguments; 'keys' and 'objects' list what it has"
+            )
         others = sorted(self.book.namespaces) if self.book and self.request.namespaces else []
         way = f"their objects are in: {list_some(others)}" if others else "'log' shows what they have changed"
         way = "the writes of an earlier revert are left out" if found["reverted"] else way
@@ -181,13 +187,13 @@ def make_work(changes: Changes, request: Request, caller: Caller) -> Work:
         connect = cache(lambda: stack.enter_context(request.kubectl.connect(caller.check)))
 
         def plan() -> Work:
-            work = Work(changes.find_span(caller), request)
+            work = Work(changes.find_span(request, caller), request)
             work.plan(connect, caller)
             work.refuse_empty()
             return work
 
-        # Another cluster has other revisions.
-        if request.allow_other_cluster:
+        # Another cluster has other revisions, and a state has no end to wait for.
+        if request.allow_other_cluster or changes.moment:
             return plan()
         try:
             work = plan()

@@ -23,11 +23,15 @@ from dcos_etcd.models.revert import WRITES, name_step
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.usage = f"{PROGRAM} revert PATH [KIND [NAME ...]] [flags]"
-    parser.add_argument("path", metavar="PATH", help="repository or snapshot that has the changes")
+    parser.add_argument(
+        "path", metavar="PATH", help="repository or snapshot that has the changes, or the state to return to"
+    )
     parser.add_argument(
         "words", metavar="KIND [NAME]", nargs="*", help="undo only such Kubernetes objects, as in 'deploy,svc web'"
     )
     add_span_flags(parser, "undo")
+    shared.add_at_flag(parser, "return the chosen keys or objects to their state", "--to")
+    parser.add_argument("--values", action="store_true", help="show the present and the restored values of plain keys")
     parser.add_argument(
         "-n", "--namespace", metavar="NAME", action="append", help="undo only this namespace; can be repeated"
     )
@@ -81,6 +85,8 @@ def _run(flags: argparse.Namespace) -> int:
     plan = plan_revert(
         flags.path,
         **span,
+        to=flags.to,
+        values=flags.values,
         namespace=flags.namespace,
         kind=kind,
         name=names or None,
@@ -108,12 +114,12 @@ def _run(flags: argparse.Namespace) -> int:
         return DONE if flags.dry_run and plan.ok else FAILED
     print(end="", flush=True)
     report = plan.apply(progress=flags.progress)
-    print_warnings(report.warnings)
+    print_warnings(warning for warning in report.warnings if warning not in plan.warnings)
     if as_json:
         print_json({"plan": plan, "result": report})
     elif not flags.quiet:
         print()
-        print_report(report._printable())
+        print_report(report._printable(plan.steps))
     if not report.complete and (as_json or flags.quiet):
         first = f"{name_step(report.left[0])}: {report.left[0].detail}"
         print_stderr("error", f"{format_large_count(len(report.left), 'step')} left; the first is {first}")

@@ -1,0 +1,82 @@
+"""Finds what has happened to the objects of a backup, by comparing them with the API server.
+
+The core reads a backup as if all of its objects had been deleted. Here, each object that exists becomes a changed one,
+and each that the backup lacks a created one. The plan and the proof are then those of any span.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from http import HTTPStatus
+
+from dcos_etcd._commands.revert.cases import Case, Version
+from dcos_etcd._commands.revert.kubectl import Api, Ref, RefusedError
+from dcos_etcd._commands.revert.request import Request
+from dcos_etcd._commands.revert.served import choose_versions
+from dcos_etcd.exceptions import ObjectDecodeError
+from dcos_etcd.kubernetes._field import Field
+from dcos_etcd.kubernetes._resources import Object, Resource
+from dcos_etcd.kubernetes._store import Store
+
+_UNLISTED = ("events", "endpoints", "leases.coordination.k8s.io")
+
+
+def compare_live(api: Api, cases: list[Case]) -> list[Case]:
+    stored = []
+    for case in (case for case in cases if case.old):
+        with suppress(ObjectDecodeError):  # the plan says so
+            stored.append(replace(case, ref=case.ref._replace(api_version=case.read(case.old)["apiVersion"])))
+    keys = {case.ref: case.key for case, _ in choose_versions(api, stored)}
+    versions = {
+        keys[ref]: _to_version(live)
+        for ref, live in api.read(keys)
+        if isinstance(live, dict) and not Field(live)["metadata.deletionTimestamp"]
+    }
+    return [
+        replace(case, new=versions[case.key], is_deleted=False, kept=()) if case.key in versions else case
+        for case in cases
+    ]
+
+
+def list_created(api: Api, store: Store, request: Request, warnings: list[str]) -> Iterator[Case]:
+    """Yield the live objects that the backup lacks, and that no controller has made. Only its kinds are searched."""
+    if request.names or request.objects:
+        return
+    for resource in store.select(request.kind) if request.kind else store.resources():
+        is_chosen = any(resource.prefix.startswith(prefix[: len(resource.prefix)]) for prefix in request.prefixes)
+        if not is_chosen or resource.name in _UNLISTED or (request.namespaces and not resource.namespaced):
+            continue
+        for namespace in request.namespaces or [None]:
+            try:
+                for live in api.list(Ref(resource.api_version, resource.plural, namespace, None)):
+                    yield from _describe_created(store, request, resource, live)
+            except RefusedError as error:  # noqa: PERF203
+                if error.status != HTTPStatus.NOT_FOUND:
+                    warnings.append(f"it is unknown whether {resource.name} were created since: {error}")
+
+
+def _describe_created(store: Store, request: Request, resource: Resource, live: Object) -> Iterator[Case]:
+    ref = Ref(resource.api_version, resource.plural, live["metadata"].get("namespace"), live["metadata"]["name"])
+    key = store.key(resource, ref.namespace, ref.name or "")
+    if key.startswith(request.prefixes) and not store.snapshot.get(key):
+        version = _to_version(live)
+        if not store.decoder.decode(key, *version).find_omission(
+            resource.name, is_custom=resource.definition is not None
+        ):
+            yield Case(
+                key=key,
+                resource=resource,
+                ref=ref,
+                revision=store.revision,
+                old=None,
+                new=version,
+                request=request,
+                is_deleted=False,
+            )
+
+
+def _to_version(live: Object) -> Version:
+    return json.dumps(live).encode(), int(live["metadata"]["resourceVersion"])

@@ -1,0 +1,71 @@
+"""Returns objects of a real control plane to their state in a backup, after etcd has compacted their history."""
+
+import json
+
+import pytest
+
+from support.kubernetes.accidents import manifests as make
+from support.kubernetes.accidents.manifests import apply
+from support.kubernetes.accidents.scene import WRITES, list_names, open_scene
+from support.kubernetes.control_plane import fill_namespace
+from support.kubernetes.control_plane.samples import FILES
+
+
+@pytest.fixture(scope="module")
+def scene(tmp_path_factory):
+    with open_scene(tmp_path_factory.mktemp("nightly")) as started:
+        started.plane.kubectl("create", "--filename", FILES / "cluster.yaml")
+        started.plane.kubectl("wait", "customresourcedefinitions", "--all", "--for=condition=Established")
+        yield started
+
+
+def compact(plane):
+    plane.etcd.etcdctl("compact", str(plane.read_revision()))
+
+
+def revert(scene, backup, *selectors):
+    done = scene.run("dcos-etcdctl", "revert", backup, *selectors, *scene.flags, "--yes", "-w", "json")
+    return json.loads(done.stdout)["plan"]["steps"]
+
+
+def test_overwritten_objects_return_and_new_ones_stay(scene, tmp_path):
+    plane = scene.plane
+
+    def deploy(text):
+        maps = (make.config_map(f"web/{name}", text) for name in ("dns", "dns-custom"))
+        apply(plane, *maps, make.secret("web/login", text), make.workload("Deployment", "web/app", tag=text))
+        plane.wait_for_rollout("web", "deployment/app")
+
+    plane.create_namespace("web")
+    deploy("good")
+    with scene.accident() as accident:
+        backup = plane.backup(tmp_path / "nightly.db")
+        plane.kubectl("delete", "secret/login", "--namespace=web")
+        deploy("bad")
+        plane.kubectl("label", "namespace/web", "stage=new")
+        apply(plane, make.config_map("web/later"))
+    compact(plane)
+
+    assert list_names(revert(scene, backup, "--object=cm/web/dns")) == {"configmaps/dns"}
+    steps = revert(scene, backup, "-n", "web")
+
+    assert list_names(steps, *WRITES) == {"configmaps/dns-custom", "secrets/login", "deployments/app", "namespaces/web"}
+    assert list_names(steps, "keep") == {"configmaps/later"}
+    assert list_names(revert(scene, backup, "-n", "web", "--delete-created"), *WRITES) == {"configmaps/later"}
+    accident.wait_until_undone()
+
+
+def test_a_deleted_namespace_returns_and_an_intact_one_is_not_written(scene, tmp_path):
+    fill_namespace(scene.plane, "shop")
+    with scene.accident() as accident:
+        backup = scene.plane.backup(tmp_path / "nightly.db")
+        assert list_names(revert(scene, backup, "-n", "shop"), *WRITES, "keep") == set()
+        scene.plane.delete_namespace("shop")
+    compact(scene.plane)
+
+    revert(scene, backup, "-n", "shop")
+
+    accident.wait_until_undone(
+        except_for=["CSIStorageCapacity shop/ssd", "Job shop/migrate", "Lease shop/shop-operator"]
+    )
+    assert list_names(revert(scene, backup, "-n", "shop"), *WRITES) == set()
