@@ -12,7 +12,6 @@ Each coroutine has the same arguments, results and exceptions as the function wi
 * To stop the work, cancel the task or use `asyncio.timeout` or `asyncio.wait_for`. `CancelledError` is raised when the
   work is cleaned up, which takes a fraction of a second. A cancelled backup or restore leaves either nothing or, if it
   was already complete, the whole result. A cancelled `put_back` keeps the changes that etcd has confirmed.
-* A cancelled `diagnose_member` first waits for its requests, each up to its timeout.
 * A cancelled recovery never leaves etcd stopped: between the stop and the start, the cancellation waits.
 * A cancelled `Repository.record` first saves the last changes, for at most a minute. If it can't, it raises
   `UnsavedChangesError` instead of `CancelledError`.

@@ -3,18 +3,19 @@
 import subprocess
 from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from dcos_etcd._calls.waiting import wait_for
 
 
-def run_program(words: Sequence[str], timeout: float, **options: Any) -> subprocess.CompletedProcess[bytes]:  # noqa: ANN401
+def run_program(words: Sequence[str | Path], timeout: float, **options: Any) -> subprocess.CompletedProcess[Any]:  # noqa: ANN401
     """Return the status and the output of a program that gets no input. `options` are those of `Popen`.
 
     Raises:
         subprocess.TimeoutExpired: The program was killed after the timeout.
     """
-    outputs: list[bytes] = []
+    outputs: list[Any] = []
 
     def collect(seconds: float) -> bool:
         with suppress(subprocess.TimeoutExpired):

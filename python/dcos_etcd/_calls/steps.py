@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from dcos_etcd._calls.tasks import Task
+from dcos_etcd._calls.waiting import pause
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -40,7 +40,7 @@ class Pause(Task[None]):
         self._seconds = seconds
 
     def run(self) -> None:
-        time.sleep(self._seconds)
+        pause(self._seconds)
 
     async def run_async(self) -> None:
         import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs

@@ -21,6 +21,7 @@ from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import ProgressArgument
 from dcos_etcd._calls.progress import open_progress
 from dcos_etcd._calls.signatures import blame_argument, check_arguments
+from dcos_etcd._calls.waiting import CALLER, Caller, wait_for
 from dcos_etcd.exceptions import EtcdError, SnapshotWarning
 from dcos_etcd.models._convert import build_model
 
@@ -190,7 +191,7 @@ class FollowedTask(Task[R]):
 
 
 class BlockingTask(Task[R]):
-    """Short work in Python. It can't be interrupted, so a cancelled coroutine waits for its end."""
+    """Short work in Python. A cancellation ends it at its next wait."""
 
     def __init__(self, work: Callable[[], R]) -> None:
         self.work = work
@@ -202,10 +203,16 @@ class BlockingTask(Task[R]):
     async def run_async(self) -> R:
         import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs
 
-        running = asyncio.ensure_future(asyncio.to_thread(self.work))
+        def work() -> R:
+            CALLER.set(caller)
+            return self.work()
+
+        caller = Caller()
+        running = asyncio.ensure_future(asyncio.to_thread(work))
         try:
             return await asyncio.shield(running)
         except asyncio.CancelledError:
+            caller.is_cancelled = True
             while not running.done():
                 with suppress(asyncio.CancelledError):
                     await asyncio.wait([running])
@@ -216,13 +223,17 @@ class BlockingTask(Task[R]):
 def run_task(task: StartableTask[R]) -> R:
     """Run a task, and block the calling thread until the task has ended."""
     core_task = task.core_task
+
+    def has_ended(_seconds: float) -> bool:
+        # Python runs signal handlers, for example for Ctrl-C, between two calls of `next_event`.
+        if core_task.is_running() and (event := core_task.next_event(wait_briefly=True)):
+            dispatch(*event)
+        return not core_task.is_running()
+
     with task.open_handler() as dispatch:
         try:
             core_task.start(pauses=True)
-            while core_task.is_running():
-                # Python runs signal handlers, for example for Ctrl-C, between two calls of `next_event`.
-                if event := core_task.next_event(wait_briefly=True):
-                    dispatch(*event)
+            wait_for(has_ended)
             return task.build_result(core_task.wait())
         except BaseException as error:
             task.abort(error)

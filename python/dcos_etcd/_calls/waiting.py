@@ -8,6 +8,10 @@ from collections import deque
 from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from concurrent import futures
 
 POLL_INTERVAL = 0.05
 
@@ -69,3 +73,10 @@ def wait_for(poll: Callable[[float], object], timeout: float = math.inf) -> bool
 
 def pause(seconds: float) -> None:
     wait_for(time.sleep, seconds)
+
+
+def open_pool(threads: int) -> futures.ThreadPoolExecutor:
+    """Return threads whose waits end together with those of this thread."""
+    from concurrent import futures  # noqa: PLC0415 - slow; an atexit handler can't import the class itself
+
+    return futures.ThreadPoolExecutor(threads or 1, initializer=CALLER.set, initargs=(CALLER.get(),))

@@ -11,7 +11,6 @@ import queue
 import socket
 import tempfile
 import threading
-import time
 import traceback
 import warnings
 from contextlib import ExitStack, closing, suppress
@@ -26,6 +25,7 @@ from dcos_etcd._base.output.commands import using
 from dcos_etcd._calls.arguments import as_local_path
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import run_quietly, run_task
+from dcos_etcd._calls.waiting import pause
 from dcos_etcd._cluster.examine import peers
 from dcos_etcd._cluster.examine.local import Examination, Examiner, to_flags
 from dcos_etcd._cluster.examine.survey import (
@@ -192,7 +192,7 @@ class Agent:
     def _pause(self) -> None:
         if self._is_lost:
             raise ChannelLostError
-        time.sleep(_PAUSE)
+        pause(_PAUSE)
 
     def _report(self, progress: Progress) -> None:
         if self._is_lost:

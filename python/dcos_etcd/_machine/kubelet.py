@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from dcos_etcd._base.output.commands import Command
+from dcos_etcd._calls.waiting import pause
 from dcos_etcd._machine import server_log, system
 from dcos_etcd._machine.data_dir import read_age
 from dcos_etcd._machine.discovery.machine import Machine
@@ -64,7 +65,7 @@ def wait_for_etcd(manifest: Path, *, is_started: bool) -> bool:
 
     deadline, was_pending = time.monotonic() + _POD_TIME, is_pending()
     while is_pending() and time.monotonic() < deadline:
-        time.sleep(0.2)
+        pause(0.2)
     return was_pending
 
 
@@ -108,7 +109,7 @@ def _check_kubelet(config: dict[str, Any]) -> Finding | None:
     while (state := system.unit_state(Path("/"), UNIT)) == "active" and time.monotonic() < deadline:
         if not isinstance(port, int) or not port or not system.is_refused((host, port)):
             return None
-        time.sleep(0.2)
+        pause(0.2)
     if state in (None, "active") or (isinstance(port, int) and port and not system.is_refused((host, port))):
         return None
     return Finding(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import grp
 import ipaddress
 import json
+import math
 import os
 import pwd
 import re
@@ -18,6 +19,7 @@ from itertools import islice
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from dcos_etcd._calls.programs import run_program
 from dcos_etcd.exceptions import DiscoveryError
 
 _TIMEOUT = 30
@@ -126,9 +128,7 @@ def read_version(program: str, user: tuple[int, int]) -> str:
     """Return what a program prints for `--version`. Root runs it as `user`, who may be able to change the file."""
     ids = {"user": user[0], "group": user[1], "extra_groups": []} if os.geteuid() == 0 else {}
     try:
-        done = subprocess.run(  # noqa: S603
-            [program, "--version"], env={}, cwd="/", capture_output=True, timeout=_TIMEOUT, check=False, **ids
-        )  # type: ignore[call-overload]
+        done = run_program([program, "--version"], _TIMEOUT, env={}, cwd="/", **ids)
     except (OSError, ValueError, subprocess.TimeoutExpired):
         return ""
     return str(done.stdout.decode(errors="replace"))
@@ -138,7 +138,7 @@ def can_access(path: Path, test: str, user: int, groups: list[int]) -> bool:
     """Return whether `test -r` or `test -w` succeeds for another user. The caller must be root."""
     command = ["/bin/sh", "-c", 'test "$0" "$1"', test, str(path)]
     try:
-        done = subprocess.run(command, user=user, group=groups[0], extra_groups=groups, env={}, cwd="/", check=False)  # noqa: S603
+        done = run_program(command, math.inf, user=user, group=groups[0], extra_groups=groups, env={}, cwd="/")
     except OSError:
         return True  # a container may forbid the change of the user
     return done.returncode != 1
@@ -156,15 +156,7 @@ def _find_program(root: Path, name: str) -> Path:
 def _run(root: Path, words: tuple[str, ...]) -> subprocess.CompletedProcess[str]:
     program = _find_program(root, "systemctl")
     try:
-        return subprocess.run(  # noqa: S603 - the path is fixed
-            [program, *words],
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            encoding="utf-8",
-            errors="surrogateescape",
-            timeout=_TIMEOUT,
-            check=False,
-        )
+        return run_program([program, *words], _TIMEOUT, encoding="utf-8", errors="surrogateescape")
     except subprocess.TimeoutExpired:
         raise DiscoveryError(f"'systemctl {' '.join(words)}' did not finish within {_TIMEOUT} s") from None
     except OSError as error:
@@ -268,8 +260,7 @@ def read_creation(path: Path) -> float:
     changed = path.stat().st_mtime
     with suppress(DiscoveryError, OSError, ValueError, subprocess.SubprocessError):
         words = [str(_find_program(Path("/"), "stat")), "--dereference", "--format=%W", "--", str(path)]
-        done = subprocess.run(words, capture_output=True, timeout=_TIMEOUT, check=True)  # noqa: S603 - the path is fixed
-        return int(done.stdout) or changed
+        return int(run_program(words, _TIMEOUT).stdout) or changed
     return changed
 
 

@@ -10,7 +10,6 @@ from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._calls.arguments import core_path
 from dcos_etcd._calls.tasks import run_quietly, run_raw
-from dcos_etcd._calls.waiting import CancelledError
 from dcos_etcd._cluster.examine.survey import Status
 from dcos_etcd.exceptions import DefragError, NoEndpointAvailableError
 
@@ -77,16 +76,8 @@ class Cluster:
         """Wait for a long request. After a cancellation, the member still carries it out."""
         access = self._reach(member.endpoint, self.timeout)
         task = _core.request_upkeep(kind, revision, member_id=int(member.id, 16), access=access)
-        task.start(pauses=True)
         try:
-            while task.is_running():
-                self.caller.check()
-                task.next_event(wait_briefly=True)
-        except CancelledError:
-            task.shut_down()
-            raise
-        try:
-            task.wait()
+            run_raw(task)
         except NoEndpointAvailableError as error:
             error.message += f'; {member.name} has stopped answering, so check its log, and run "{DIAGNOSE}"'
             raise

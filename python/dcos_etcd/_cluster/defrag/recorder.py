@@ -7,6 +7,7 @@ from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.options import option
+from dcos_etcd._calls.waiting import pause
 from dcos_etcd._commands.repository import list_backups
 from dcos_etcd.exceptions import DefragError
 from dcos_etcd.models import DefragProgress
@@ -44,7 +45,7 @@ def wait_for_recorder(cluster: Cluster, member: DefragMember, repository: StrPat
                 f"leave a gap; repair the recorder, or accept the gap with {option('repository', '')}"
             )
         cluster.caller.report(DefragProgress(member=None, step="waiting for the recorder"))
-        time.sleep(_PAUSE)
+        pause(_PAUSE)
 
 
 def _guess_saved(listing: BackupList) -> int:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd._base.output.commands import Command, Need
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import option
+from dcos_etcd._calls.waiting import pause
 from dcos_etcd._cluster.defrag.cluster import DIAGNOSE
 from dcos_etcd._cluster.defrag.plan import list_voters
 from dcos_etcd._cluster.defrag.recorder import wait_for_recorder
@@ -92,7 +93,7 @@ class Run:
                     f"finish, or wait longer ({option('timeout')})"
                 )
             self._caller.report(DefragProgress(member=member.name, step="waiting for a snapshot"))
-            time.sleep(_SNAPSHOT_PAUSE)
+            pause(_SNAPSHOT_PAUSE)
             has_waited = True
         return has_waited
 
@@ -124,7 +125,7 @@ class Run:
                 return states
             if time.monotonic() > deadline:
                 raise DefragError(f'{failing[0].name} does not serve: {states[failing[0].id].error}. Run "{DIAGNOSE}"')
-            time.sleep(_PAUSE)
+            pause(_PAUSE)
 
     def _clear_alarm(self, report: DefragReport) -> DefragReport:
         # etcd has an alarm for each member. That of a member which is down must go too, or no write succeeds.

@@ -12,6 +12,7 @@ from dcos_etcd import _core
 from dcos_etcd._base.output.commands import DIAGNOSE, USER_FLAGS, UserFlags, using
 from dcos_etcd._calls.arguments import ClusterAccess, to_seconds
 from dcos_etcd._calls.tasks import run_raw
+from dcos_etcd._calls.waiting import pause
 from dcos_etcd._cluster.examine import causes, identity, restart, sources
 from dcos_etcd._cluster.examine.answers import ask_cluster
 from dcos_etcd._cluster.examine.member import MemberExaminer
@@ -234,7 +235,7 @@ class Examiner:
         if not run_raw(_core.request_status(access=access))["answers"]:
             # An etcd that ends closes its ports some seconds before it releases its data.
             while holder and holder == find_holder(self._setup.data_dir) and time.monotonic() < deadline:
-                time.sleep(0.2)
+                pause(0.2)
             self.member.data = None
             return answers
         self._findings.append(
@@ -258,7 +259,7 @@ class Examiner:
         while self._find_own(self.ask()).answer == "no-quorum":
             if time.monotonic() > deadline:
                 return False
-            time.sleep(0.5)
+            pause(0.5)
         return True
 
     def _check_alone(self, own: Evidence, others: Sequence[Evidence]) -> Iterator[Finding]:

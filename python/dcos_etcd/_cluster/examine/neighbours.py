@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from concurrent import futures
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from dcos_etcd._calls.waiting import open_pool
 from dcos_etcd._cluster.examine import peers, sources
 from dcos_etcd._cluster.judge.evidence import Ids, Unknown
 from dcos_etcd._machine import system
@@ -153,7 +153,7 @@ class Neighbours:
         setup, urls = self._setup, list(dict.fromkeys(urls))
         peer = find_platform(setup).peer_access(setup)
         if new := [url for url in urls if url not in self._probes]:
-            with futures.ThreadPoolExecutor(len(new)) as pool:
+            with open_pool(len(new)) as pool:
                 found = pool.map(lambda url: peers.ask(peer, [url], self._timeout), new)
                 self._probes.update(zip(new, found, strict=True))
         return {url: self._probes[url] for url in urls}

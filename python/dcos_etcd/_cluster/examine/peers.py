@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import errno
 import socket
-from concurrent import futures  # `ThreadPoolExecutor` itself can't be imported in an atexit handler
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
 from urllib.parse import urlsplit
@@ -17,6 +16,7 @@ from urllib.parse import urlsplit
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._calls.tasks import run_quietly
+from dcos_etcd._calls.waiting import open_pool
 from dcos_etcd._machine.discovery.units import is_absent_credential
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.system import is_loopback, url_hosts
@@ -98,7 +98,7 @@ def read_chains(setup: MemberSetup) -> Chains:
 
 def find_faults(setup: MemberSetup, peers: Sequence[Peer]) -> list[str]:
     """Return the reasons why this member could not start, or could not talk to the others."""
-    with futures.ThreadPoolExecutor(len(peers) or 1) as pool:
+    with open_pool(len(peers)) as pool:
         found = pool.map(lambda peer: _check_chains(setup, peer) or _check_connection(setup, peer), peers)
         return list(dict.fromkeys([*check_addresses(setup), *filter(None, found)]))
 

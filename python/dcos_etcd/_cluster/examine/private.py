@@ -5,9 +5,9 @@ The core reports `member-private` for an open peer port. But the kernel also acc
 
 from __future__ import annotations
 
-from concurrent import futures
 from typing import Any
 
+from dcos_etcd._calls.waiting import open_pool
 from dcos_etcd._cluster.examine import peers
 from dcos_etcd._cluster.findings import SEVERITIES
 
@@ -36,7 +36,7 @@ def confirm(result: Any, timeout: float) -> Any:  # noqa: ANN401 - the stub name
             "advice": [],
         }
 
-    with futures.ThreadPoolExecutor(len(urls) or 1) as pool:
+    with open_pool(len(urls)) as pool:
         findings = sorted(pool.map(check, result["findings"]), key=lambda found: SEVERITIES.index(found["severity"]))
     is_healthy = result["healthy"] and all(finding["severity"] != "critical" for finding in findings)
     return result | {"findings": findings, "healthy": is_healthy}

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.options import option
+from dcos_etcd._calls.waiting import pause
 from dcos_etcd._cluster.examine.survey import Status
 from dcos_etcd._cluster.fleet import calls
 from dcos_etcd.models import HashKv
@@ -88,8 +89,7 @@ def wait_for_quorum(
             found.late = list(waiting)
             break
         if waiting:
-            fleet.caller.check()
-            time.sleep(_POLL_INTERVAL)
+            pause(_POLL_INTERVAL)
     found.failures |= waiting
     found.failures = found.failures if found.late else _add_causes(fleet, found.failures)
     return found
@@ -144,7 +144,7 @@ def compare_members(fleet: Fleet, hosts: Collection[str], setups: Mapping[str, M
             return Proof(next(iter(hashes.values())), {})
         listed = ", ".join(f"{host} {one.hash}" for host, one in hashes.items())
         failures = dict.fromkeys(hosts, f"the members have not all reported one hash ({listed})") | failures
-        time.sleep(_POLL_INTERVAL)
+        pause(_POLL_INTERVAL)
     return Proof(None, failures)
 
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import IO, TYPE_CHECKING, Literal, ParamSpec, TypeVar
 
 from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, UserFlags, hosts_flag, using
+from dcos_etcd._calls.waiting import pause
 from dcos_etcd._cluster.examine.survey import Status
 from dcos_etcd._cluster.fleet.access import advise_put_back
 from dcos_etcd._cluster.fleet.calls import expect
@@ -160,8 +161,7 @@ class _Run:
                         self._report(self._step, f"{outage}. This waits for them until its timeout. {way_on}")
                 if time.monotonic() > deadline:
                     raise RecoveryError(self._find_outage() or failure)
-                self._fleet.caller.check()
-                time.sleep(_PAUSE)
+                pause(_PAUSE)
 
     def _find_outage(self) -> str | None:
         """Describe the other members if none of them shows a quorum."""

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TypeVar
 from dcos_etcd._calls import log
 from dcos_etcd._calls.steps import run_blocking
 from dcos_etcd._calls.tasks import StartableTask
-from dcos_etcd._calls.waiting import CancelledError
+from dcos_etcd._calls.waiting import CALLER, Caller
 from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep, describe_failure
 from dcos_etcd.models import BackupReport, FailedStep
 from dcos_etcd.models._convert import build_model
@@ -54,8 +54,7 @@ class _Worker:
     def __init__(self, upkeep: Upkeep, interval: float) -> None:
         self.backups: SimpleQueue[BackupReport | FailedStep | None] = SimpleQueue()
         self._upkeep, self._interval = upkeep, interval
-        self._is_stopping = False
-        self._cancel_step: Callable[[], None] = lambda: None
+        self._caller = Caller()
 
     @contextmanager
     def running(self) -> Generator[None]:
@@ -66,13 +65,13 @@ class _Worker:
             try:
                 yield
             finally:
-                self._is_stopping = True
+                self._caller.is_cancelled = True
                 self.backups.put(None)
-                self._cancel_step()
                 thread.join()
 
     def _work(self) -> None:
-        while not self._is_stopping:
+        CALLER.set(self._caller)
+        while not self._caller.is_cancelled:
             backup = self._next_backup()
             try:
                 if backup is None:
@@ -80,7 +79,7 @@ class _Worker:
                 else:
                     run_blocking(self._upkeep.finish(self._run, backup))
             except BaseException as error:  # noqa: BLE001 - a panic of the core is no `Exception`
-                if not self._is_stopping:
+                if not self._caller.is_cancelled:
                     log.warning("job", f"error: {describe_failure('the job', error)}")
 
     def _next_backup(self) -> BackupReport | FailedStep | None:
@@ -94,8 +93,5 @@ class _Worker:
         return backup
 
     async def _run(self, task: Task[R]) -> R:
-        if isinstance(task, StartableTask):
-            self._cancel_step = task.core_task.cancel
-        if self._is_stopping:
-            raise CancelledError
+        self._caller.check()
         return task.run()

@@ -35,6 +35,7 @@ from dcos_etcd._calls.moments import Moment, choose_moment, choose_window
 from dcos_etcd._calls.plans import apply_at_once
 from dcos_etcd._calls.progress import forward_progress
 from dcos_etcd._calls.tasks import Task, make_blocking
+from dcos_etcd._calls.waiting import CALLER
 from dcos_etcd._commands.log.request import to_time
 from dcos_etcd._commands.put_back import format_source
 from dcos_etcd._commands.revert.cases import CLAIMS, VOLUMES
@@ -325,8 +326,12 @@ def _to_flags(moment: Moment, to: Time) -> tuple[str, ...]:
 
 
 def _start(work: Callable[[Caller], R], progress: ProgressArgument) -> Job[R]:
+    def run(caller: Caller) -> R:
+        context.run(CALLER.set, caller)
+        return context.run(work, caller)
+
     context = copy_context()
-    return Job(lambda caller: context.run(work, caller), forward_progress(progress))
+    return Job(run, forward_progress(progress))
 
 
 def _plan(changes: Changes, request: Request, route: Route, notes: tuple[str, ...], caller: Caller) -> RevertPlan:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._calls.waiting import pause
 from dcos_etcd._commands.revert.request import Request, run_core
 
 if TYPE_CHECKING:
@@ -83,7 +84,7 @@ class Changes:
         while not self._is_recorded(revision, caller):
             if time.monotonic() > deadline:
                 return False
-            time.sleep(_RECORDER_PAUSE)
+            pause(_RECORDER_PAUSE)
         return True
 
     def _is_recorded(self, revision: int, caller: Caller) -> bool | None:

@@ -27,7 +27,7 @@ from urllib.parse import quote, urlencode
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._base.output.options import option
-from dcos_etcd._calls.waiting import CancelledError
+from dcos_etcd._calls.waiting import CancelledError, pause
 from dcos_etcd._servers.processes import spawn_process
 from dcos_etcd.exceptions import KubectlError
 
@@ -113,7 +113,7 @@ class Api:
         url, tries = f"{ref.path}{part and '/'}{part}?{urlencode(query)}", 1
         status, text = self._exchange(method, url, body)
         while status == HTTPStatus.TOO_MANY_REQUESTS and (tries := tries + 1) <= _MAX_THROTTLED:
-            time.sleep(1)
+            pause(1)
             status, text = self._exchange(method, url, body)
         answer: Any = None
         with suppress(ValueError, RecursionError):
@@ -269,7 +269,7 @@ def _start(command: list[str], path: str, log: Path, check: Callable[[], None], 
             if probe.connect_ex(path) == 0:
                 is_listening.set()
                 return True
-        time.sleep(_POLL_INTERVAL)
+        pause(_POLL_INTERVAL)
     check()
     return False
 

@@ -13,6 +13,7 @@ from itertools import groupby
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.formats import format_large_count
+from dcos_etcd._calls.waiting import open_pool, pause
 from dcos_etcd._commands.revert import links, volumes, ways
 from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
 from dcos_etcd._commands.revert.dependents import expect_pods, find_leftovers, is_expected, observe
@@ -61,7 +62,7 @@ class Run:
     @classmethod
     def carry_out(cls, scene: Scene, planned: dict[Case, RevertStep], ledger: Ledger) -> None:
         """Write the objects, and enter them as they are afterwards."""
-        with futures.ThreadPoolExecutor(_THREADS) as pool:
+        with open_pool(_THREADS) as pool:
             run = cls(scene, planned, ledger, pool)
             try:
                 before = scene.read_revision()
@@ -132,7 +133,7 @@ class Run:
                 "a deletion was stopped while Kubernetes was emptying the namespace or CRD, and its controller may "
                 "still delete objects. In a minute, run the same command again to check"
             )
-            self._sleep(_SETTLE_SECONDS)
+            pause(_SETTLE_SECONDS)
         return True
 
     def _write_in_order(self, cases: list[Case]) -> None:
@@ -145,7 +146,7 @@ class Run:
                 tries += 1
                 if self._patience <= 0 and tries >= _MIN_TRIES:
                     break
-                self._sleep(_PAUSE)
+                pause(_PAUSE)
                 self._patience -= _PAUSE
 
     def _drop_hopeless(self, cases: list[Case]) -> list[Case]:
@@ -250,7 +251,7 @@ class Run:
                     except RefusedError as error:
                         self._failures[case], may_come = f"it is not bound, and its volume can't be read: {error}", True
                     claims += [case] * (may_come and time.monotonic() < deadline)
-            self._sleep(_PAUSE * bool(claims))
+            pause(_PAUSE * bool(claims))
 
     def _wait_for_dependents(self) -> None:
         workloads = {pods: case for case in self._cases if case not in self._failures and (pods := expect_pods(case))}
@@ -271,7 +272,7 @@ class Run:
                     self._ledger.enter(case.step("blocked" if detail else "skip", detail or case.reason or ""), state)
                 # After a failure, its controller may lack something.
                 cases += [case] * (may_come and not self._failures and time.monotonic() < deadline)
-            self._sleep(_PAUSE * bool(cases))
+            pause(_PAUSE * bool(cases))
 
     def _wait_for_leftovers(self) -> None:
         cases = [case for case in self._cases if case not in self._failures and not self._idle.get(case)]
@@ -281,7 +282,7 @@ class Run:
             self._idle.update((case, sight.detail) for case, sight in sights.items())
             cases = [case for case, sight in sights.items() if sight.may_come and time.monotonic() < deadline]
             if cases:
-                self._sleep(_PAUSE)
+                pause(_PAUSE)
 
     def _read_back(self) -> list[Case]:
         """Enter all objects. Return those that a deletion in progress has hit again."""
@@ -312,12 +313,6 @@ class Run:
         self._ledger.written[case.key] = step
         count = format_large_count(len(self._ledger.written), "object")
         self._scene.caller.note = f"{count} written so far; {self._scene.next_step}"
-
-    def _sleep(self, seconds: float) -> None:
-        deadline = time.monotonic() + seconds
-        while (rest := deadline - time.monotonic()) > 0:
-            self._scene.caller.check()
-            time.sleep(min(rest, 0.1))
 
 
 def _is_rule(case: Case) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -11,6 +10,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import format_large_count
 from dcos_etcd._base.output.options import option, switch
+from dcos_etcd._calls.waiting import pause
 from dcos_etcd._commands.revert.casebook import Casebook
 from dcos_etcd._commands.revert.dependents import is_expected
 from dcos_etcd._commands.revert.edges import Edges
@@ -212,7 +212,7 @@ def _plan_again(plan: Callable[[], Work], changes: Changes, now: int | None, cal
     """Plan once the revision `now` is recorded, or say that it is not."""
     if now is None:
         # A plan with objects reads the revision from the API server.
-        time.sleep(_RECORDER_DELAY)
+        pause(_RECORDER_DELAY)
         work = plan()
         if (now := work.revision) is None:
             work.warnings.append(_UNKNOWN_END)

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.options import either
+from dcos_etcd._calls.programs import run_program
 from dcos_etcd._calls.signatures import check_arguments
 from dcos_etcd._machine import system
 from dcos_etcd.exceptions import DcosError
@@ -144,9 +145,7 @@ def _detect_ip(script: Path) -> str:
             + either("--endpoints or --data-dir, or --root DIR", "`root`, or use the functions of dcos_etcd itself")
         )
     try:
-        result = subprocess.run(  # noqa: S603 - a script of DC/OS
-            [script], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_DETECT_IP_TIMEOUT, check=False
-        )
+        result = run_program([script], _DETECT_IP_TIMEOUT, text=True)
     except subprocess.TimeoutExpired:
         raise DcosError(f"{script} did not finish within {_DETECT_IP_TIMEOUT} s") from None
     except OSError as error:

@@ -15,6 +15,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
+from dcos_etcd._calls.waiting import pause
 from dcos_etcd._machine import hosting, server_log, system
 from dcos_etcd._machine.platforms.base import Condition, Platform, ServiceState, Ssh, build_controls
 from dcos_etcd._machine.platforms.controls import Controls
@@ -119,7 +120,7 @@ class Hosted(Platform):
                 if time.monotonic() > deadline:
                     break
                 has_waited = True
-                time.sleep(0.5)
+                pause(0.5)
         return has_waited
 
     def _refuses(self, setup: MemberSetup) -> bool:

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.paths import sync_dir
+from dcos_etcd._calls.waiting import pause
 from dcos_etcd._machine import kubelet, server_log, system
 from dcos_etcd._machine.discovery import pods
 from dcos_etcd._machine.discovery.machine import Machine
@@ -231,7 +232,7 @@ class StaticPod:
         while pids := [one.pid for one in list_processes(*programs) if one.is_static]:
             if all([self._end(pid, _GRACE) for pid in pids]):  # noqa: C419 - each one needs its signal
                 break
-            time.sleep(0.1)
+            pause(0.1)
 
     def are_stopping(self, names: Collection[str]) -> bool:
         return bool(names) and any(list_processes(*pods.CONTROL_PLANE))

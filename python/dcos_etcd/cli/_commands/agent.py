@@ -5,6 +5,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+from dcos_etcd._calls.waiting import pause
 from dcos_etcd.cli._output import DONE
 from dcos_etcd.cli._parsing.spec import Spec
 
@@ -29,7 +30,7 @@ def _wait_until_idle() -> None:
     """An ephemeral container can't be removed from its pod, so it must end by itself."""
     last_use = time.monotonic()
     while time.monotonic() - last_use < _IDLE_TIME:
-        time.sleep(1)
+        pause(1)
         for path in Path("/proc").glob("[0-9]*/cmdline"):
             with suppress(OSError):
                 if path.read_bytes().endswith(b"\0agent\0"):

@@ -1,12 +1,12 @@
 """The command `dcos-etcdctl serve`: lets kubectl, helm and k9s read the objects in a snapshot."""
 
 import argparse
-import time
 from contextlib import suppress
 from functools import lru_cache, partial
 from pathlib import Path
 
 from dcos_etcd._base.output.commands import quote
+from dcos_etcd._calls.waiting import pause
 from dcos_etcd.cli._objects import add_encryption_flag, add_etcd_prefix_flag, open_cluster
 from dcos_etcd.cli._output import DONE, UsageError, print_stderr, would
 from dcos_etcd.cli._parsing import shared
@@ -53,7 +53,7 @@ def _run(flags: argparse.Namespace) -> int:
             print(_instructions(server, store.revision), flush=True)
         while True:
             # Python runs signal handlers only in this thread, but another thread can receive the signal.
-            time.sleep(0.5)
+            pause(0.5)
     return DONE
 
 
