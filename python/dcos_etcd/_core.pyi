@@ -378,6 +378,7 @@ def find_state(
     *,
     at: int | None,
     key_filter: tuple[list[bytes], list[bytes]],
+    only_deleted: bool,
     namespaces: list[str],
     decoder: KubernetesDecoder,
     identities: Identities,

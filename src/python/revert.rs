@@ -51,11 +51,12 @@ pub(super) fn find_span(
 
 /// Creates a task for [`Span::of_state`]. If `namespaces` are given, the objects of other namespaces are not read.
 #[pyfunction]
-#[pyo3(signature = (path, *, at, key_filter, namespaces, decoder, identities))]
+#[pyo3(signature = (path, *, at, key_filter, only_deleted, namespaces, decoder, identities))]
 pub(super) fn find_state(
     path: PySource,
     at: Option<u64>,
     key_filter: PyFilter,
+    only_deleted: bool,
     namespaces: Vec<String>,
     decoder: &PyDecoder,
     identities: PyIdentities,
@@ -66,7 +67,7 @@ pub(super) fn find_state(
         let mut span = Span::of_state(&location, at, to_filter(key_filter), &identities.0, reporter)?;
         let is_chosen = |home: &str| namespaces.is_empty() || namespaces.iter().any(|chosen| chosen == home);
         span.keys.retain(|key, _| ObjectKey::parse(key).and_then(|parts| parts.namespace).is_none_or(is_chosen));
-        let division = Division::new(&mut span, false, &decoder, reporter)?;
+        let division = Division::new(&mut span, only_deleted, &decoder, reporter)?;
         Ok(PySpan { span: Arc::new(span), division: Arc::new(division), decoder })
     })
 }
@@ -183,16 +184,17 @@ impl PySpan {
         let is_moving = self.span.is_moving && rescued.is_none();
         let rescue =
             |(key, revision, live)| Wanted { key, revision, expected: Expected::Written(live), deletion: None };
-        let lists_live = self.span.is_state && rescued.is_none();
+        let is_state = self.span.is_state && rescued.is_none();
         let keys = rescued.map_or_else(|| self.division.keys.clone(), |keys| keys.into_iter().map(rescue).collect());
         let (span, division) = (Arc::clone(&self.span), Arc::clone(&self.division));
         let versions = Arc::clone(&span.versions);
-        let mut selection = Selection { versions, keys, delete_created, force, allow_other_cluster, is_moving };
+        let mut selection =
+            Selection { versions, keys, delete_created, force, allow_other_cluster, is_moving, is_state };
         let (access, decoder) = (access.into_access()?, Arc::clone(&self.decoder));
         let options =
             CheckOptions { layout: Layout::default(), force: false, decoder, prefixes: Vec::new(), source: shown_path };
         Ok(PyStartableTask::with_runtime(CLEANUP_TIME, move |reporter| async move {
-            if lists_live {
+            if is_state {
                 let live = Wanted::list_live(&span, &access).await?;
                 selection.keys.extend(live.into_iter().filter(|wanted| !division.is_managed(&wanted.key)));
             }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from pathlib import Path
 
 import yaml
@@ -54,7 +55,9 @@ def test_a_secret_with_a_retired_key_comes_back_by_the_advice(plane: ControlPlan
 
     assert refused.returncode == 1
     [advice] = re.findall(r"dcos-etcdctl (objects .* -f -)", refused.stderr)
-    done = plane.run("sh", "-ec", f"{PROGRAM} {advice.replace('CONFIG_OF_THAT_TIME', str(old_config))}")
+    done = plane.run(
+        "sh", "-ec", f"{f'{sys.executable} -m dcos_etcd'} {advice.replace('CONFIG_OF_THAT_TIME', str(old_config))}"
+    )
     assert done.returncode == 0, done.stderr
     secrets = yaml.safe_load(plane.kubectl("get", "secrets", "--namespace=retired", "--output=yaml"))["items"]
     assert [one["data"] for one in secrets] == [{"password": "b2xk"}]

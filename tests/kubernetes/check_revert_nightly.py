@@ -46,12 +46,16 @@ def test_overwritten_objects_return_and_new_ones_stay(scene, tmp_path):
         apply(plane, make.config_map("web/later"))
     compact(plane)
 
+    plane.kubectl("delete", "configmap/dns", "--namespace=web")
+    assert list_names(revert(scene, backup, "-n", "web", "--deleted"), *WRITES) == {"configmaps/dns"}
     assert list_names(revert(scene, backup, "--object=cm/web/dns")) == {"configmaps/dns"}
     steps = revert(scene, backup, "-n", "web")
 
     assert list_names(steps, *WRITES) == {"configmaps/dns-custom", "secrets/login", "deployments/app", "namespaces/web"}
     assert list_names(steps, "keep") == {"configmaps/later"}
-    assert list_names(revert(scene, backup, "-n", "web", "--delete-created"), *WRITES) == {"configmaps/later"}
+    assert list_names(revert(scene, backup, "--object=cm/web/later", "--delete-created"), *WRITES) == {
+        "configmaps/later"
+    }
     accident.wait_until_undone()
 
 

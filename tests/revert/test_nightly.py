@@ -115,3 +115,31 @@ def test_an_old_log_prints_the_command_for_a_new_backup(cluster, gateway, reposi
 
     assert call_main(*shlex.split(command)[1:]).returncode == 0
     assert [entry.deleted for entry in dcos_etcd.log(repository).operations] == [1]
+
+
+def test_deleted_leaves_the_keys_that_exist(cluster, gateway, nightly):
+    gateway.put(b"/app/limit", b"later")
+    gateway.transact([delete_op(b"/app/route")])
+
+    assert dcos_etcd.revert(nightly, prefix="/app/", deleted=True, **cluster.access).ok
+    assert read(gateway) == SAVED | {b"/app/limit": b"later"}
+
+
+def test_a_mistyped_key_does_not_pass_in_silence(cluster, gateway, nightly):
+    gateway.put(b"/other", b"later")
+
+    done = run(cluster, "revert", nightly, "--exact-key=/other", "--exact-key=/typo")
+
+    assert (done.returncode, "/typo" in done.stderr, cluster.get("/other")) == (1, True, "later")
+    assert "no key that matches" in run(cluster, "put-back", nightly, "--exact-key=/typo").stderr
+
+
+def test_a_deleted_lock_returns_to_its_old_holder_only_by_force(cluster, gateway, tmp_path):
+    gateway.put(b"/leader", b"old", lease=gateway.grant_lease(3600))
+    backup = dcos_etcd.backup(tmp_path / "nightly.db", **cluster.access).path
+    gateway.transact([delete_op(b"/leader")])
+
+    assert not dcos_etcd.revert(backup, prefix="/", **cluster.access).ok
+    assert read(gateway) == SAVED
+    assert dcos_etcd.revert(backup, prefix="/", force=True, **cluster.access).ok
+    assert cluster.get("/leader") == "old"

@@ -167,7 +167,7 @@ def nearby_blocks(nearby: tuple[NearbyChanges, ...], unchecked: tuple[str, ...])
 def advise_repeating(first: int, last: int) -> str:
     """Name the revisions, because a span of time or one without an end would have others by then."""
     if first > last:  # a state has no span
-        return "to finish, repeat this with the same arguments"
+        return "to finish, repeat this"
     revisions = option("revisions", f"{first}-{last}")
     return either(
         f"to finish, run the same command with {revisions}",

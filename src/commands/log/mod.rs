@@ -265,7 +265,8 @@ pub fn log(
             log.gaps.extend((compacted > 1 && window.first <= compacted).then(|| {
                 format!(
                     "etcd has compacted the history up to revision {compacted}, so earlier changes and deleted keys \
-                     are missing. An older backup can have them, and 'revert' returns keys to its state"
+                     are missing. An older backup can have them: 'diff' compares it with the cluster, and 'revert' \
+                     returns keys to its state"
                 )
             }));
         }

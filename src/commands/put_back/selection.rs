@@ -46,7 +46,8 @@ impl Wanted {
     /// Returns what takes back the changes of a key, or only its last deletion.
     pub fn of(span: &Span, key: Vec<u8>, touch: Touch, only_deleted: bool) -> Option<Self> {
         if span.is_state {
-            return Some(Self { key, revision: span.last, expected: Expected::Anything, deletion: None });
+            let expected = if only_deleted { Expected::Absent } else { Expected::Anything };
+            return Some(Self { key, revision: span.last, expected, deletion: None });
         }
         let revision = if only_deleted { touch.deletion? - 1 } else { span.before(touch) };
         let expected = match (touch.is_deleted(), touch.is_recreated) {
@@ -87,7 +88,7 @@ pub enum Exemption {
     Created,
     /// It had a lease, and its program has written or deleted it since.
     Renewed,
-    /// It is missing, and its lease at the deletion was not the one from before the span.
+    /// It is missing, and its lease at the deletion was not the one from before the span, or is unknown.
     Passed,
     /// It had no lease, and this one holds it now.
     Taken(i64),
@@ -113,6 +114,8 @@ pub struct Selection {
     pub allow_other_cluster: bool,
     /// See [`Span::is_moving`].
     pub is_moving: bool,
+    /// True if the changes since the wanted values are unknown, and so is the last holder of a deleted lock.
+    pub is_state: bool,
 }
 
 impl Selection {
@@ -254,6 +257,9 @@ impl PutBackPlan {
         let granted = Leases::ask(&leased, &selection.versions.readers(), &cluster).await?;
         for one in leased {
             match granted.choose(&one) {
+                Ok(_) if selection.is_state && !selection.force && one.change.action == PlannedChangeKind::Create => {
+                    exempt.push((one.change.key, Exemption::Passed));
+                }
                 Ok(lease) => plan.push(PlannedChange { lease, ..one.change }),
                 Err(obstacle) => exempt.push((one.change.key, Exemption::Leased(obstacle))),
             }

@@ -12,7 +12,6 @@ use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, Want};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
 use crate::base::facts::{Member, known_cluster};
-use crate::base::option::AT;
 use crate::repository::continuity::Continuity;
 use crate::repository::expected::{Expected, Hashes};
 use crate::repository::history::HistoryEntry;
@@ -351,7 +350,7 @@ impl Timeline {
         let Some(backup) = self.backup_at(at) else {
             return Err(match at.zip(self.backups.first()) {
                 Some((at, oldest)) => Error::invalid_argument(format!(
-                    "{AT}: {} has no backup from {} or earlier; the oldest one is {}",
+                    "{} has no backup from {} or earlier; the oldest one is {}",
                     self.repository,
                     format_rfc3339(at),
                     oldest.stored.name

@@ -243,7 +243,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
     if to is not None and (has_span or until is not None):
         raise InvalidArgumentError(f"{option('to')} names a state, and no span; leave out one of them")
     has_selector = prefix is not None or any((exact_key, namespace, kind, objects))
-    moment = None if has_span else _choose_state(source, to, is_state=has_selector and not deleted and until is None)
+    moment = None if has_span else _choose_state(source, to, is_state=has_selector and until is None)
     if kind is not None and not kind:
         raise InvalidArgumentError("the kind is empty; to undo the changes of all kinds, leave it out")
     if name is not None and kind is None:
@@ -271,6 +271,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         names=to_names("name", name),
         exact_keys=frozenset(exact_keys),
         objects=tuple(map(_split_object, to_names("object", objects))),
+        only_deleted=deleted,
         delete_created=delete_created,
         force=force,
         new_addresses=new_addresses,
@@ -312,8 +313,7 @@ def _choose_state(source: StrPath, to: Time, *, is_state: bool) -> Moment:
         raise InvalidArgumentError(
             f"choose the changes with {option('revisions')} or {option('since')}; 'log' lists them. Or return to the "
             f"state of a backup file, or of a repository at {option('to', 'TIME')}: for that, choose what returns with "
-            f"{option('prefix')}, {option('exact_key')}, {option('namespace')} or {option('object')}, and without "
-            f"{option('deleted')}"
+            f"{option('prefix')}, {option('exact_key')}, {option('namespace')} or {option('object')}"
         )
     return choose_moment(to, None)
 

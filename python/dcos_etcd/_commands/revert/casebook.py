@@ -64,11 +64,8 @@ class Casebook:
         self.namespaces = {case.home for case in found if case.home and not case.is_short_lived}
         self.warnings: list[str] = []
         # Only a deleted object brings its parents and its content, so the objects are chosen again afterwards.
-        if request.state is not None and (chosen := list(Choice(request, self.store, found).choose())):
-            found = [
-                *state.compare_live(connect(), chosen),
-                *state.list_created(connect(), self.store, request, self.warnings),
-            ]
+        if request.state is not None:
+            found = state.compare(connect(), self.store, request, found, self.warnings)
         choice = Choice(request, self.store, found)
         for case in choice.choose():
             is_wanted = case.reason == _core.FINISHED and case.old is not None and choice.is_named(case)

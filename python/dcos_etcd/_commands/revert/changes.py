@@ -42,6 +42,7 @@ class Changes:
                 self.moment.source(self.path),
                 at=self.moment.at,
                 key_filter=self.filter,
+                only_deleted=self.only_deleted,
                 namespaces=[*request.namespaces] or (homes if all(homes) else []),
                 decoder=self.decoder,
                 identities=self.identities,

@@ -43,7 +43,7 @@ class Choice:
 
     def choose(self) -> Iterator[Case]:
         chosen = {case for case in self._cases if self._matches(case)}
-        if self._objects:
+        if self._objects or (self._request.names and self._request.state is not None):
             parents = {(one.resource.name, one.ref.name) for one in chosen if one.is_deleted}
             chosen |= {one for one in self._cases if one.is_deleted and not parents.isdisjoint(_list_parents(one))}
         owners = {(one.ref.namespace, one.resource.kind, one.ref.name) for one in chosen}

@@ -30,6 +30,7 @@ _OVERWRITTEN = (
     "it was overwritten with the lease {:x}, so it can be a lock with a new holder. If it is no lock, this gives it "
     "the old value and keeps the new lease: {}"
 )
+_LEASED = "it had a lease, so it can be a lock that has had another holder since. If it is no lock, run: {}"
 _LATER = {"changed": "changed again", "deleted": "deleted"}
 
 
@@ -62,7 +63,12 @@ def plan_keys(span: _core.Span, request: Request, caller: Caller, rescued: list[
     heartbeats = set(run_core(span.find_heartbeats(changed), caller)) if changed and rescued is None else ()
     first, created = span.properties()["first"], ["--delete-created"] * request.delete_created
     for key, (why, lease) in exempt:
-        if why in _LATER and key not in heartbeats:
+        if request.state is not None and why == "changed":
+            steps.append(RevertStep(key=key, action="skip", detail="it was changed, but not deleted"))
+        elif request.state is not None and why == "passed":
+            command = request.widen(first, *key_flags([key]), "--force")
+            steps.append(RevertStep(key=key, action="conflict", detail=_LEASED.format(command)))
+        elif why in _LATER and key not in heartbeats:
             command = request.widen(first, *key_flags([key]), *created)
             detail = describe_later(_LATER[why], command)
             steps.append(RevertStep(key=key, action="conflict", detail=detail))

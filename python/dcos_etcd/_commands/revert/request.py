@@ -51,6 +51,7 @@ class Request:
     prefixes: tuple[bytes, ...]
     exact_keys: frozenset[bytes]
     objects: tuple[tuple[str, str | None, str], ...]
+    only_deleted: bool
     delete_created: bool
     force: bool
     shows_values: bool

@@ -12,11 +12,14 @@ from contextlib import suppress
 from dataclasses import replace
 from http import HTTPStatus
 
+from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.revert.cases import Case, Version
+from dcos_etcd._commands.revert.choice import Choice
 from dcos_etcd._commands.revert.kubectl import Api, Ref, RefusedError
 from dcos_etcd._commands.revert.request import Request
 from dcos_etcd._commands.revert.served import choose_versions
-from dcos_etcd.exceptions import ObjectDecodeError
+from dcos_etcd.exceptions import ObjectDecodeError, ObjectNotFoundError
+from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._resources import Object, Resource
 from dcos_etcd.kubernetes._store import Store
@@ -24,7 +27,29 @@ from dcos_etcd.kubernetes._store import Store
 _UNLISTED = ("events", "endpoints", "leases.coordination.k8s.io")
 
 
-def compare_live(api: Api, cases: list[Case]) -> list[Case]:
+def compare(api: Api, store: Store, request: Request, stored: list[Case], warnings: list[str]) -> list[Case]:
+    """Return the chosen objects as they are now. Those that were created since are not yet filtered by name."""
+    chosen = _compare_live(api, list(Choice(request, store, stored).choose()))
+    created = list(_list_created(api, store, request, warnings))
+    names = {*request.names, *(name for _, _, name in request.objects)}
+    refuse_unknown(names.difference(case.ref.name for case in chosen + created), request)
+    if request.namespaces and any(b"/sh.helm.release." in case.key for case in created):
+        warnings.append(
+            "Helm can also have changed objects outside of this namespace, such as ClusterRoles. 'helm get manifest' "
+            f"lists them, and {option('object')} chooses them"
+        )
+    return [case for case in chosen + created if case.is_deleted or not request.only_deleted]
+
+
+def refuse_unknown(names: set[str], request: Request) -> None:
+    """Refuse names that neither the backup nor the cluster has, unless an earlier run can have deleted them."""
+    if names and not request.delete_created:
+        raise ObjectNotFoundError(
+            f"the backup has no {list_some(sorted(names))}; 'keys' and 'objects' list what it has"
+        )
+
+
+def _compare_live(api: Api, cases: list[Case]) -> list[Case]:
     stored = []
     for case in (case for case in cases if case.old):
         with suppress(ObjectDecodeError):  # the plan says so
@@ -41,15 +66,15 @@ def compare_live(api: Api, cases: list[Case]) -> list[Case]:
     ]
 
 
-def list_created(api: Api, store: Store, request: Request, warnings: list[str]) -> Iterator[Case]:
+def _list_created(api: Api, store: Store, request: Request, warnings: list[str]) -> Iterator[Case]:
     """Yield the live objects that the backup lacks, and that no controller has made. Only its kinds are searched."""
-    if request.names or request.objects:
-        return
-    for resource in store.select(request.kind) if request.kind else store.resources():
+    kinds = [request.kind] if request.kind else [kind for kind, _, _ in request.objects]
+    homes = request.namespaces or {namespace for _, namespace, _ in request.objects} or [None]
+    for resource in {one.name: one for kind in kinds for one in store.select(kind)}.values() or store.resources():
         is_chosen = any(resource.prefix.startswith(prefix[: len(resource.prefix)]) for prefix in request.prefixes)
         if not is_chosen or resource.name in _UNLISTED or (request.namespaces and not resource.namespaced):
             continue
-        for namespace in request.namespaces or [None]:
+        for namespace in [None] if None in homes else homes:
             try:
                 for live in api.list(Ref(resource.api_version, resource.plural, namespace, None)):
                     yield from _describe_created(store, request, resource, live)

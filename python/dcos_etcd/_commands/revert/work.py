@@ -8,7 +8,7 @@ from functools import cache
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.formats import format_large_count
+from dcos_etcd._base.output.formats import escape_bytes, format_large_count
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._commands.revert.casebook import Casebook
@@ -20,6 +20,7 @@ from dcos_etcd._commands.revert.logins import check_logins
 from dcos_etcd._commands.revert.request import run_core
 from dcos_etcd._commands.revert.run import Run
 from dcos_etcd._commands.revert.scene import Scene
+from dcos_etcd._commands.revert.state import refuse_unknown
 from dcos_etcd.exceptions import EtcdError, FutureRevisionError, InvalidArgumentError, ObjectNotFoundError
 from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.kubernetes._manifests.rules import rank
@@ -129,6 +130,9 @@ class Work:
         self.steps += book.settled
 
     def refuse_empty(self) -> None:
+        if self.request.state is not None:
+            unknown = self.request.exact_keys.difference(step.key for step in self.steps)
+            refuse_unknown(set(map(escape_bytes, unknown)), self.request)
         if self.steps or self.routine:
             return
         found = self.span.properties()
