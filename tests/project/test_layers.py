@@ -1,4 +1,4 @@
-"""Tests that a source file imports only its own layer and the layers below it; see docs/design.md."""
+"""Tests that a source file imports only its own layer and lower ones; see docs/development/design.md."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ def test_find_used_modules_reads_all_forms_of_paths() -> None:
     assert find_used_modules(strip_tests_and_comments(text)) == {"base", "snapshot", "storage", "member"}
 
 
-# Layers of the Python package, lowest first, as in docs/design.md. Imports within a layer form no circle.
+# Layers of the Python package, lowest first, as in docs/development/design.md. Imports within a layer form no circle.
 PYTHON_LAYERS = (
     {"_base", "_core", "exceptions"},
     {"models", "_calls", "kubernetes"},
