@@ -1,6 +1,7 @@
 """Compares the results of `dcos_etcd` with those of `etcdutl` for the same snapshots.
 
-docs/format.md lists the intended differences. `expected_buckets` contains those of the database. `oracle.raft` adds the
+docs/development/formats.md lists the intended differences.
+`expected_buckets` contains those of the database. `oracle.raft` adds the
 fields that etcd 3.7 omits.
 """
 
