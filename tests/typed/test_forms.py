@@ -30,11 +30,16 @@ def read(text, now=NOW):
 
 @needs_tzdata
 @pytest.mark.parametrize(
-    ("heading", "parse", "convert"),
-    [("Times", read, str), ("Durations", parse_duration, float), ("Sizes and rates", parse_rate, int)],
+    ("page", "heading", "parse", "convert"),
+    [
+        ("values.md", "Times", read, str),
+        ("development/edge-cases.md", "Further forms of time", read, str),
+        ("values.md", "Durations", parse_duration, float),
+        ("values.md", "Sizes and rates", parse_rate, int),
+    ],
 )
-def test_the_forms_of_the_manual_have_their_values(heading, parse, convert):
-    section = (ROOT / "docs/values.md").read_text(encoding="utf-8").split(f"\n## {heading}\n")[1].partition("\n## ")[0]
+def test_the_forms_of_the_manual_have_their_values(page, heading, parse, convert):
+    section = (ROOT / "docs" / page).read_text(encoding="utf-8").split(f"\n## {heading}\n")[1].partition("\n## ")[0]
     rows = re.findall(r"(?m)^\| (`.+?`) \| `(.+?)` \|", section)
 
     assert len(rows) == section.count("\n| `") > 0
