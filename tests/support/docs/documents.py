@@ -14,7 +14,7 @@ from markdown_it.token import Token
 
 from support.paths import ROOT
 
-PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
+PAGES = sorted([*ROOT.glob("*.md"), ROOT / "tests/README.md", *(ROOT / "docs").rglob("*.md")])
 
 PROTECTION_GUIDE = ROOT / "docs/guide/protect.md"
 """The page that needs MinIO and rclone. `tests/repository/check_protection.py` runs it."""
