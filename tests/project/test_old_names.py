@@ -193,8 +193,8 @@ def test_old_flags_and_json_keys(snapshot, cluster, tmp_path):
     assert json.loads(call_main("verify", snapshot, "-w", "json").stdout)["sound"] is False
 
 
-def test_only_the_changelog_shows_old_names():
-    page = ROOT / "CHANGELOG.md"
+def test_only_the_page_on_upgrading_shows_old_names():
+    page = ROOT / "docs/upgrading.md"
     tables = (
         *compat.CLASSES.values(),
         *compat.MEMBERS.values(),
@@ -207,7 +207,7 @@ def test_only_the_changelog_shows_old_names():
     # Ordinary words, such as `Status` and `at`, can't be searched.
     distinct = [name for name in names if re.search("[a-z][A-Z_]|^--", name) and not name.startswith("total_")]
     pages = [ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]
-    texts = {path.name: path.read_text() for path in pages}
+    texts = {str(path): path.read_text() for path in pages if path != page}
     texts["completion"] = call_main("completion", "bash").stdout
     pattern = rf"(?<![\w-])({'|'.join(distinct)})\b"
     assert {name: found for name, text in texts.items() if (found := re.findall(pattern, text))} == {}

@@ -1,6 +1,6 @@
 """The names of earlier releases. Each works as before, and most warn with today's name.
 
-`CHANGELOG.md` lists them for users, and `tests/public_api.txt` records them. The methods `archive` and
+`docs/upgrading.md` lists them for users, and `tests/public_api.txt` records them. The methods `archive` and
 `archive_in_background`, and the arguments `prefixes` and `exclude_prefixes`, stand at their code: they issue no
 warning, and type checkers accept them.
 """
