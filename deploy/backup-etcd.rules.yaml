@@ -1,4 +1,7 @@
 # backup-etcd.rules.yaml
+# EtcdBackupNotChecked looks back 30 days, or less if Prometheus keeps less data. If the metrics of a repository are
+# missing for longer, that alert stops firing. So if you monitor several repositories, copy EtcdBackupMetricsMissing for
+# each of them, and add the selector {repository="PATH"}.
 groups:
   - name: backup-etcd
     rules:
