@@ -70,11 +70,11 @@ def run_steps(machines: ManagedMachines, blocks: list[CodeBlock]) -> None:
             run_step(machines, block)
 
 
-def restore_all_machines(machines: ManagedMachines, backup: str = BACKUP, flags: str = "") -> None:
+def restore_all_machines(machines: ManagedMachines, backup: str = BACKUP) -> None:
     # Root can't log in to the machines, so this replaces the `scp` of the runbook.
     machines.copy_to_all(backup)
     for block in (STOP, RESTORE_MEMBER, START):
-        run_step(machines, block, backup=f"{backup} {flags}")
+        run_step(machines, block, backup=backup)
 
 
 def reinstall(machines: ManagedMachines, lost: list[ManagedMachine]) -> None:
@@ -212,14 +212,10 @@ def test_restore_from_the_disk_of_a_crashed_member(cluster: ManagedMachines) -> 
     reinstall(cluster, lost)
     survivor.run("systemctl stop etcd")
     database.write_bytes(old_database)
-    _, copy = RESTORE["Save the data of a survivor"]
-    assert "lacks committed writes" in survivor.run(f"exec 2>&1\n{copy.text}")
 
-    survivor.run("systemctl start --no-block etcd")
-    wait_until(lambda: b"/app/late" in database.read_bytes())
-    survivor.run(STOP.text)
-    assert "lacks committed writes" not in survivor.run(f"exec 2>&1\n{copy.text}")
-    restore_all_machines(cluster, "/root/etcd.db", "--skip-hash-check")
+    _, export = RESTORE["Save the data of a survivor"]
+    survivor.run(export.text)
+    restore_all_machines(cluster, "/root/etcd.db")
 
     check_cluster(cluster)
     read_key_on(cluster.machines, key="/app/late")

@@ -56,7 +56,7 @@ def test_daily_routine_and_emergency(object_store: ObjectStore, scratch: Path) -
                 recorder.send_signal(signal.SIGTERM)
         assert recorder.returncode == 0
         at = f"{before_mistake:%Y-%m-%dT%H:%M:%SZ}"
-        real |= {"2026-12-17T05:59:59Z": at, "12890": str(deleted)}
+        real |= {"2026-12-17T05:59:59Z": at}
 
         assert "/app/owner" in call_main("keys", repository.path, "--at", at).stdout
         assert call_main("get", repository.path, "/app/owner", "--at", at, "--print-value-only").stdout == "alice"
@@ -73,8 +73,9 @@ def test_daily_routine_and_emergency(object_store: ObjectStore, scratch: Path) -
         assert call_main(*put_back, "--yes").returncode == 0
         assert cluster.get("/app/owner") == "alice"
 
-    restores = read_commands("restore.md", "Restore to a point in time", {**real, "--data-dir /var/lib/etcd": ""})
-    for restore, owner in zip(restores, (None, "alice"), strict=True):
+    [by_time] = read_commands("restore.md", "Restore to a point in time", {**real, "--data-dir /var/lib/etcd": ""})
+    by_revision = [{"--at": "--revision", at: str(deleted)}.get(word, word) for word in by_time]
+    for restore, owner in ((by_revision, None), (by_time, "alice")):
         with closing(Cluster(3)) as cluster:
             for member in cluster.members:
                 restored = call_main(*restore, *member.restore_flags)

@@ -29,17 +29,19 @@ def test_a_backup_has_the_objects(cluster):
 
     paste(first, SAVE)
 
-    assert f"image: {BUSYBOX}" in paste(first, *KUBERNETES["Find an object in a backup"])
+    found = call(first, "objects", "/root/etcd.tar.zst", "deployment", "web", "-n", "default", "-o", "yaml")
+    assert f"image: {BUSYBOX}" in found.stdout
 
 
 def test_the_job_backs_up_and_the_recorder_records(cluster):
-    (load, create), [record] = KUBERNETES["Back up every hour with a CronJob"], KUBERNETES["Record all changes"]
+    (load, copy, create), [record] = KUBERNETES["Back up every hour with a CronJob"], KUBERNETES["Record all changes"]
     first, version = cluster.planes[0], dcos_etcd.__version__
     for node in cluster.planes:
         shutil.copy(IMAGE, node.host_path(f"/dcos-etcd-{version}-image-{platform.machine()}.tar"))
         paste(node, load)
     shutil.copytree(ROOT / "deploy", first.host_path("/opt/dcos-etcd/deploy"))
 
+    paste(first, copy)
     paste(first, create)
     paste(first, record)
 
@@ -56,13 +58,13 @@ def is_recording(node):
 
 def test_a_restore_by_hand_takes_a_backup_or_the_database_of_a_survivor(cluster):
     first = cluster.planes[0]
-    save, copy = RESTORE["Save the data of a survivor"]
+    save, export = RESTORE["Save the data of a survivor"]
 
-    def restore_all(path, flags=""):
+    def restore_all(path):
         cluster.copy_to_all(path)
         for node in cluster.planes:
             text = RESTORE_NODE.text.replace("--name cp1", f"--name {node.name}")
-            node.run(text.replace("/root/etcd.tar.zst", f"{path} {flags} --discard-old"))
+            node.run(text.replace("/root/etcd.tar.zst", f"{path} --discard-old"))
         cluster.run_on_each(lambda node: paste(node, START), cluster.planes)
         wait_for_health(cluster)
         paste(first, CHECK)
@@ -76,8 +78,8 @@ def test_a_restore_by_hand_takes_a_backup_or_the_database_of_a_survivor(cluster)
 
     first.run(f"{ETCDCTL} put mark survived")
     cluster.run_on_each(lambda node: paste(node, STOP), cluster.planes)
-    paste(first, copy)
-    assert restore_all("/root/etcd.db", "--skip-hash-check") == {"survived"}
+    paste(first, export)
+    assert restore_all("/root/etcd.db") == {"survived"}
     cluster.add_workload()
 
 

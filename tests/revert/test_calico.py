@@ -12,7 +12,7 @@ from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._cluster.recover.export import export_member, export_snapshot
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main, cluster_flags
-from support.docs.documents import group_code_blocks
+from support.docs.documents import read_code_blocks
 from support.etcd.gateway import connect, delete_op
 from support.paths import ROOT
 
@@ -167,7 +167,7 @@ def test_the_steps_of_the_guide_undo_a_deleted_pool(cluster, tmp_path):
         gateway.put(BLOCK, block("web", affinity=None))
         last = gateway.transact([delete_op(POOL)])
 
-    for step in group_code_blocks(ROOT / "docs" / "guide" / "dcos.md")["Calico"]:
+    for step in read_code_blocks(ROOT / "docs/guide/undo-calico.md"):
         text = step.text.replace("/var/backups/etcd/", str(repository.path)).replace("380-395", f"{first}-{last}")
         _shell, _program, *words = shlex.split(text.replace("\\\n", ""), comments=True)
         done = call_main(*words, *(cluster_flags(cluster.access) if words[0] == "revert" else ()))

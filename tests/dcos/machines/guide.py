@@ -21,12 +21,8 @@ MASTERS_BY_COMMENT: dict[str, Callable[[DcosTestBed], list[Master]]] = {
 
 
 def read_steps() -> list[tuple[str, str]]:
-    """Return the first line and the commands of each block of the guide. That line names the masters to run it on.
-
-    The steps for Calico need its keys and a recording, so `tests/revert/test_calico.py` runs them.
-    """
-    blocks = [block for heading, blocks in group_code_blocks(GUIDE).items() if heading != "Calico" for block in blocks]
-    return [(block.text.partition("\n")[0], block.text) for block in blocks if block.is_remote]
+    """Return the first line and the commands of each block of the guide. That line names the masters to run it on."""
+    return [(block.text.partition("\n")[0], block.text) for block in read_code_blocks(GUIDE) if block.is_remote]
 
 
 def read_emergency_step(heading: str) -> str:
