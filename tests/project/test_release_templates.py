@@ -39,7 +39,8 @@ def list_templates():
                 found.setdefault(blob, f"{release.name}:{path}")
     except (OSError, subprocess.CalledProcessError):
         pytest.skip("this is no clone with all releases", allow_module_level=True)
-    return [name for name in found.values() if not name.endswith((".rules.yaml", "volume-etcd.yaml"))]
+    without_job = (".rules.yaml", "volume-etcd.yaml", "read-backups.yaml", "statefulset-role.yaml")
+    return [name for name in found.values() if not name.endswith(without_job)]
 
 
 def read_unit(text, settings):

@@ -1,4 +1,4 @@
-# The account that runs dcos-etcdctl. It has only the rights that the guide lists.
+# The account that runs dcos-etcdctl. It has only the rights of deploy/statefulset-role.yaml.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: operator}
