@@ -54,6 +54,9 @@ KEYS = {
 }
 """Keys in the clusters before a page runs."""
 
+TUTORIAL = ROOT / "docs/start.md"
+"""The page whose reader starts with an empty etcd."""
+
 TIMEOUT = 120
 """Time limit for one command, in seconds."""
 
@@ -80,6 +83,7 @@ class PageRunner:
         self.programs = programs
         self.names: dict[str, Any] = {"__name__": "__main__"}
         self.printed: str | None = ""
+        self._keys = KEYS
         self._tests: list[str] = []
         self._clusters: list[Cluster] = []
         self._real: dict[str, str] = {}
@@ -143,7 +147,7 @@ class PageRunner:
         cluster = Cluster(len(urls), binaries=self.programs, directory=servers, **options)
         self._clusters.append(cluster)
         cluster.start()
-        for key, value in KEYS.items():
+        for key, value in self._keys.items():
             cluster.etcdctl("put", key, value)
         # Pages show the storage version, which members write some time after the start.
         wait_for_versions(cluster)
@@ -159,6 +163,8 @@ class PageRunner:
 
     def run(self, block: CodeBlock) -> None:
         """Runs a code block, or checks its syntax if the language can't be run."""
+        if block.page == TUTORIAL:
+            self._keys = {}
         if block.file:
             self._save_block(block, block.file)
         else:
