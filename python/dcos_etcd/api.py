@@ -18,7 +18,8 @@ command line.
 
 Functions that read a snapshot accept the path or URL of a file, or of a repository, from which they read the newest
 backup. A repository is an existing directory, or a path that ends with `/`. Each of them also takes a
-`Repository`. `~` at the start of a path is the home directory.
+`Repository`, a backup from `Repository.list`, or the report of `backup`, `verify` or `export`.
+`~` at the start of a path is the home directory.
 
 `prefix` is one prefix or a list. `None` and `""` mean all keys, and so does `limit=None`.
 

@@ -44,6 +44,10 @@ class ExportReport(TabularReport):
     dry_run: bool
     warnings: tuple[str, ...]
 
+    def __fspath__(self) -> str:
+        """Return the path or URL of the new file, so that `open`, `verify` and `restore` accept this object."""
+        return str(self.path)
+
     @property
     def ok(self) -> bool:
         """False only after a salvage that is not exact."""

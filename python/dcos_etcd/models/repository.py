@@ -1,5 +1,6 @@
 """The backups in a repository, and the results of checking it and of deleting old backups."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from pathlib import Path
@@ -119,6 +120,10 @@ class StoredBackup:
     check: DatabaseCheck | None = None
     recipients: tuple[str, ...] | None = None
     held: str | None = None
+
+    def __fspath__(self) -> str:
+        """Return the path or URL of the backup, so that `open`, `verify` and `restore` accept this object."""
+        return str(self.path)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -313,6 +318,16 @@ class BackupList(TabularReport):
     histories: tuple[StoredHistory, ...] = ()
 
     @property
+    def backups(self) -> tuple[StoredBackup, ...]:
+        """The same as `snapshots`. `backups[-1]` is the newest backup."""
+        return self.snapshots
+
+    # There is no `__len__`: it would make an empty list false, and released programs can rely on its being true.
+    def __iter__(self) -> Iterator[StoredBackup]:
+        """Iterate over `backups`, oldest first."""
+        return iter(self.snapshots)
+
+    @property
     def ok(self) -> bool:
         """True if the list shows no corruption and no failed drill. `check` says whether the backups suffice."""
         return not (self.damaged or self.failed_drills or any(one.problem for one in self.snapshots))
@@ -468,6 +483,10 @@ class PruneDecision:
 
     backup: StoredBackup
     keep: tuple[str, ...]
+
+    def __fspath__(self) -> str:
+        """Return the path or URL of the backup, so that `open`, `verify` and `restore` accept this object."""
+        return str(self.backup.path)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -174,6 +174,16 @@ class BackupReport(TabularReport):
     pin: str | None = None
     held: tuple[tuple[str, str], ...] = ()
 
+    @property
+    def revision(self) -> int:
+        """The revision of the saved data. For a corrupt or unchecked database, the revision when the backup started."""
+        check = self.manifest.check
+        return self.manifest.revision if check is None or check.revision is None else check.revision
+
+    def __fspath__(self) -> str:
+        """Return the path or URL of the backup, so that `open`, `verify` and `restore` accept this object."""
+        return str(self.path)
+
     def _describe_kept(self) -> list[tuple[str, str]]:
         held = [("kept", f"{name}, because {HOLD_DESCRIPTIONS[reason]}") for name, reason in self.held]
         return [("pinned", self.pin), *held] if self.pin else held
@@ -236,6 +246,10 @@ class VerifyReport(ReportDisplay):
     warnings: tuple[str, ...]
     entry: str | None = None
     incr_revision: int | None = None
+
+    def __fspath__(self) -> str:
+        """Return the path or URL of the backup, so that `open`, `verify` and `restore` accept this object."""
+        return str(self.path)
 
     def _printable(self) -> PrintableReport:
         hash_result = "matches the hash in the snapshot" if self.hash_checked else "not checked"

@@ -1,6 +1,7 @@
 """The result of verifying the backups in a repository."""
 
 from collections import Counter
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Literal
 
@@ -29,6 +30,10 @@ class VerifiedBackup:
     checked: Literal["content", "hash", "nothing"]
     failure: str | None
     corrupt: bool
+
+    def __fspath__(self) -> str:
+        """Return the path or URL of the backup, so that `open`, `verify` and `restore` accept this object."""
+        return str(self.backup.path)
 
     def _describe(self) -> str:
         if self.failure is None:
@@ -59,6 +64,10 @@ class RepositoryVerification(TabularReport):
 
     def __bool__(self) -> bool:
         return self.ok
+
+    def __iter__(self) -> Iterator[VerifiedBackup]:
+        """Iterate over `backups`, oldest first."""
+        return iter(self.backups)
 
     def _summarize(self) -> str:
         counts = Counter(result._describe() for result in self.backups) + Counter(failed=len(self.failures))
