@@ -20,7 +20,7 @@
 The functions return the frozen dataclasses of `dcos_etcd.models`, and raise the errors of `dcos_etcd.exceptions`. The
 verdict of each report is `ok`. The module `dcos_etcd.aio` has the same functions as coroutines.
 
-Each name is imported when it is first used, so `import dcos_etcd` is fast.
+Each name and submodule is imported when it is first used, so `import dcos_etcd` is fast.
 """
 
 from __future__ import annotations
@@ -38,6 +38,24 @@ if TYPE_CHECKING:
     from types import ModuleType
 
     from dcos_etcd import aio as aio
+    from dcos_etcd import api as api
+    from dcos_etcd import change_log as change_log
+    from dcos_etcd import cli as cli
+    from dcos_etcd import comparing as comparing
+    from dcos_etcd import dcos as dcos
+    from dcos_etcd import discovery as discovery
+    from dcos_etcd import display as display
+    from dcos_etcd import drilling as drilling
+    from dcos_etcd import exceptions as exceptions
+    from dcos_etcd import kubernetes as kubernetes
+    from dcos_etcd import models as models
+    from dcos_etcd import plots as plots
+    from dcos_etcd import putting_back as putting_back
+    from dcos_etcd import reader as reader
+    from dcos_etcd import recovering as recovering
+    from dcos_etcd import repository as repository
+    from dcos_etcd import reverting as reverting
+    from dcos_etcd import testing as testing
     from dcos_etcd._core import __version__ as __version__
     from dcos_etcd.api import *
     from dcos_etcd.change_log import *
@@ -72,6 +90,11 @@ _MODULE_OF_NAME = {
     **dict.fromkeys(("PutBackPlan", "plan_put_back", "put_back"), "putting_back"),
 }
 _MODULES_OF_CLASSES = ("exceptions", "models")
+# `pytest_plugin` is missing, because it can be imported only where pytest is installed.
+_SUBMODULES = (
+    "aio", "api", "change_log", "cli", "comparing", "dcos", "discovery", "display", "drilling", "exceptions",
+    "kubernetes", "models", "plots", "putting_back", "reader", "recovering", "repository", "reverting", "testing",
+)  # fmt: skip
 
 
 def _import_submodule(name: str) -> ModuleType:
@@ -80,17 +103,17 @@ def _import_submodule(name: str) -> ModuleType:
     return import_module(f"{__name__}.{name}")
 
 
-def __getattr__(name: str) -> object:
+def _load_name(name: str) -> object:
     if name == "__all__":
         caller = _sys._getframe(1)
         # `help` would print 10,000 lines of classes before the first function.
         if caller.f_code.co_filename.endswith("/pydoc.py"):
             return [one for one in _MODULE_OF_NAME if one[0].islower()]
         return _import_submodule("_base.compat").extend_star_import(__name__, __dir__(), caller)
-    if name == "aio":
+    if name in _SUBMODULES:
         return _import_submodule(name)
     module = _MODULE_OF_NAME.get(name)
-    # `from dcos_etcd import api` calls this function too, and must not import the modules of the classes.
+    # `from dcos_etcd import _core` calls this function too, and must not import the modules of the classes.
     if module is None and name[:1].isupper():
         module = next((one for one in _MODULES_OF_CLASSES if name in _import_submodule(one).__all__), None)
         if module is None:
@@ -102,6 +125,10 @@ def __getattr__(name: str) -> object:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     value = globals()[name] = getattr(_import_submodule(module), name)
     return value
+
+
+if not TYPE_CHECKING:  # a type checker would accept every name
+    __getattr__ = _load_name
 
 
 def __dir__() -> list[str]:

@@ -168,6 +168,7 @@ async def _apply(*args: Any, **kwargs: Any) -> object:  # noqa: ANN401 - see `_A
 apply: Final = cast("_Apply", _apply)
 
 
+@repository.name_methods
 class Repository(repository.RepositoryPath):
     """A directory or a bucket with all backups of a cluster, with coroutines as methods."""
 

@@ -1,6 +1,8 @@
 from __future__ import annotations
 
+import asyncio
 import inspect
+import pkgutil
 
 import pytest
 
@@ -83,3 +85,31 @@ def test_a_short_command_builds_only_its_own_models(tmp_path) -> None:
     """
 
     assert run_program(program).stderr == "['_convert', 'arguments', 'cluster', 'snapshot']\n"
+
+
+def test_public_submodules_load_on_access() -> None:
+    names = {module.name for module in pkgutil.iter_modules(dcos_etcd.__path__) if not module.name.startswith("_")}
+    program = """
+        import sys, dcos_etcd
+        for name in sys.argv[1:]:
+            vars(dcos_etcd).pop(name, None)  # an earlier module may have imported it
+            assert getattr(dcos_etcd, name) is sys.modules[f"dcos_etcd.{name}"]
+    """
+
+    result = run_program(program, *sorted(names - {"pytest_plugin"}))
+
+    assert (result.returncode, result.stderr) == (0, "")
+
+
+@pytest.mark.parametrize("module", [dcos_etcd, dcos_etcd.aio], ids=["blocking", "aio"])
+def test_a_misspelt_argument_is_blamed_on_a_public_function(module, tmp_path) -> None:
+    functions = [(name, getattr(module, name)) for name in module.__all__]
+    functions += inspect.getmembers(module.Repository(tmp_path))
+
+    for name, function in functions:
+        if inspect.isroutine(function) and not name.startswith(("_", "archive")):
+            assert function.__name__ == name
+            # `record_in_background` passes its arguments to `record`.
+            blamed = name.removesuffix("_in_background")
+            with pytest.raises(TypeError, match=rf"^(\w+\.)?{blamed}\(\) got an unexpected keyword"):
+                asyncio.run(function(misspelt=1))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import os
 from functools import wraps
 from typing import TYPE_CHECKING, Final, TypeVar
@@ -82,6 +83,20 @@ def as_method(
     return method
 
 
+def name_methods(cls: type[R]) -> type[R]:
+    """Give the methods from `as_method` their public names, for `help`, pickles and errors."""
+    for name, method in vars(cls).items():
+        # A method with two names keeps the first.
+        if not inspect.isfunction(method) or "." in method.__qualname__:
+            continue
+        method.__name__, method.__qualname__, method.__module__ = name, f"{cls.__name__}.{name}", cls.__module__
+        # Python blames a wrong argument on the innermost function. A function such as `backup` is public itself.
+        innermost = inspect.unwrap(method)
+        if innermost.__name__ != name and "." not in innermost.__qualname__:
+            innermost.__qualname__ = method.__qualname__
+    return cls
+
+
 @make_blocking
 def list_backups(  # noqa: D417 - the method of `Repository` has no path
     path: StrPath, *, identity: IdentityFiles = None, read_all: bool = False
@@ -145,7 +160,7 @@ def pin_backup(  # noqa: D417 - the method of `Repository` has no path
     """Keep a backup from `prune`, whatever its rules are, and return the backup.
 
     Args:
-        name: The name of the backup, as `list` shows it, or the path of its archive.
+        name: The name of the backup, the path of its archive, an item of `list`, or the report of `backup`.
         reason: Why it is kept, in up to 200 characters. It is not encrypted, and replaces an earlier reason.
         dry_run: Only check that the backup exists.
 
@@ -197,6 +212,7 @@ timeline has it too, the report has a warning with the value of `at` that select
 """
 
 
+@name_methods
 class Repository(RepositoryPath):
     """A directory or a bucket with all backups of a cluster.
 
