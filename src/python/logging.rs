@@ -76,7 +76,8 @@ impl Log for Logger {
 
     fn log(&self, record: &Record<'_>) {
         let Some(topic) = topic(record.target()) else { return };
-        let (name, message) = (format!("dcos_etcd.{topic}"), record.args().to_string());
+        let child = if record.target().ends_with("::timing") { ".timing" } else { "" };
+        let (name, message) = (format!("dcos_etcd.{topic}{child}"), record.args().to_string());
         let (file, line) = (record.file_static().unwrap_or_default(), record.line().unwrap_or_default());
         let mut queue = queue();
         if queue.entries.len() >= CAPACITY {

@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use super::location::{Location, Place};
 use crate::base::budget::Budget;
 use crate::base::error::{Error, Result};
+use crate::base::timing::log_time;
 use crate::storage::disk::{NewFile, PinnedDir, create_all, open_trusted, read_at_most, replace_file, sync_dir};
 
 /// Maximum size in bytes of a file that is read into memory. The largest valid file is a change file with a revision of
@@ -89,7 +90,7 @@ impl Dir {
     pub fn list(&self) -> Result<Vec<ListedFile>> {
         let started = Instant::now();
         let mut files = self.list_into(Vec::new())?;
-        log::info!("listing {} files in {} took {:.3} s", files.len(), self.0, started.elapsed().as_secs_f64());
+        log_time!("listing {} files in {} took {:.3} s", files.len(), self.0, started.elapsed().as_secs_f64());
         files.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(files)
     }

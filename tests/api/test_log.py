@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import re
 import threading
 import time
 from datetime import timedelta
@@ -36,28 +37,37 @@ def snapshot(tmp_path):
 
 @each_style
 def test_a_logger_gets_the_records_of_its_topic_and_level(call, snapshot, tmp_path, caplog):
-    caplog.set_level(logging.INFO, "dcos_etcd.restore")
+    caplog.set_level(logging.DEBUG, "dcos_etcd.restore.timing")
 
     call("restore", snapshot, data_dir=tmp_path / "data")
 
-    assert {(record.name, record.levelno) for record in caplog.records} == {("dcos_etcd.restore", logging.INFO)}
+    assert {(record.name, record.levelno) for record in caplog.records} == {("dcos_etcd.restore.timing", logging.DEBUG)}
     assert len(caplog.messages) == 6
     assert caplog.messages[-1].startswith("moving the directory into place took ")
 
 
 @each_style
 def test_records_arrive_before_the_error(call, tmp_path, caplog):
-    caplog.set_level(logging.INFO)
+    caplog.set_level(logging.DEBUG, "dcos_etcd")
 
     with pytest.raises(dcos_etcd.EtcdError):
         call("backup", tmp_path / "etcd.db", endpoints=DEAD)
 
-    assert caplog.messages[0].startswith(f"can't connect to {DEAD}: ")
+    assert any(message.startswith(f"can't connect to {DEAD}: ") for message in caplog.messages)
     assert caplog.messages[-1].startswith("choosing a member failed after ")
 
 
-def test_a_record_has_the_time_at_which_the_core_made_it(snapshot, caplog):
+def test_info_has_no_timings(etcd, tmp_path, caplog):
     caplog.set_level(logging.INFO, "dcos_etcd")
+
+    dcos_etcd.verify(dcos_etcd.Repository(tmp_path).backup(keep_last=1, **etcd.access))
+
+    assert any(message.startswith("saved ") for message in caplog.messages)
+    assert [message for message in caplog.messages if " took " in message] == []
+
+
+def test_a_record_has_the_time_at_which_the_core_made_it(snapshot, caplog):
+    caplog.set_level(logging.DEBUG, "dcos_etcd")
     dcos_etcd.status(snapshot)
     caplog.clear()
     before = time.time()
@@ -68,7 +78,7 @@ def test_a_record_has_the_time_at_which_the_core_made_it(snapshot, caplog):
 
     dcos_etcd.status(snapshot)
 
-    [record] = [record for record in caplog.records if record.message.startswith("verifying ")]
+    [record] = [record for record in caplog.records if re.match(r"verifying .*took ", record.message)]
     assert before <= record.created <= after
 
 
@@ -115,7 +125,7 @@ def test_waiting_records_stay_in_the_parent_until_it_ends(snapshot):
     program = """
         import logging, os, sys, dcos_etcd
         from dcos_etcd import _core
-        logging.basicConfig(level=logging.INFO, stream=sys.stdout, format="%(message)s")
+        logging.basicConfig(level=logging.DEBUG, stream=sys.stdout, format="%(message)s")
         dcos_etcd.status(sys.argv[1])
         task = _core.verify_snapshot(sys.argv[1], identities=_core.read_identities([]), skip_hash_check=False)
         task.start(pauses=False)
@@ -126,7 +136,7 @@ def test_waiting_records_stay_in_the_parent_until_it_ends(snapshot):
             dcos_etcd.status(sys.argv[1])
     """
 
-    words = [line.split()[0] for line in run_program(program, snapshot).stdout.splitlines()]
+    words = [line.split()[0] for line in run_program(program, snapshot).stdout.splitlines() if " took " in line]
 
     assert [word for word in words if word in ("reading", "verifying")] == ["reading", "reading", "verifying"]
 

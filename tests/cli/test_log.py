@@ -9,6 +9,8 @@ import sys
 
 import pytest
 
+from dcos_etcd._calls import log as package_log
+from dcos_etcd.cli._log import print_log
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main, cluster_flags, environment
 from support.stores.age import KEYS
@@ -45,6 +47,14 @@ def test_flags_choose_the_level(snapshot, before, after, variable, levels):
     assert result.returncode == 0
     assert {re.match(rf"{TIME} (\w+) \[verify\] ", line)[1] for line in result.stderr.splitlines()} == levels
     assert "\x1b" not in result.stderr
+
+
+def test_verbose_prints_timings_but_no_other_debug_records(capsys, caplog):
+    with print_log("drill", verbose=True, debug=False), package_log.timed("drill", "starting"):
+        package_log.debug("drill", "a detail")
+
+    assert re.fullmatch(rf"{TIME} INFO \[drill\] starting took \S+ s\n", capsys.readouterr().err)
+    assert {record.levelname for record in caplog.records} == {"DEBUG"}
 
 
 def test_json_is_the_same_with_a_log(snapshot):

@@ -21,6 +21,9 @@ if TYPE_CHECKING:
 
 ROOT = "dcos_etcd"
 
+TIMING = ".timing"
+"""The suffix of the loggers that get the time of each phase, such as `dcos_etcd.restore.timing`."""
+
 # The loggers whose warnings can't wait for a report: settings that are not followed, and outages of an object store.
 _NOTICES = (f"{ROOT}.storage.settings", f"{ROOT}.storage.outage")
 
@@ -139,4 +142,4 @@ def timed(topic: str, phase: str) -> Generator[None]:
         yield
         verb = "took"
     finally:
-        info(topic, f"{phase} {verb} {time.monotonic() - started:.3f} s")
+        debug(topic + TIMING, f"{phase} {verb} {time.monotonic() - started:.3f} s")

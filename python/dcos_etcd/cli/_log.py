@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from datetime import datetime, timezone
 
 from dcos_etcd._base.output.formats import escape_line
-from dcos_etcd._calls.log import ROOT, forward_records
+from dcos_etcd._calls.log import ROOT, TIMING, forward_records
 from dcos_etcd.cli._output import format_message, write_line
 
 _SERVICES = (f"{ROOT}.record", f"{ROOT}.job")
@@ -15,16 +15,20 @@ _SERVICES = (f"{ROOT}.record", f"{ROOT}.job")
 class _Printer(logging.Handler):
     """Prints each record as one line that begins with its time."""
 
-    def __init__(self, label: str) -> None:
+    def __init__(self, label: str, lowest_level: int) -> None:
         super().__init__()
-        self._label = label
+        self._label, self._lowest_level = label, lowest_level
 
     def emit(self, record: logging.LogRecord) -> None:
+        # Timings would flood the log of an application, but they are the main reason to type `--verbose`.
+        level = logging.INFO if record.name.endswith(TIMING) else record.levelno
+        if level < self._lowest_level:
+            return
         if record.name in _SERVICES and record.levelno >= logging.INFO:
             text = format_message(self._label, record.getMessage())
         else:
-            topic = record.name.removeprefix(f"{ROOT}.")
-            text = f"{record.levelname} [{topic}] {escape_line(record.getMessage())}"
+            topic = record.name.removeprefix(f"{ROOT}.").removesuffix(TIMING)
+            text = f"{logging.getLevelName(level)} [{topic}] {escape_line(record.getMessage())}"
         time = datetime.fromtimestamp(record.created, timezone.utc)
         write_line(f"{time:%Y-%m-%dT%H:%M:%S}.{time.microsecond // 1000:03}Z {text}")
 
@@ -35,16 +39,17 @@ def print_log(command: str, *, verbose: bool, debug: bool, quiet: bool = False) 
 
     Args:
         command: The name that was typed. The messages of a service have it, because filters can depend on it.
-        verbose: Print all records from the level INFO on.
+        verbose: Print all records from the level INFO on, and the timings.
         debug: Print all records.
         quiet: Without the other two, print only warnings.
     """
     names = (ROOT,) if verbose or debug else _SERVICES
-    printer, old_levels = _Printer(command), {logger: logger.level for logger in map(logging.getLogger, names)}
-    level = logging.WARNING if quiet and not verbose else logging.INFO
+    printer = _Printer(command, logging.DEBUG if debug else logging.INFO)
+    old_levels = {logger: logger.level for logger in map(logging.getLogger, names)}
+    service_level = logging.WARNING if quiet else logging.INFO
     for logger in old_levels:
         logger.addHandler(printer)
-        logger.setLevel(logging.DEBUG if debug else level)
+        logger.setLevel(logging.DEBUG if verbose or debug else service_level)
     try:
         yield
     finally:

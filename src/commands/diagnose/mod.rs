@@ -15,6 +15,7 @@ use crate::base::advice::Steps;
 use crate::base::error::Result;
 use crate::base::facts::{Alarm, HashKv, Member, MemberList, MemberListHeader};
 use crate::base::hex::{hex_id, serialize_hex_id};
+use crate::base::timing::log_time;
 use crate::client::{ClusterAccess, EndpointConnector};
 
 /// Names of the requests that etcd puts into the raft log and applies like a write. They change no key.
@@ -337,7 +338,7 @@ pub async fn diagnose(options: &DiagnoseOptions) -> Result<Diagnosis> {
     if let Some(first) = endpoints.first_mut().filter(|first| first.db_size_quota == Some(0)) {
         first.db_size_quota = options.quota.or(first.db_size_quota);
     }
-    log::info!("asking {} endpoints took {:.3} s", endpoints.len(), started.elapsed().as_secs_f64());
+    log_time!("asking {} endpoints took {:.3} s", endpoints.len(), started.elapsed().as_secs_f64());
     let expected = rules::Expected { members: &options.expect, flag: &options.expect_flag };
     if options.refuse_unknown_members {
         rules::require_expected(&endpoints, expected)?;

@@ -14,7 +14,7 @@ use super::hashed::{HashedDatabase, with_extracted};
 use super::streamed::StreamCheck;
 use crate::base::error::{Error, Result, read_error};
 use crate::base::progress::Progress;
-use crate::base::timing::timed;
+use crate::base::timing::{log_time, timed};
 use crate::snapshot::file::{SnapshotFile, SnapshotFileInfo};
 
 /// A database that could be opened, with the summary of its content and its page counts. It may have defects.
@@ -108,7 +108,7 @@ pub(super) fn extract_checked(
 ) -> Result<HashedDatabase<CheckedDatabase>> {
     let (path, started, check) = (snapshot_file.path(), Instant::now(), RefCell::new(StreamCheck::default()));
     with_extracted(snapshot_file, target_file, &mut |bytes| check.borrow_mut().feed(bytes), progress, |database_len| {
-        log::info!("extracting {database_len} bytes took {:.3} s", started.elapsed().as_secs_f64());
+        log_time!("extracting {database_len} bytes took {:.3} s", started.elapsed().as_secs_f64());
         let passed = check.take().finish(path, database_len, progress)?;
         CheckedDatabase::adopt(passed, path, target_file, database_len, progress)
     })
