@@ -21,6 +21,21 @@ def test_help_fits_80_columns(command: str, monkeypatch: pytest.MonkeyPatch) -> 
     assert max(map(len, result.stdout.splitlines())) <= 80
 
 
+def test_the_program_alone_lists_its_commands_on_one_screen() -> None:
+    result = call_main()
+
+    assert (result.returncode, result.stdout) == (2, "")
+    assert set(COMMANDS) <= set(result.stderr.replace(",", " ").split())
+    assert len(result.stderr.splitlines()) < 20
+
+
+def test_help_ends_with_the_commands() -> None:
+    *_, last_group, pointer = call_main("--help").stdout.split("\n\n")
+
+    assert last_group.endswith([*COMMANDS.values()][-1])
+    assert pointer.count("\n") == 1
+
+
 def test_help_reports_a_full_disk() -> None:
     with Path("/dev/full").open("w") as full:
         command, buffered = [sys.executable, "-m", "dcos_etcd", "--help"], {**os.environ, "PYTHONUNBUFFERED": ""}
@@ -33,7 +48,7 @@ def test_error_about_a_missing_argument_shows_the_usage() -> None:
     result = call_main("put-back")
 
     assert result.returncode == 2
-    assert "hint: usage: dcos-etcdctl put-back PATH --prefix P [flags]; 'dcos-etcdctl put-back --help'" in result.stderr
+    assert "hint: usage: dcos-etcdctl put-back PATH [flags]; 'dcos-etcdctl put-back --help'" in result.stderr
 
 
 def test_help_and_version_are_also_commands() -> None:

@@ -72,3 +72,16 @@ def test_restore_says_that_timeout_is_ignored(archive, tmp_path):
     done = call_main("restore", archive, f"--data-dir={tmp_path}/data", "--timeout=1h")
 
     assert (done.returncode, "warning: --timeout is ignored" in done.stderr) == (0, True)
+
+
+@pytest.mark.parametrize("flag", ["--yes", "-y"])
+def test_restore_accepts_yes_without_any_effect(flag, archive, tmp_path):
+    command = ["restore", archive, "--data-dir", tmp_path / "data", flag]
+
+    assert call_main(*command, "--dry-run").returncode == 0
+    assert not (tmp_path / "data").exists()
+    first, second = call_main(*command), call_main(*command)
+
+    assert (first.returncode, second.returncode) == (0, 1)
+    assert "--yes" not in first.stderr
+    assert "--replace" in second.stderr

@@ -133,4 +133,4 @@ def test_a_single_byte_is_singular(tmp_path) -> None:
 
 
 def test_the_help_says_what_the_encryption_variables_do() -> None:
-    assert "To decrypt them, set DCOS_ETCD_IDENTITY" in " ".join(call_main("--help").stdout.split())
+    assert "DCOS_ETCD_IDENTITY file with the private key that decrypts" in " ".join(call_main("--help").stdout.split())

@@ -95,7 +95,6 @@ def test_help_lists_each_command_in_its_group():
     for job, group in GROUPS.items():
         lines = text.partition(f"\n{job}:\n")[2].partition("\n\n")[0].splitlines()
         assert [line.split()[0] for line in lines] == list(group)
-    assert all(f"'{command}'" in text.partition("Of the five checks")[2] for command in GROUPS["check"])
 
 
 @pytest.mark.parametrize("command", COMMANDS)

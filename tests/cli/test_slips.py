@@ -17,8 +17,6 @@ from support.kubernetes.values import config_map
         ("snapshots", "dcos-etcdctl list REPO"),
         ("forget --keep-last 1", "dcos-etcdctl prune REPO"),
         ("ls", "dcos-etcdctl keys PATH"),
-        ("restore a -y", "acts at once"),
-        ("restore a --yes", "--dry-run shows a preview"),
         ("log a -n shop", "-n NAMESPACE --history"),
         ("log a --deleted 3-5", "add --revisions"),
         ("log a --keys-only", "--keys prints"),

@@ -98,6 +98,16 @@ def test_critical_findings_are_red_or_bold_with_no_color() -> None:
     assert "\x1b[1;3" not in without
 
 
+@pytest.mark.parametrize(
+    ("variables", "style"),
+    [({}, "\x1b[1;33m{}\x1b[0m\n"), ({"NO_COLOR": "1"}, "\x1b[1m{}\x1b[0m\n"), ({"TERM": "dumb"}, "{}\n")],
+)
+def test_warnings_are_yellow(variables: dict[str, str], style: str) -> None:
+    code = "from dcos_etcd.cli._output import print_warnings; print_warnings(['data is lost'])"
+
+    assert terminal.run_python(code, **variables) == (0, style.format("dcos-etcdctl: warning: data is lost"))
+
+
 def test_dumb_terminal_gets_plain_text() -> None:
     assert (
         terminal.run_python(SHOW, "diagnosis", TERM="dumb")[1]

@@ -22,7 +22,6 @@ from support.fake_api import FakeApiFunction
 @pytest.mark.parametrize(
     "arguments",
     [
-        [],
         ["nonsense"],
         ["backup"],
         ["backup", "a", "b"],

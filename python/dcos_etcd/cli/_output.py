@@ -184,8 +184,10 @@ def format_message(label: str, message: str, width: int | None = None) -> str:
     if width is None:
         return prefix + text
     from dcos_etcd._base.output.prose import wrap_prose  # noqa: PLC0415 - needed only on a terminal
+    from dcos_etcd._base.output.text import colorize  # noqa: PLC0415
 
-    return wrap_prose(prefix, text, width, indent=2)
+    wrapped = wrap_prose(prefix, text, width, indent=2)
+    return colorize(wrapped, "warning") if label == "warning" else wrapped
 
 
 def write_line(line: str) -> None:

@@ -47,9 +47,14 @@ def _format_fields(block: FieldList, terminal_width: int | None) -> str:
         lines.insert(0, _format_text("", block.heading, terminal_width))
     if terminal_width is not None and block.highlight != "plain":
         highlighted = 0 if block.heading else -1
-        color = "" if os.environ.get("NO_COLOR") else f";{_COLORS[block.highlight]}"
-        lines[highlighted] = f"\x1b[1{color}m{lines[highlighted]}\x1b[0m"
+        lines[highlighted] = colorize(lines[highlighted], block.highlight)
     return "\n".join(lines)
+
+
+def colorize(text: str, highlight: Highlight) -> str:
+    """Return text for a terminal, bold and in the color of the highlight. With `NO_COLOR`, it is only bold."""
+    color = "" if os.environ.get("NO_COLOR") else f";{_COLORS[highlight]}"
+    return f"\x1b[1{color}m{text}\x1b[0m"
 
 
 def _format_pairs(pairs: Iterable[tuple[str, str]], terminal_width: int | None, indent: str = "") -> list[str]:

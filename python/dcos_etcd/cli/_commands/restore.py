@@ -22,6 +22,7 @@ from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._machine.unfinished import recovery_warnings
 from dcos_etcd.cli._output import DONE, IS_QUIET, UsageError, failure_note, print_json, print_warnings
 from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.ignored import accept_always_on
 from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
 from dcos_etcd.cli._parsing.rewrite import DATA_FLAGS, PREFIX_FLAGS, add_data_flags
 from dcos_etcd.cli._parsing.spec import Spec
@@ -79,6 +80,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         type=parse_owner,
         help="owner of the restored files, as names or ids",
     )
+    accept_always_on(parser, "--yes", "-y")  # `restore` never asks, but its sister commands need this flag
     shared.add_output_flags(parser, "table", "json")
     add_master_flags(parser, "--data-dir, --name or --initial-cluster", with_masters_flag=True)
 

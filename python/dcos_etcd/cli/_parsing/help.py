@@ -103,36 +103,21 @@ options:
   --debug          also log each request, without keys, values and secrets, and
                    show the traceback of a bug
 
-{_COMMAND_LINES}
-
-Of the five checks, only 'diagnostic' asks the running cluster. 'check' looks at
-the age and the gaps of a repository, and not into its backups. 'status' sums up
-one snapshot, 'verify' reads all of it for corruption, and 'drill' restores it
-and starts etcd, which is the only proof that it works.
-
-A command that changes something has --dry-run. -w json, -o json or --json
-prints a report with the key "ok", which is true if the exit status is 0.
-
-PATH is any etcd snapshot: an archive of this tool, a .db file, the backup of
-another tool such as k3s, or a data directory, plain, packed or compressed. The
-format is detected from the content, not from the file name.
-
-REPO is a repository: a directory, or a URL such as s3://BUCKET/etcd/, with all
-backups of a cluster. If PATH is a directory or ends with a slash, 'backup' adds
-a backup to this repository, and the other commands read the newest one.
-
-DCOS_ETCD_REPOSITORY is the default for PATH and REPO. To encrypt backups, set
-DCOS_ETCD_RECIPIENTS or DCOS_ETCD_RECIPIENTS_FILE. To decrypt them, set
-DCOS_ETCD_IDENTITY to the file with the private key.
-
-'dcos-etcdctl COMMAND --help' has the flags and an example. Cluster flags such
-as --endpoints can also be given before the command.
+variables:
+  DCOS_ETCD_REPOSITORY  default for the arguments PATH and REPO
+  DCOS_ETCD_RECIPIENTS  public keys that encrypt backups
+  DCOS_ETCD_IDENTITY    file with the private key that decrypts backups
 
 exit status:
-  0    done (diagnostic, check: healthy, diff: no differences)
-  1    failed (diagnostic, check: unhealthy, diff: differences, put-back:
-       conflicts, revert: incomplete, drill: the backup can't be restored,
-       defrag: still full, export: a salvage is not exact)
+  0    done (diagnostic, check: healthy; diff: no differences)
+  1    failed or incomplete (diagnostic, check: unhealthy; diff: differences)
   2    wrong usage (diff: also any other error)
   130  interrupted
+
+{_COMMAND_LINES}
+
+'dcos-etcdctl COMMAND --help' has the flags and an example.
 """
+
+OVERVIEW = "commands:\n" + "".join(f"  {job + ':':19}{', '.join(group)}\n" for job, group in GROUPS.items())
+"""All commands on one screen, for a command line that has none."""

@@ -12,13 +12,12 @@ _CLUSTER_FLAGS = (
 _SWITCHES = ("--insecure-skip-tls-verify", "--insecure-transport", "--insecure-discovery")
 
 ALWAYS_ON = "always_on"
-"""The `dest` of the switch of `accept_always_on`. A command has at most one."""
+"""The start of the `dest` of each switch of `accept_always_on`. The flag follows."""
 
 
-def accept_always_on(parser: argparse.ArgumentParser, flag: str) -> None:
+def accept_always_on(parser: argparse.ArgumentParser, flag: str, *aliases: str) -> None:
     """Add a switch that asks for what the command does anyway. Only its value `false` gets a warning."""
-    parser.add_argument(flag, dest=ALWAYS_ON, action="store_true", help=argparse.SUPPRESS)
-    parser.set_defaults(always_on_flag=flag)
+    parser.add_argument(*aliases, flag, dest=ALWAYS_ON + flag, action="store_true", help=argparse.SUPPRESS)
 
 
 def accept_ignored(parser: argparse.ArgumentParser, more: tuple[str, ...] = ()) -> tuple[str, ...]:
@@ -40,8 +39,9 @@ def describe_ignored(command: str, ignored: tuple[str, ...], flags: argparse.Nam
         if _is_given(flag, flags):
             reason = flags.spec.ignores_endpoints if flag == "--endpoints" else "has no such setting"
             warnings.append(f"{flag} is ignored: '{command}' {reason}")
-    if flags.given.values.get(ALWAYS_ON) is False:
-        warnings.append(f"{flags.always_on_flag}=false is ignored: in '{command}', it is always on")
+    for name, value in flags.given.values.items():
+        if name.startswith(ALWAYS_ON) and value is False:
+            warnings.append(f"{name.removeprefix(ALWAYS_ON)}=false is ignored: in '{command}', it is always on")
     return warnings
 
 

@@ -15,12 +15,12 @@ from dcos_etcd._base import compat
 from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import check_text
-from dcos_etcd.cli._output import DONE, UsageError
+from dcos_etcd.cli._output import DONE, UsageError, write_line
 from dcos_etcd.cli._parsing.defaults import allow_omitted_path, fill_keys, fill_path, warn_about_typos
 from dcos_etcd.cli._parsing.env_file import add_env_flag
 from dcos_etcd.cli._parsing.etcdctl import command_hint, flag_hint, run_like_etcdctl, translate_command
 from dcos_etcd.cli._parsing.groups import group_flags
-from dcos_etcd.cli._parsing.help import COMMANDS, EXAMPLES, HIDDEN_COMMANDS, PROGRAM_HELP
+from dcos_etcd.cli._parsing.help import COMMANDS, EXAMPLES, HIDDEN_COMMANDS, OVERVIEW, PROGRAM_HELP
 from dcos_etcd.cli._parsing.ignored import ALWAYS_ON, accept_always_on, accept_ignored, describe_ignored
 from dcos_etcd.cli._parsing.shared import (
     GivenFlags,
@@ -59,7 +59,8 @@ class CommandLineParser(argparse.ArgumentParser):
         """Return the flags that a hint may suggest."""
         actions = self._option_string_actions
         ignored = {actions[flag].dest for flag in self.ignored_flags}
-        return [flag for flag, action in actions.items() if action.dest not in ignored and action.dest != ALWAYS_ON]
+        ignored |= {action.dest for action in self._actions if action.dest.startswith(ALWAYS_ON)}
+        return [flag for flag, action in actions.items() if action.dest not in ignored]
 
     def format_help(self) -> str:
         """Add the examples, which are not wrapped, so that they can be pasted."""
@@ -166,6 +167,8 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
         UsageError: The command or one of its flags is unknown or invalid.
         SystemExit: `--help` or `--version` was given, and its text is printed.
     """
+    if not arguments:
+        write_line(OVERVIEW)  # the usage error follows
     parser_before_command = build_global_parser()
     parser_before_command.add_argument("command", metavar="COMMAND", nargs=argparse.PARSER, help=argparse.SUPPRESS)
     leading = list(takewhile(lambda word: word not in (*COMMANDS, *compat.COMMANDS, "snapshot"), arguments))

@@ -12,7 +12,6 @@ _NAMESPACE = (
 )
 _KEYS_ONLY = "--keys-only prints only the keys"
 _EACH_KEY = "--keys prints each change of each key"
-_NO_QUESTION = "'restore' acts at once and asks for no confirmation, so leave the flag out; --dry-run shows a preview"
 _NEXT_TO_ETCD = (
     "give --endpoints, or run the command next to etcd: docker run --rm --user 0 --network container:NAME "
     "--volumes-from NAME IMAGE COMMAND"
@@ -20,8 +19,6 @@ _NEXT_TO_ETCD = (
 
 _SLIPS = (
     *((command, "--containers", _UNKNOWN, _NEXT_TO_ETCD) for command in ("defrag", "put-back", "revert")),
-    ("restore", "-y", _UNKNOWN, _NO_QUESTION),
-    ("restore", "--yes", _UNKNOWN, _NO_QUESTION),
     ("log", "-n", _UNKNOWN, _NAMESPACE),
     ("log", "--namespace", _UNKNOWN, _NAMESPACE),
     ("log", "--revision", _UNKNOWN, "write --revisions FIRST-LAST"),
