@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -21,12 +22,11 @@ def test_help_fits_80_columns(command: str, monkeypatch: pytest.MonkeyPatch) -> 
     assert max(map(len, result.stdout.splitlines())) <= 80
 
 
-def test_the_program_alone_lists_its_commands_on_one_screen() -> None:
+def test_the_program_alone_lists_its_commands() -> None:
     result = call_main()
 
     assert (result.returncode, result.stdout) == (2, "")
-    assert set(COMMANDS) <= set(result.stderr.replace(",", " ").split())
-    assert len(result.stderr.splitlines()) < 20
+    assert set(COMMANDS) <= set(re.findall(r"[\w-]+", result.stderr))
 
 
 def test_help_ends_with_the_commands() -> None:

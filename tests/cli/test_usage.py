@@ -22,6 +22,7 @@ from support.fake_api import FakeApiFunction
 @pytest.mark.parametrize(
     "arguments",
     [
+        [],
         ["nonsense"],
         ["backup"],
         ["backup", "a", "b"],

@@ -188,10 +188,10 @@ def test_log_records_follow_the_level(access, tmp_path, caplog):
     backup(tmp_path / "quiet.db", **access)
     assert caplog.records == []
 
-    with caplog.at_level(logging.DEBUG, "dcos_etcd"):
+    with caplog.at_level(logging.INFO, "dcos_etcd"):
         backup(tmp_path / "loud.db", **access)
 
-    assert {(one.name.partition(".")[0], one.levelname) for one in caplog.records} == {("dcos_etcd", "DEBUG")}
+    assert {(one.name.partition(".")[0], one.levelname) for one in caplog.records} == {("dcos_etcd", "INFO")}
 
 
 def test_the_directory_and_the_environment_are_followed(archive, monkeypatch):

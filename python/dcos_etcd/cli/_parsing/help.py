@@ -118,6 +118,3 @@ exit status:
 
 'dcos-etcdctl COMMAND --help' has the flags and an example.
 """
-
-OVERVIEW = "commands:\n" + "".join(f"  {job + ':':19}{', '.join(group)}\n" for job, group in GROUPS.items())
-"""All commands on one screen, for a command line that has none."""

@@ -15,12 +15,12 @@ from dcos_etcd._base import compat
 from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import check_text
-from dcos_etcd.cli._output import DONE, UsageError, write_line
+from dcos_etcd.cli._output import DONE, UsageError
 from dcos_etcd.cli._parsing.defaults import allow_omitted_path, fill_keys, fill_path, warn_about_typos
 from dcos_etcd.cli._parsing.env_file import add_env_flag
 from dcos_etcd.cli._parsing.etcdctl import command_hint, flag_hint, run_like_etcdctl, translate_command
 from dcos_etcd.cli._parsing.groups import group_flags
-from dcos_etcd.cli._parsing.help import COMMANDS, EXAMPLES, HIDDEN_COMMANDS, OVERVIEW, PROGRAM_HELP
+from dcos_etcd.cli._parsing.help import COMMANDS, EXAMPLES, HIDDEN_COMMANDS, PROGRAM_HELP
 from dcos_etcd.cli._parsing.ignored import ALWAYS_ON, accept_always_on, accept_ignored, describe_ignored
 from dcos_etcd.cli._parsing.shared import (
     GivenFlags,
@@ -168,7 +168,8 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
         SystemExit: `--help` or `--version` was given, and its text is printed.
     """
     if not arguments:
-        write_line(OVERVIEW)  # the usage error follows
+        hint = f"the commands are {', '.join(COMMANDS)}; '{PROGRAM} --help' describes them"
+        raise UsageError("the following arguments are required: COMMAND", hint)
     parser_before_command = build_global_parser()
     parser_before_command.add_argument("command", metavar="COMMAND", nargs=argparse.PARSER, help=argparse.SUPPRESS)
     leading = list(takewhile(lambda word: word not in (*COMMANDS, *compat.COMMANDS, "snapshot"), arguments))
