@@ -1,12 +1,5 @@
 """Diagnoses or restores a whole cluster from one machine, undoes a recovery, and replaces one member.
 
-    >>> import dcos_etcd
-    >>> plan = dcos_etcd.plan_recovery("s3://backups/etcd/", hosts=["m1", "m2", "m3"])  # doctest: +SKIP
-    >>> plan.lost_revisions  # doctest: +SKIP
-    12
-    >>> plan.apply().outcome  # doctest: +SKIP
-    'recovered'
-
 The functions share these arguments:
 
 * `hosts`: the machines, as `ssh` accepts them. A list, or text with commas.

@@ -71,6 +71,10 @@ def backup(  # noqa: PLR0913 - one argument for each flag
 ) -> Task[BackupReport]:
     """Save a snapshot of a cluster to a verified file.
 
+    >>> report = dcos_etcd.backup("etcd.tar.gz", endpoints="http://127.0.0.1:2379")
+    >>> print(report.path, report.revision)
+    etcd.tar.gz 6
+
     The archive gets its name only when it is complete and synced to disk. If the backup fails, there is no archive. If
     a signal or a `progress` callback raises an exception after the archive is complete, the archive is kept. The
     exception then has a note (`__notes__`) that says so.

@@ -76,6 +76,10 @@ def compare(
 ) -> Task[Comparison]:
     """Find the differences between A and B.
 
+    >>> comparison = dcos_etcd.compare("monday.tar.gz", "http://127.0.0.1:2379")
+    >>> [(difference.change, difference.key) for difference in comparison.keys]
+    [('removed', b'/calico/ready')]
+
     Each side is one of these:
 
     * the path of a snapshot or a repository

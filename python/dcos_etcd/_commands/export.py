@@ -47,6 +47,10 @@ def export(  # noqa: D417 - `restore` describes the others
 ) -> StartableTask[ExportReport]:
     """Write the data that `restore` would give a member as one file, which etcdutl, k3s and others restore.
 
+    >>> report = dcos_etcd.export("monday.tar.gz", "calico.db", prefix="/calico/")
+    >>> report.keys
+    3
+
     The file has no alarms and no members. It gets its name only when it is complete and verified. The arguments that
     are not listed here are those of `restore`.
 

@@ -13,6 +13,9 @@ from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
 def ping(url: str, *, failure: str | None = None) -> StartableTask[None]:
     """Report a success or a failure to a service such as healthchecks.io, as the flag `--ping-url` does.
 
+    >>> dcos_etcd.ping("https://monitor.example/etcd")
+    >>> dcos_etcd.ping("https://monitor.example/etcd", failure="the disk is full")
+
     Args:
         url: The URL that is called after a success. It is a secret, so no message contains it.
         failure: The error message, which is sent to `URL/fail`. `None` reports a success.

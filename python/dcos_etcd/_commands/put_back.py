@@ -73,6 +73,10 @@ def put_back(
 ) -> Task[PutBackReport]:
     """Write keys of a snapshot to a live cluster. This does the same as `plan_put_back` and then `apply`.
 
+    >>> report = dcos_etcd.put_back("monday.tar.gz", "http://127.0.0.1:2379", prefix="/calico/")
+    >>> report.created, report.updated
+    (1, 0)
+
     Args:
         path: The path of a snapshot or a repository, an open `Snapshot`, or a view of it.
         endpoints: The members of the cluster. If one stops answering, the next one is used.
@@ -165,6 +169,12 @@ def plan_put_back(
     progress: ProgressArgument = None,
 ) -> Task[PutBackPlan]:
     """Plan what `put_back` would write, with the same arguments. Nothing is written.
+
+    >>> plan = dcos_etcd.plan_put_back("monday.tar.gz", "http://127.0.0.1:2379", prefix="/calico/")
+    >>> [(change.action, change.key) for change in plan]
+    [('create', b'/calico/ready')]
+    >>> plan.apply().ok
+    True
 
     The plan contains the keys and the revisions at which the cluster last changed them, but no values. If
     `put_back` would refuse the changes, `PutBackPlan.refusals` has the reasons.

@@ -89,6 +89,10 @@ def open(  # noqa: A001 - like `gzip.open`
 ) -> StartableTask[Snapshot]:
     """Open a snapshot for reading. Use it in a `with` block, or close it.
 
+    >>> with dcos_etcd.open("monday.tar.gz") as snapshot:
+    ...     snapshot["/app/limits"].value
+    b'small'
+
     Archives of this package and uncompressed `.db` files are read in place. Other compressed files are first
     decompressed to an unnamed temporary file, if possible in the same directory. The same happens later to a large
     archive if reading it in place is slow, for example because its database is fragmented.

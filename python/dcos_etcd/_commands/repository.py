@@ -216,6 +216,14 @@ timeline has it too, the report has a warning with the value of `at` that select
 class Repository(RepositoryPath):
     """A directory or a bucket with all backups of a cluster.
 
+    >>> repository = dcos_etcd.Repository("backups")
+    >>> report = repository.backup(endpoints="http://127.0.0.1:2379")
+    >>> repository.pin(report, "before the upgrade").pinned
+    True
+    >>> for backup in repository.list():
+    ...     print(backup.revision, dcos_etcd.verify(backup).ok)
+    6 True
+
     `dcos_etcd.aio.Repository` has the same methods as coroutines, except for `open` and `record_in_background`.
     """
 

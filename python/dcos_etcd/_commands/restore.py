@@ -66,6 +66,10 @@ def restore(  # noqa: PLR0913 - two arguments also have their released names
 ) -> StartableTask[RestoreReport]:
     """Create the data directory of one member of a new cluster from a snapshot.
 
+    >>> report = dcos_etcd.restore("monday.tar.gz", data_dir="restored.etcd")
+    >>> print(report.data_dir, report.revision)
+    restored.etcd 5
+
     The snapshot is verified. The new directory is written next to its destination, checked, synced to disk and then
     moved into place. If a restore fails or is interrupted, you can run it again. If a signal raises an exception after
     the directory is in place, the exception has a note (`__notes__`) that says so.

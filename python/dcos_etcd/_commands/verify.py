@@ -30,6 +30,10 @@ def verify(
 ) -> Task[VerifyReport]:
     """Check a snapshot for corruption. The file is not changed.
 
+    >>> report = dcos_etcd.verify("monday.tar.gz")
+    >>> report.hash_checked, report.status.revision
+    (True, 5)
+
     Args:
         path: An archive of this package or of the old DC/OS tool, or a `.db` file, which can be compressed with gzip or
             zstd.
@@ -62,6 +66,10 @@ def status(
     path: StrPath, *, identity: IdentityFiles = None, progress: ProgressArgument = None
 ) -> StartableTask[SnapshotStatus]:
     """Compute the values that `etcdutl snapshot status` prints. The file is not changed.
+
+    >>> status = dcos_etcd.status("monday.tar.gz")
+    >>> status.revision, status.total_key
+    (5, 4)
 
     Args:
         path: A snapshot in any format that `verify` accepts. It does not need a SHA-256.

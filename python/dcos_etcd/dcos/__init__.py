@@ -1,11 +1,5 @@
 """Backup, restore and diagnosis on a DC/OS master, without any configuration.
 
-    >>> from dcos_etcd import dcos
-    >>> dcos.backup("/root/etcd.tar.gz")  # doctest: +SKIP
-    >>> dcos.restore("/root/etcd.tar.gz")  # doctest: +SKIP
-    >>> dcos.diagnostic().healthy  # doctest: +SKIP
-    True
-
 The functions find addresses, directories, certificates, users and the list of masters on the machine, and show them in
 their reports. The argument `root` is a prefix for all paths, for tests and for a mounted file system.
 """

@@ -28,6 +28,9 @@ def backup(
 ) -> BackupReport:
     """Back up etcd from the leading master, or from this master if the leading one can't be used.
 
+    >>> print(dcos_etcd.dcos.backup("etcd.tar.gz").path)
+    etcd.tar.gz
+
     Args:
         path: The archive to create, which must not exist, or a repository such as `s3://backups/etcd/`.
         root: A prefix for all DC/OS paths.
@@ -57,6 +60,9 @@ def member_list(
     **timeouts: Unpack[MemberListOptions],
 ) -> dict[str, Any]:
     """Return the member list as JSON data, from the etcd of this master, or from another master if it does not answer.
+
+    >>> len(dcos_etcd.dcos.member_list()["members"])
+    3
 
     Args:
         root: A prefix for all DC/OS paths.

@@ -120,6 +120,9 @@ def diagnostic(
 ) -> Diagnostic:
     """Query etcd on every master, compare the answers, and report problems with advice.
 
+    >>> dcos_etcd.dcos.diagnostic().healthy
+    True
+
     Args:
         masters: Addresses of all masters. With `None` they come from Mesos-DNS, or from all other sources if
             Mesos-DNS does not answer or the sources disagree.

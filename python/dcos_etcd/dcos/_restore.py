@@ -77,6 +77,9 @@ def restore(
 ) -> RestoreReport:
     """Restore etcd on this master. Restore every master from the same archive, then start etcd on all of them.
 
+    >>> dcos_etcd.dcos.restore("etcd.tar.gz").ok  # after `systemctl stop dcos-etcd`
+    True
+
     Args:
         path: Any snapshot that `verify` accepts, or a repository such as `s3://backups/etcd/`.
         masters: Addresses of all masters. With `None` they come from Mesos-DNS, or from `initial-nodes` if it fails.

@@ -60,6 +60,10 @@ def defrag(
 ) -> Task[DefragReport]:
     """Free the unused space of each member while the cluster serves, and clear the alarm `NOSPACE` if there is room.
 
+    >>> report = dcos_etcd.defrag("http://127.0.0.1:2379")
+    >>> report.ok, len(report.members)
+    (True, 1)
+
     One member at a time does not answer. The leader is the last, and first passes on its role. The work goes on only
     while all voting members serve, or a quorum during the alarm. After an error or an interruption, call
     the function again.

@@ -73,6 +73,10 @@ def diagnose_all_members(
 ) -> Job[Diagnosis]:
     """Examine every member, as `dcos-etcdctl diagnostic --all-members` does. Nothing is changed.
 
+    >>> diagnosis = dcos_etcd.diagnose_all_members(hosts=["m1", "m2", "m3"])
+    >>> diagnosis.ok
+    True
+
     The logs of the members are compared, and the first finding has the next step for the whole cluster. Its commands
     belong on `Finding.host`. A machine that can't be examined is a finding, and no exception.
 

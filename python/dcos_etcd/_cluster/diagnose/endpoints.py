@@ -40,6 +40,10 @@ def diagnose(
 ) -> Task[Diagnosis]:
     """Check the health of a cluster. All members are queried at the same time.
 
+    >>> diagnosis = dcos_etcd.diagnose("http://127.0.0.1:2379")
+    >>> diagnosis.ok
+    True
+
     One endpoint is enough: the others are found through its member list. `expected_members` lists the names, IP
     addresses or peer URLs of the members that the cluster should have. `dcos_etcd.api` describes the other arguments.
 
@@ -80,6 +84,10 @@ def member_list(
     command_timeout: Duration = COMMAND_TIMEOUT,
 ) -> StartableTask[MemberList]:
     """List the members of a cluster, like `etcdctl member list`. The first endpoint that returns them is used.
+
+    >>> members = dcos_etcd.member_list("http://127.0.0.1:2379").members
+    >>> [member.client_urls for member in members]
+    [('http://127.0.0.1:2379',)]
 
     `dcos_etcd.api` describes the arguments.
     """

@@ -45,6 +45,10 @@ def diagnose_member(
 ) -> Task[Diagnosis]:
     """Check the etcd of this machine and its cluster, as `dcos-etcdctl diagnostic` does without `--endpoints`.
 
+    >>> diagnosis = dcos_etcd.diagnose_member()
+    >>> diagnosis.ok
+    True
+
     Beyond the findings of `diagnose`, it says why this member does not start, or would not start again. Its first
     finding has a step that is safe whatever the other members hold, or else names `diagnose_all_members`. That needs
     root, and a member of systemd, the kubelet, k3s or RKE2; any other one is only queried. In a container, it reads

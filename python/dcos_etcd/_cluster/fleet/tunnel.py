@@ -48,6 +48,10 @@ def open_tunnel(
 ) -> AbstractContextManager[dict[str, Any]]:
     """Reach the members in containers, without published ports, for the time of a `with` block.
 
+    >>> with dcos_etcd.open_tunnel(containers=["etcd"]) as access:
+    ...     len(dcos_etcd.member_list(**access).members)
+    1
+
     The block gets the arguments `endpoints`, `tls` and `user`, as in `dcos_etcd.member_list(**access)`. The
     sockets and a copy of the certificates are in a private directory. `dcos_etcd.recovering` describes the arguments.
 

@@ -165,6 +165,12 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
 ) -> Job[RecoveryPlan]:
     """Choose the data for a whole cluster, and check all its members. Nothing is changed before `RecoveryPlan.apply`.
 
+    >>> plan = dcos_etcd.plan_recovery("etcd.tar.zst", hosts=["m1", "m2", "m3"])
+    >>> plan.risks
+    ()
+    >>> plan.apply().outcome
+    'recovered'
+
     Args:
         path: A snapshot, or a repository. Of a repository, the newest data that can be restored is used.
         hosts: The machines. By default, they are the masters of DC/OS, or else the members that the data lists.
@@ -244,6 +250,9 @@ def resume_recovery(
 ) -> Job[RecoveryReport]:
     """Finish an interrupted recovery, or an interrupted undo, from any machine. The backup is not needed.
 
+    >>> dcos_etcd.resume_recovery(hosts=["m1", "m2", "m3"]).outcome
+    'recovered'
+
     One of the `hosts` is enough, and a member needs none. `without` names members that are down at the moment.
     `recovery_id` is needed after a day. `unit` is as in `plan_recovery`. `dcos_etcd.recovering` describes the other
     arguments.
@@ -279,6 +288,9 @@ def undo_recovery(
 ) -> Job[RecoveryReport]:
     """Bring back the data that the members had before the last recovery, finished or not. The recovered data is kept.
 
+    >>> dcos_etcd.undo_recovery(hosts=["m1", "m2", "m3"]).outcome
+    'undone'
+
     The arguments are those of `resume_recovery`. After an undo, `recovery_id` can also name the recovery before.
 
     Raises:
@@ -311,6 +323,10 @@ def plan_undo(
 ) -> Job[RecoveryPlan]:
     """Return the plan that `undo_recovery` would carry out with these arguments. Nothing is changed.
 
+    >>> plan = dcos_etcd.plan_undo(hosts=["m1", "m2", "m3"])
+    >>> plan.lost_revisions  # written since the recovery
+    1
+
     Raises:
         RecoveryError: A host can't be reached, or the old data was deleted.
     """
@@ -339,6 +355,10 @@ def plan_resume(
     progress: ProgressArgument = None,
 ) -> Job[RecoveryPlan]:
     """Return the plan that `resume_recovery` would carry out with these arguments. Nothing is changed.
+
+    >>> plan = dcos_etcd.plan_resume(hosts=["m1", "m2", "m3"])
+    >>> plan.action
+    'resume'
 
     Raises:
         RecoveryError: A host can't be reached, or the recovery can only end with the old data.

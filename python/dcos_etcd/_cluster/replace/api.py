@@ -112,6 +112,10 @@ def plan_replacement(
 ) -> Job[ReplacementPlan]:
     """Plan to replace one member while the others serve. Nothing is changed before `ReplacementPlan.apply`.
 
+    >>> plan = dcos_etcd.plan_replacement("m3", hosts=["m1", "m2", "m3"])
+    >>> plan.apply().ok
+    True
+
     After an interruption, the same arguments plan the rest.
 
     Args:
@@ -159,6 +163,9 @@ replace_member = apply_at_once(
     "replace_member",
     ReplacementReport,
     """Replace one member. This does the same as `plan_replacement` and then `apply`, with the same arguments.
+
+    >>> dcos_etcd.replace_member("m3", hosts=["m1", "m2", "m3"]).ok
+    True
 
     The report has the warnings of the plan too.
     """,

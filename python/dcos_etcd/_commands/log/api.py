@@ -58,6 +58,10 @@ def log(
 ) -> StartableTask[ChangeLog]:
     """List what has changed, in groups such as `8 keys deleted below /team/`. Each operation comes with its `revert`.
 
+    >>> for group in dcos_etcd.log("tuesday.tar.gz", deleted=True).groups:
+    ...     print(group.first_revision, group.summary)
+    6 /calico/ready deleted
+
     The memory does not grow with the number of changes. Kubernetes objects are named by their kind, and judged by their
     last value, for which the backup before the span is read too. No value is returned.
 

@@ -174,6 +174,12 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
 ) -> Task[RevertPlan]:
     """Plan to give each key that a span has changed or deleted its value from before. Nothing is written yet.
 
+    >>> plan = dcos_etcd.plan_revert("tuesday.tar.gz", "http://127.0.0.1:2379", revisions=6)
+    >>> [(step.action, step.key) for step in plan.steps]
+    [('create', b'/calico/ready')]
+    >>> plan.apply().ok
+    True
+
     Plain keys are written into etcd. Kubernetes objects go through the API server, with the system's `kubectl`. Only
     those that are still being deleted need etcd.
 
@@ -301,6 +307,9 @@ revert = apply_at_once(
     "revert",
     RevertReport,
     """Undo a span of changes. This does the same as `plan_revert` and then `apply`, with the same arguments.
+
+    >>> dcos_etcd.revert("tuesday.tar.gz", "http://127.0.0.1:2379", revisions=6).ok
+    True
 
     The report is `ok` only if everything is back. It has the warnings of the plan too.
     """,

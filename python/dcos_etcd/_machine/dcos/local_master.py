@@ -120,7 +120,11 @@ def build_initial_cluster(masters: Iterable[str]) -> str:
 
 @check_arguments
 def is_master(root: StrPath = "/") -> bool:
-    """Return whether this machine is a DC/OS master, which always has the script `detect_ip`."""
+    """Return whether this machine is a DC/OS master, which always has the script `detect_ip`.
+
+    >>> dcos_etcd.dcos.is_master()
+    True
+    """
     return (Path(root) / DETECT_IP).exists()
 
 

@@ -23,6 +23,10 @@ if TYPE_CHECKING:
 def discover_member(root: StrPath = "/", *, unit: str | None = None) -> MemberSetup:
     """Return the settings with which the etcd of this machine starts, whether it runs or not.
 
+    >>> setup = dcos_etcd.discover_member()
+    >>> print(setup.kind, setup.name, setup.data_dir)
+    systemd m1 /var/lib/etcd
+
     The function knows DC/OS masters, static pods as those of kubeadm, and systemd units with `etcd` in their names.
     It recognizes k3s and other distributions that manage etcd themselves. It reads files, and runs none of etcd's.
 
@@ -71,6 +75,10 @@ def discover_member(root: StrPath = "/", *, unit: str | None = None) -> MemberSe
 @hide_frames
 def discover_access(root: StrPath = "/") -> dict[str, Any]:
     """Return the arguments `endpoints` and `tls` for the cluster of this machine: `backup(path, **discover_access())`.
+
+    >>> access = dcos_etcd.discover_access()
+    >>> sorted(member.name for member in dcos_etcd.member_list(**access).members)
+    ['m1', 'm2', 'm3']
 
     They are those of its member. On a machine without one, they are those of its Kubernetes API server.
 
