@@ -24,10 +24,10 @@ def add_keep_flags(parser: argparse._ActionsContainer) -> None:
     for rule, kept in (
         ("last", "the N newest backups"),
         ("hourly", "the newest backup of each of the last N hours that have one"),
-        ("daily", "the same for days (in UTC)"),
-        ("weekly", "the same for weeks, which begin on Monday"),
-        ("monthly", "the same for months"),
-        ("yearly", "the same for years"),
+        ("daily", "the newest backup of each of the last N days (in UTC) that have one"),
+        ("weekly", "the newest backup of each of the last N weeks (Monday to Sunday) that have one"),
+        ("monthly", "the newest backup of each of the last N months that have one"),
+        ("yearly", "the newest backup of each of the last N years that have one"),
     ):
         parser.add_argument(f"--keep-{rule}", metavar="N", type=shared.parse_uint, default=0, help=f"keep {kept}")
     help_text = "keep all that is needed to restore this period before the newest backup, such as 2d"

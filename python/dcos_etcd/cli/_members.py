@@ -45,8 +45,10 @@ def add_member_flags(parser: argparse.ArgumentParser) -> None:
         default=TIMEOUT,
         help="timeout for the stop of etcd, and again for its start (default 6m)",
     )
-    add_secret("--cacert", metavar="FILE", help="for containers: CA certificate of etcd (default: theirs)")
-    add_secret("--cert", metavar="FILE", help="for containers: client certificate of root (default: theirs)")
+    add_secret("--cacert", metavar="FILE", help="for containers: CA certificate of etcd (default: from the container)")
+    add_secret(
+        "--cert", metavar="FILE", help="for containers: client certificate of root (default: from the container)"
+    )
     add_secret("--key", metavar="FILE", help="for containers: private key of --cert")
     shared.add_container_flags(parser)
 

@@ -184,8 +184,9 @@ class ChangeLog(ReportDisplay):
         operations: What is not routine, and can be undone with one command each: first those with changes,
             then those that only delete, each oldest first.
         hidden_operations: The number of further ones, above the limit.
-        mistakes: The `operations` without those that only overwrite plain keys, unless there are heartbeats next to
-            these keys.
+        mistakes: The `operations` that are most likely accidents: deletions, changes of Kubernetes objects, and rare
+            overwrites among keys that clients rewrite all the time, such as heartbeats. To see every overwrite, use
+            `operations`.
         hidden_mistakes: The number of further ones, above the limit.
         undo: A command as in `ChangeGroup` that undoes the last deletion, if there is one. If its operation has
             changed a key and then deleted it, the key gets its value from before both steps.

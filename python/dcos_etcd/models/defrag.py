@@ -64,7 +64,8 @@ class DefragReport(TabularReport):
         members: The members, in the order of the work.
         compact_revision: The revision before which all versions are dropped, or `None` without `compact`.
         alarm: The state of the alarm `NOSPACE`. While it is `active`, the cluster rejects writes.
-        largest_prefixes: If the alarm stays, the first two folders of the keys that need the most bytes, with these.
+        largest_prefixes: If the alarm stays, the prefixes that use the most space, each with its size in bytes. A
+            prefix has up to two levels, such as `/registry/events/`.
         advice: What to do if the alarm stays, or else an empty text.
         dry_run: True if nothing was changed.
         warnings: The warnings.

@@ -46,12 +46,12 @@ class RecoveryRisk:
     """A choice in the plan of a recovery or a replacement that is dangerous, but can be intended.
 
     Attributes:
-        code: `other-cluster`: the data is from a cluster that these members have never been. `own-member-left-out`: the
-            default hosts lack the member of this machine. `survivor-behind`: another member has newer data than the
-            survivor. `emptied-cluster`: the cluster had lost its data before this backup. `salvage-inexact`: the
-            data of a corrupt member could not be saved exactly. `older-agent`: a member has an older release, so
-            checks are missing. `loss-unknown`: members whose logs are lost or unreadable may have had more writes.
-            `other-history`: the survivor is the best copy, but another member has writes of its own.
+        code: `other-cluster`: these members never belonged to the cluster that the data comes from.
+            `own-member-left-out`: the default hosts lack the member of this machine. `survivor-behind`: another member
+            has newer data than the survivor. `emptied-cluster`: the cluster had lost its data before this backup.
+            `salvage-inexact`: the data of a corrupt member could not be saved exactly. `older-agent`: a member has an
+            older release, so checks are missing. `loss-unknown`: members whose logs are lost or unreadable may have had
+            more writes. `other-history`: the survivor is the best copy, but another member has writes of its own.
             `lock-moved`: a key with a lease has another holder now. `lock-unknown`: that could not be checked.
             `keys-dropped`: `prefix` drops all other keys. `other-target`: on the command line, an inherited
             `ETCDCTL_ENDPOINTS` names another cluster. `stop-hook`: a pod's `preStop` hook may remove its member.

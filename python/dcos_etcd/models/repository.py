@@ -91,11 +91,11 @@ class StoredBackup:
             in the zone of this machine. `day`: a name with only the day. `modified`: the modification time, which
             changes when the file is copied.
         without_quorum: True if the backup was taken from a member that could not reach a quorum, so that its data can
-            be much older than `created_at`. Releases up to 0.3.0 did not store this.
+            be much older than `created_at`. False if the backup does not record this.
         pinned: True if `Repository.prune` keeps the backup, whatever its rules are.
         pin_reason: The reason for the pin. Only `Repository.list` and `Repository.pin` fill it in.
-        check: What the backup has found in its database when it was taken. `None` for releases up to 0.4.0, and if the
-            manifest was not read. `Repository.list` reads the newest 100, or all with `read_all`.
+        check: What the backup has found in its database when it was taken. `None` if the manifest has no check, or
+            was not read. `Repository.list` reads the newest 100, or all with `read_all`.
         recipients: The fingerprints of the public keys for which the backup is encrypted: the first 16 digits of the
             SHA-256 of each key. `None` in the same cases as `check`.
         held: Why `Repository.prune` keeps the backup without a rule or a pin. `before-reset`: the cluster has lost its
@@ -130,7 +130,8 @@ class StoredBackup:
 class DrillResult(ReportDisplay):
     """The result of a test restore. The verdict is `ok`.
 
-    A test of a failed result for truth issues a `RuntimeWarning`. It is false, except in a `BackupList`.
+    Write `if result.ok:`. After a failed drill, `if result:` issues a `RuntimeWarning`: the result that `drill` returns
+    is then false, but a result in a `BackupList` is always true.
 
     Attributes:
         backup: The name of the tested backup, or `None` if the recorded data of one revision was tested.
@@ -236,7 +237,8 @@ class StoredHistory:
         started_at: The time of its first backup.
         ended_at: The time of its last stored revision.
         parent: The name of the timeline from which the cluster was restored. `None` if no common change was found.
-        parent_revision: The last revision that was found in both. They can have parted later.
+        parent_revision: The last revision that is known to be the same in this timeline and its parent. The cluster
+            may have been restored from a later revision.
     """
 
     name: str
@@ -295,13 +297,13 @@ class BackupList(TabularReport):
         changes_saved_until: The time until which all changes are recorded. `None` if changes were never recorded. While
             `Repository.record` runs, the time is at most a few minutes old, even if the cluster does not change.
         restorable: What can be restored from the recorded changes. The oldest range is the first.
-        gaps: What can't.
+        gaps: The periods that can't be restored from the recorded changes.
         damaged: The change files that can't be used.
         failed_drills: The last test restore of each recorded revision, if it has failed.
         unchecked_files: The number of change files that were not read. They are assumed to be whole.
         others: The backups of other tools, if the directory also has our own. Otherwise they are in `snapshots`.
         warnings: Newer files that don't count as backups, other clusters, and other paths with backups.
-        histories: The timelines that `backup` and `record` have stored, oldest first. Older releases store none.
+        histories: The timelines that `backup` and `record` have stored, oldest first. Can be empty for old backups.
     """
 
     snapshots: tuple[StoredBackup, ...]

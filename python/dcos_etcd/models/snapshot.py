@@ -103,7 +103,7 @@ class BackupManifest:
         members: The members of the cluster.
         size: The size of the database in bytes, without the hash at its end.
         sha256: The SHA-256 of the database in hexadecimal.
-        check: The result of the check of the database. `None` for an export, and for releases up to 0.4.0.
+        check: The result of the check of the database. `None` for an export, and if the backup has stored none.
     """
 
     format_version: int

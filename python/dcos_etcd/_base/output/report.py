@@ -65,7 +65,10 @@ class TabularReport(ReportDisplay):
     __slots__ = ()
 
     def to_pandas(self, table: str | None = None) -> Any:  # noqa: ANN401 - pandas has no types
-        """Return the attribute `table` as a `pandas.DataFrame`. The default is the first tuple of records."""
+        """Return the attribute that `table` names as a `pandas.DataFrame`, with one row for each item.
+
+        Without `table`, use the first listed attribute that holds rows, such as `snapshots` of a `BackupList`.
+        """
         from dcos_etcd._base.output.frames import table_frame  # noqa: PLC0415
 
         return table_frame(self, table)

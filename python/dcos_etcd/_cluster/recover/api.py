@@ -253,9 +253,9 @@ def resume_recovery(
     >>> dcos_etcd.resume_recovery(hosts=["m1", "m2", "m3"]).outcome
     'recovered'
 
-    One of the `hosts` is enough, and a member needs none. `without` names members that are down at the moment.
-    `recovery_id` is needed after a day. `unit` is as in `plan_recovery`. `dcos_etcd.recovering` describes the other
-    arguments.
+    It is enough to name one of the `hosts`. On the host of a member, you can omit `hosts`. `without` names members that
+    are down at the moment. `recovery_id` is needed after a day. `unit` is as in `plan_recovery`. `dcos_etcd.recovering`
+    describes the other arguments.
 
     Raises:
         RecoveryError: A step has failed, or the recovery can only end with the old data, for example because the new

@@ -172,7 +172,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
     command_timeout: Duration = COMMAND_TIMEOUT,
     progress: ProgressArgument = None,
 ) -> Task[RevertPlan]:
-    """Plan to give each key that a span has changed or deleted its value from before. Nothing is written yet.
+    """Plan to undo the changes in a range of revisions or times, called the span. Nothing is written yet.
 
     >>> plan = dcos_etcd.plan_revert("tuesday.tar.gz", "http://127.0.0.1:2379", revisions=6)
     >>> [(step.action, step.key) for step in plan.steps]
@@ -180,12 +180,14 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
     >>> plan.apply().ok
     True
 
+    Each key that was changed or deleted in the span gets its previous value back.
+
     Plain keys are written into etcd. Kubernetes objects go through the API server, with the system's `kubectl`. Only
     those that are still being deleted need etcd.
 
     Args:
-        path: A repository or a backup that has the span or the state. A `Mistake` of `log` chooses what its
-            command does, so that only the cluster is left to name.
+        path: A repository or a backup that has the span or the state. You can also pass a `Mistake` from `log`: it
+            supplies the path, the revisions and the keys, so you add only the arguments for the connection.
         endpoints: The members of the cluster.
         revisions: The first and the last revision, as in `log`.
         since: The first second, as in `log`.
@@ -200,7 +202,8 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         name: Undo only the objects of `kind` with this name, or with one of a list.
         object: Undo only this object, or a list, as `KIND/NAME` or `KIND/NAMESPACE/NAME`. A deleted namespace or
             CRD brings its content.
-        delete_created: Also delete what the span has created, except for namespaces, CRDs, and what has a disk.
+        delete_created: Also delete what was created in the span. Namespaces and CRDs are kept, and so are objects
+            whose deletion could delete a disk, such as bound PVCs and their volumes.
         force: Also restore a key that the span has overwritten with another lease. It keeps the new lease, so never
             use this for a lock.
         values: Put the present and the restored value of each plain key into `RevertStep.fields`.

@@ -30,7 +30,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         metavar="SIZE",
         type=shared.parse_size,
         default=0,
-        help="skip a member with less free space, such as 100MiB, unless the database is full",
+        help="skip a member whose database would shrink by less than SIZE, such as 100MiB, unless it is full",
     )
     add("--member", metavar="NAME", help="defragment only this member; the others need no reachable client URL")
     shared.add_duration_flag(parser, "--timeout", "timeout for each long step (default 10m)", default=TIMEOUT)

@@ -42,7 +42,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_cluster_flags(parser)
     add_master_flags(parser, "--expect or cluster flags", with_masters_flag=True)
     add = parser.add_argument_group("flags for all members").add_argument
-    add("--all-members", action="store_true", help="examine every member over SSH, and name one step for the cluster")
+    add("--all-members", action="store_true", help="examine every member over SSH, and print the next step")
     shared.add_hosts_flag(add)
     add("--without", action="append", default=[], metavar="NAME,...", help="members that are gone for good")
     shared.add_transport_flags(add)

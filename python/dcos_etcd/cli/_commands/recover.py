@@ -32,7 +32,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="NAME,...",
-        help="members that are gone; with --resume or --undo, that are down",
+        help="leave out members that are permanently lost; with --resume or --undo, skip members that are down now",
     )
     add("--resume", action="store_true", help="finish an interrupted recovery, from any machine")
     add("--undo", action="store_true", help="bring back the data from before the last recovery")

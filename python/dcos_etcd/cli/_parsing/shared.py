@@ -363,13 +363,18 @@ def add_hosts_flag(add: Callable[..., object]) -> None:
         action="append",
         default=[],
         metavar="HOST,...",
-        help="machines of the members, as ssh accepts them (default: the DC/OS masters, or the members in the data)",
+        help="machines of the members, as ssh accepts them (default: the DC/OS masters, or the hosts in the "
+        "member list of the backup or of the local etcd)",
     )
 
 
 def add_transport_flags(add: Callable[..., object]) -> None:
     add("--ssh", metavar="COMMAND", help="command to run instead of ssh, such as 'ssh -l core'")
-    add("--remote-command", metavar="COMMAND", help="runs this program as root there (default: sudo -n dcos-etcdctl)")
+    add(
+        "--remote-command",
+        metavar="COMMAND",
+        help="command that runs dcos-etcdctl as root on each host (default: sudo -n dcos-etcdctl)",
+    )
     add("--unit", metavar="NAME", help="systemd unit of etcd, if there are several")
 
 
@@ -380,7 +385,7 @@ def add_container_flags(parser: argparse.ArgumentParser, *, has_context: bool = 
     add("--statefulset", metavar="NAMESPACE/NAME", help="StatefulSet of the members, which kubectl reaches")
     if not has_context:
         add("--context", metavar="NAME", help="context of kubectl for --statefulset (default: its current one)")
-    add("--image", metavar="IMAGE", help="image of dcos-etcd to run next to them (default: $DCOS_ETCD_IMAGE)")
+    add("--image", metavar="IMAGE", help="image of dcos-etcd to run next to each member (default: $DCOS_ETCD_IMAGE)")
 
 
 def read_container_flags(flags: argparse.Namespace) -> dict[str, Any]:
