@@ -68,10 +68,14 @@ def list_parameters(path, function):
         name = {parameter.VAR_POSITIONAL: "*", parameter.VAR_KEYWORD: "**"}.get(parameter.kind, parameter.name)
         if name != "self" and not name.startswith("_"):
             place = f" #{position}" if parameter.kind is parameter.POSITIONAL_OR_KEYWORD else ""
-            aliases = [old for old, new in compat.ALIASES.get(function.__qualname__, {}).items() if new == name]
+            aliases = [
+                old for old, new in compat.ALIASES.get(inspect.unwrap(function).__qualname__, {}).items() if new == name
+            ]
             for one in (name, *aliases):
                 yield f"parameter {path} {one}{place}{'' if parameter.default is parameter.empty else ' optional'}"
-    yield from (f"parameter {path} {old} optional" for old in compat.PARAMETERS.get(function.__qualname__, ()))
+    yield from (
+        f"parameter {path} {old} optional" for old in compat.PARAMETERS.get(inspect.unwrap(function).__qualname__, ())
+    )
 
 
 def list_flags():

@@ -7,7 +7,7 @@ from dcos_etcd import bakup  # type: ignore[attr-defined]  # noqa: F401
 def pass_results_on(repository: dcos_etcd.Repository) -> int:
     report = repository.backup()
     repository.pin(report, "audit")
-    dcos_etcd.restore(dcos_etcd.verify(report))
+    dcos_etcd.restore(dcos_etcd.verify(report), data_dir="restored.etcd")
     for backup in repository.list():
         dcos_etcd.open(backup).close()
         dcos_etcd.compare(backup, report)
