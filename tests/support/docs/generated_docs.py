@@ -10,16 +10,20 @@ import ast
 import inspect
 import re
 import textwrap
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from datetime import timedelta
+from functools import cache
 from importlib import import_module
 from itertools import pairwise
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import dcos_etcd
 from dcos_etcd import aio, dcos, kubernetes, recovering, testing
 from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd.cli._parsing.groups import _GROUPS
+from dcos_etcd.cli._parsing.help import COMMANDS
 from dcos_etcd.cli._parsing.parser import build_command_parser
 from support.paths import ROOT
 
@@ -34,7 +38,7 @@ SECTIONS = {
         "drilling": "Testing a restore",
         "change_log": "Listing changes",
         "comparing": "Comparing",
-        "reverting": "Taking back a mistake",
+        "reverting": "Undoing a mistake",
         "putting_back": "Putting keys back",
         "recovering": "Recovering a cluster",
         "discovery": "Discovery",
@@ -52,11 +56,12 @@ SECTIONS = {
         "models.recovery": "Recoveries",
         "models.cluster": "Clusters",
         "models.diagnosis": "Diagnoses",
+        "models.advice": "Advice",
         "models.defrag": "Defragmentations",
         "models.contents": "Contents of snapshots",
         "models.change_log": "Changes",
         "models.comparison": "Comparisons",
-        "models.revert": "Taking back a mistake",
+        "models.revert": "Undoing a mistake",
         "models.put_back": "Putting keys back",
         "models.setup": "Discovery",
     },
@@ -78,26 +83,105 @@ INTRODUCTIONS = {
 
 SPECIAL_METHODS = ("__len__", "__iter__", "__contains__", "__getitem__")
 
+INTERNAL_RECORDS = ("PeerSetup",)
+INTERNAL_FIELDS = {
+    "DataDirInspection": (
+        "last_write_index", "last_write_term", "end_index", "end_term", "terms", "runs", "committed_write_index",
+        "applied_term", "samples",
+    ),
+    "MemberSetup": ("peer", "keep_dir", "data_doubt", "drift"),
+}  # fmt: skip
+"""Evidence for diagnoses and recoveries. These names are released, so they work, but the reference leaves them out."""
+
+CLUSTER_FLAGS = "Cluster flags"
+HEADINGS = {"options": "other flags", "flags for all members": "flags for the members"}
+"""Headings of `--help` that have another name among the shared flags."""
+
+NEVER_SHARED = ("--yes", "--dry-run")
+"""These say whether a command changes something, so they stay in its own table."""
+
 
 # Flags
 
 
-def format_flags(command: str) -> str:
-    """Returns the usage and the arguments of a command. `cluster` stands for the flags that several commands share."""
-    parser = build_command_parser("backup" if command == "cluster" else command)
-    rows, shared = ["| Argument | Meaning |", "|---|---|"], ""
+class Row(NamedTuple):
+    """An argument in a table. Two commands share a flag if their rows are equal."""
+
+    name: str
+    invocation: str
+    meaning: str
+
+
+def list_rows(command: str) -> dict[Row, str]:
+    """Returns the arguments of a command, each with the heading that it gets if it is shared."""
+    parser, rows = build_command_parser(command), {}
     for group in parser._action_groups:
-        if (group.title == "cluster flags") != (command == "cluster"):
-            shared = "\n\nIt also has the [cluster flags](#cluster-flags)." if command != "cluster" else ""
-            continue
         for action in group._group_actions:
-            if action.help != argparse.SUPPRESS and action.dest != "help":
-                invocation = parser._get_formatter()._format_action_invocation(action)
-                where = "on a DC/OS master: " if "DC/OS" in str(group.title) else ""
-                meaning = re.sub(r"(?<![\w-])(--?[a-z][\w-]*|\*[.\w]+|https?://[^\s),]+)", r"`\1`", str(action.help))
-                rows.append(f"| `{invocation}` | {where}{meaning} |")
-    usage = "" if command == "cluster" else f"`{parser.usage}`: {parser.description}.\n\n"
-    return usage + "\n".join(rows) + shared
+            if action.help == argparse.SUPPRESS or action.dest == "help":
+                continue
+            name = max(action.option_strings, key=len, default=str(action.metavar))
+            where = "on a DC/OS master: " if "DC/OS" in str(group.title) else ""
+            meaning = re.sub(r"(?<![\w-])(--?[a-z][\w-]*|\*[.\w]+|https?://[^\s),]+)", r"`\1`", str(action.help))
+            if isinstance(action, argparse._AppendAction) and "repeated" not in meaning:
+                meaning += "; can be repeated"
+            title = next((title for title, flags in _GROUPS.items() if name in flags), group.title)
+            title = group.title if group.title == "flags for containers" else HEADINGS.get(title, title)
+            row = Row(name, parser._get_formatter()._format_action_invocation(action), where + meaning)
+            rows[row] = title[0].upper() + title[1:]
+    return rows
+
+
+@cache
+def group_shared_flags() -> dict[str, dict[Row, list[str]]]:
+    """Returns the flags that several commands have, by heading, each with these commands."""
+    users, headings, groups = defaultdict(list), {}, defaultdict(dict)
+    for command in COMMANDS:
+        for row, heading in list_rows(command).items():
+            users[row].append(command)
+            headings.setdefault(row, heading)
+    for row, commands in users.items():
+        if len(commands) > 1 and row.name.startswith("-") and row.name not in NEVER_SHARED:
+            groups[headings[row]][row] = commands
+    return dict(sorted(groups.items()))
+
+
+def format_table(rows: Iterable[Row]) -> str:
+    return "\n".join(
+        ["| Argument | Meaning |", "|---|---|", *(f"| `{row.invocation}` | {row.meaning} |" for row in rows)]
+    )
+
+
+def format_names(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
+
+
+def format_shared_flags() -> Iterator[str]:
+    """Yields a heading and a table for each group. The rarer meanings of a flag name their commands."""
+    for heading, users in group_shared_flags().items():
+        rows = []
+        for name in dict.fromkeys(row.name for row in users):
+            usual, *others = sorted((row for row in users if row.name == name), key=lambda row: -len(users[row]))
+            rows += [usual, *(row._replace(meaning=f"in {format_names(users[row])}: {row.meaning}") for row in others)]
+        # The cluster flags have a written introduction, and so a marker of their own.
+        if heading != CLUSTER_FLAGS:
+            yield from (f"### {heading}", format_table(rows))
+
+
+def format_flags(command: str) -> str:
+    """Returns the usage and the arguments of a command. `cluster` and `shared` stand for the shared flags."""
+    groups = group_shared_flags()
+    if command == "cluster":
+        return format_table(groups[CLUSTER_FLAGS])
+    if command == "shared":
+        return "\n\n".join(format_shared_flags())
+    parser, rows, links = build_command_parser(command), list_rows(command), []
+    for heading, users in groups.items():
+        if names := [row.name for row in rows if row in users]:
+            anchor = heading.lower().replace(" ", "-").replace("/", "")
+            links.append(f"- [{heading}](#{anchor}): {format_names(names)}")
+    own = [row for row in rows if not any(row in users for users in groups.values())]
+    parts = [f"`{parser.usage}`: {parser.description}.", own and format_table(own), "\n".join(links)]
+    return "\n\n".join(filter(None, parts))
 
 
 def insert_flags(page: str) -> str:
@@ -217,7 +301,10 @@ def format_class(name: str, cls: type) -> Iterator[str]:
     has_constructor = cls in {dcos_etcd.Repository, testing.Cluster}
     if has_constructor:
         yield format_signature(name, cls.__init__, is_method=True)
-    yield format_docstring(cls.__doc__, types)
+    docstring = inspect.cleandoc(cls.__doc__ or "")
+    for field in INTERNAL_FIELDS.get(name, ()):
+        docstring = re.sub(rf"\n    {field}: .*(\n        .*)*", "", docstring)
+    yield format_docstring(docstring, types)
     if has_constructor:
         yield format_docstring(cls.__init__.__doc__)
     yield "\n".join(list_attribute_docstrings(cls))
@@ -248,7 +335,8 @@ def is_in(module: str, name: str, item: Any) -> bool:
 
 def group_public_names() -> dict[str, dict[str, dict[str, Any]]]:
     """Returns the functions and classes by page, section and name."""
-    items = {name: getattr(dcos_etcd, name) for name in dcos_etcd.__all__ if name not in {"__version__", "aio"}}
+    hidden = {"__version__", "aio", *INTERNAL_RECORDS}
+    items = {name: getattr(dcos_etcd, name) for name in dcos_etcd.__all__ if name not in hidden}
     pages = {
         page: {
             title: {name: item for name, item in items.items() if is_in(module, name, item)}

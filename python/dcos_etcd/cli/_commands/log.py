@@ -33,7 +33,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         type=shared.parse_integer,
         default=DEFAULT_LIMIT,
-        help=f"if the log is longer than N lines, merge similar lines into summaries (default {DEFAULT_LIMIT}, 0: never)",
+        help=f"if there are more than N lines, merge similar lines into summaries (default {DEFAULT_LIMIT}, 0: never)",
     )
     parser.add_argument(
         "--endpoints",
