@@ -10,6 +10,7 @@ import signal
 import socket
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 from unittest import mock
 
@@ -28,6 +29,7 @@ from dcos_etcd.testing import (
 from support.etcd.flags import QUICK_START, STABLE_LEADER
 from support.etcd.releases import create_fake_releases, find_etcd, oldest_and_newest
 from support.processes import is_running, wait_until_ended, wait_until_stopped
+from support.waiting import wait_until
 
 PROGRAM_TO_KILL = """
 import sys, threading, time
@@ -272,3 +274,23 @@ def test_keys_and_values_can_have_any_bytes(etcd_binaries):
         assert {key: cluster.get_bytes(key) for key in values} == values
         assert cluster.etcdctl("get", "--print-value-only", "/ä") == "ö\n\n"
         assert (cluster.get("/zero"), cluster.get_bytes("/missing")) == ("\0", None)
+
+
+def test_a_cancelled_start_kills_an_etcdctl_that_hangs(etcd_binaries, tmp_path):
+    etcdctl, pid_file = tmp_path / "etcdctl", tmp_path / "pid"
+    etcdctl.write_text(f"#!/bin/sh\necho $$ > {pid_file}\nexec sleep 3600\n")
+    etcdctl.chmod(0o755)
+    pid_file.touch()
+    cluster = Cluster(1, binaries=replace(etcd_binaries, etcdctl=etcdctl), auth=True, extra_args=QUICK_START)
+
+    async def cancel_start():
+        entering = asyncio.ensure_future(cluster.__aenter__())
+        await asyncio.to_thread(wait_until, pid_file.read_text)
+        entering.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await entering
+
+    asyncio.run(cancel_start())
+
+    assert not is_running(int(pid_file.read_text()))
+    assert not cluster.members[0].running

@@ -10,7 +10,7 @@ from dcos_etcd._calls.waiting import wait_for
 
 
 def run_program(words: Sequence[str | Path], timeout: float, **options: Any) -> subprocess.CompletedProcess[Any]:  # noqa: ANN401
-    """Return the status and the output of a program that gets no input. `options` are those of `Popen`.
+    """Return the status and the output of a program. `options` are those of `Popen`; by default it gets no input.
 
     Raises:
         subprocess.TimeoutExpired: The program was killed after the timeout.
@@ -22,8 +22,9 @@ def run_program(words: Sequence[str | Path], timeout: float, **options: Any) -> 
             outputs.extend(process.communicate(timeout=seconds))
         return bool(outputs)
 
+    options.setdefault("stdin", subprocess.DEVNULL)
     pipe = subprocess.PIPE
-    with subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, **options) as process:  # noqa: S603
+    with subprocess.Popen(words, stdout=pipe, stderr=pipe, **options) as process:  # noqa: S603
         try:
             if not wait_for(collect, timeout):
                 raise subprocess.TimeoutExpired(words, timeout)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import contextlib
 import json
@@ -20,12 +19,13 @@ from typing import TYPE_CHECKING, Any
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import Duration, to_seconds
 from dcos_etcd._calls.signatures import check_arguments
+from dcos_etcd._calls.waiting import pause
 from dcos_etcd._commands.put_back import put_back
 from dcos_etcd._commands.restore import restore as restore_member
 from dcos_etcd._servers.binaries import CommandFailedError, EtcdBinaries, run_program
 from dcos_etcd._servers.certificates import Certificates
 from dcos_etcd._servers.member import START_TIMEOUT, Member, NotReadyError
-from dcos_etcd._servers.processes import ReservedPort
+from dcos_etcd._servers.processes import ReservedPort, run_in_thread
 from dcos_etcd._servers.snapshots import snapshot_path
 
 if TYPE_CHECKING:
@@ -193,14 +193,10 @@ class Cluster:
         self.close()
 
     async def __aenter__(self) -> Self:
-        starting = asyncio.get_running_loop().run_in_executor(None, self.__enter__)
         try:
-            return await asyncio.shield(starting)
-        except asyncio.CancelledError:
-            self._closed = True  # `start` checks this attribute and fails
-            with contextlib.suppress(Exception):
-                await starting
-            self.close()
+            return await run_in_thread(self.__enter__)
+        except BaseException:
+            self.close()  # the start may have succeeded just before a cancellation
             raise
 
     async def __aexit__(self, *_exception: object) -> None:
@@ -249,7 +245,7 @@ class Cluster:
             self._check_open()
             if time.monotonic() > deadline:
                 raise NotReadyError(f"{late.name} was not ready within {timeout:g} s\n{late.log_tail()}")
-            time.sleep(POLL_INTERVAL)
+            pause(POLL_INTERVAL)
 
     def stop(self) -> None:
         """Stop all members. The data directories are kept."""
@@ -447,7 +443,7 @@ class Cluster:
         while len(leaders := [member for member in self.members if member._is_leader()]) != 1:
             if time.monotonic() > deadline:
                 raise NotReadyError(f"the cluster had no leader within {START_TIMEOUT:g} s")
-            time.sleep(POLL_INTERVAL)
+            pause(POLL_INTERVAL)
         return leaders[0]
 
     @check_arguments
@@ -489,7 +485,7 @@ class Cluster:
             while member.running and new.peer_url not in member._listed_peers():
                 if time.monotonic() > deadline:
                     raise NotReadyError(f"{member.name} did not list {new.name} within {START_TIMEOUT:g} s")
-                time.sleep(POLL_INTERVAL)
+                pause(POLL_INTERVAL)
 
     @check_arguments
     def remove_member(self, member: Member) -> None:

@@ -7,10 +7,16 @@ import os
 import socket
 import subprocess
 import sys
+from collections.abc import Callable
 from concurrent import futures  # `ThreadPoolExecutor` itself can't be imported in an atexit handler
+from contextlib import nullcontext
 from pathlib import Path
+from typing import TypeVar
 
+from dcos_etcd._calls.job import Job
 from dcos_etcd._servers.binaries import clean_environ
+
+R = TypeVar("R")
 
 _LAUNCHER = """
 import ctypes, os, sys
@@ -52,6 +58,11 @@ def spawn_process(command: list[str], log: Path, *, has_stdin: bool = False) -> 
             )
 
     return _spawner(os.getpid()).submit(start).result()
+
+
+async def run_in_thread(function: Callable[[], R]) -> R:
+    """Await a blocking function. Unlike with `asyncio.to_thread`, a cancellation ends the waits of the function."""
+    return await Job(lambda _caller: function(), nullcontext(lambda _progress: None)).run_async()
 
 
 class ReservedPort:

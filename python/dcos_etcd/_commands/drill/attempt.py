@@ -49,9 +49,10 @@ async def try_restore(drill: Drill, source: Source) -> int:
     await drill.call(delete_leftovers)
     with tempfile.TemporaryDirectory(prefix=DIRECTORY_PREFIX) as directory, ExitStack() as stack:
         try:
+            binaries = await drill.call(find_server)
             # The quota of the old cluster is not known, so the test has none.
             flags = ["--quota-backend-bytes=-1"]
-            cluster = Cluster(drill.members, binaries=find_server(), directory=directory, extra_args=flags)
+            cluster = Cluster(drill.members, binaries=binaries, directory=directory, extra_args=flags)
             stack.enter_context(closing(cluster))
         except BinariesNotFoundError:
             # Even if etcd is not installed, the restore finds all damage that `verify` finds.
@@ -63,7 +64,7 @@ async def try_restore(drill: Drill, source: Source) -> int:
             with log.timed("drill", f"restoring {member.name}"):
                 await drill.run_task(create(**arguments))
         with log.timed("drill", f"starting etcd {cluster.binaries.version} from {cluster.binaries.etcd}"):
-            await drill.start_cluster(cluster)
+            await drill.call(cluster.start)
         # The warnings about the data belong in the result, so the task issues no Python warnings.
         opening = task_factory(read.open)(source.path, **moment)
         opening = replace(opening, build_result=partial(read.Snapshot, path=str(source.path)))

@@ -13,7 +13,6 @@ if TYPE_CHECKING:
 
     from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
     from dcos_etcd._calls.moments import Revision, Time
-    from dcos_etcd._servers.cluster import Cluster
 
 R = TypeVar("R")
 
@@ -38,10 +37,6 @@ class Drill:
         """Block the thread until the task has ended, and return its result."""
         return run_task(task)
 
-    async def start_cluster(self, cluster: Cluster) -> None:
-        """Block the thread until all members are ready."""
-        cluster.start()
-
     async def call(self, function: Callable[[], R]) -> R:
         """Block the thread until the function returns."""
         return function()
@@ -53,10 +48,7 @@ class AwaitingDrill(Drill):
     async def run_task(self, task: StartableTask[R]) -> R:
         return await task.run_async()
 
-    async def start_cluster(self, cluster: Cluster) -> None:
-        await cluster.__aenter__()
-
     async def call(self, function: Callable[[], R]) -> R:
-        import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs
+        from dcos_etcd._servers.processes import run_in_thread  # noqa: PLC0415 - slow
 
-        return await asyncio.to_thread(function)
+        return await run_in_thread(function)

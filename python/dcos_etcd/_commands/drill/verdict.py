@@ -115,8 +115,8 @@ def _summarize(error: Exception) -> str:
 async def _check_machine(drill: Drill, name: str) -> None:
     """Raise `EtcdError` if even an empty cluster does not start. A failed test then says nothing about the backup."""
     try:
-        with closing(Cluster(drill.members, binaries=find_server())) as cluster:
-            await drill.start_cluster(cluster)
+        with closing(Cluster(drill.members, binaries=await drill.call(find_server))) as cluster:
+            await drill.call(cluster.start)
     except NotReadyError as error:
         reason = _summarize(error)
         message = f"{name} was not tested, and no result was stored: even without data, {reason}"
