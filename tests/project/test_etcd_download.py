@@ -1,55 +1,52 @@
-"""Tests the download of the etcd project's build, with a local copy of its layout."""
+"""Tests that the installer of the tests falls back to the etcd project's builds."""
 
-import hashlib
-import platform
 import shutil
+import subprocess
+import sys
 from importlib import import_module
-from pathlib import Path
 
 import pytest
 
-from support.etcd.releases import create_fake_releases
+from dcos_etcd._servers import install
+from support.etcd.mirror import serve_mirror
 from support.paths import ROOT
-
-pytestmark = pytest.mark.skipif(not shutil.which("curl"), reason="the program curl is not installed")
 
 
 @pytest.fixture
-def tool(tmp_path, monkeypatch):
+def mirror(tmp_path):
+    with serve_mirror(tmp_path / "mirror") as mirror:
+        yield mirror
+
+
+@pytest.fixture
+def tool(mirror, tmp_path, monkeypatch):
     """The installer on a machine without Debian's archive and without Go, such as a plain Ubuntu."""
     monkeypatch.syspath_prepend(ROOT / "tools")
     module = import_module("etcd_binaries")
 
     def lack(_directory):
-        raise module.UnavailableError
+        raise module.UnavailableError("not on this machine")
 
     for fetcher in ("debian_fetcher", "go_fetcher"):
         monkeypatch.setattr(module, fetcher, lambda _: lack)
-    monkeypatch.setattr(module, "OFFICIAL_DOWNLOADS", tmp_path.as_uri())
+    monkeypatch.setattr(install, "OFFICIAL_DOWNLOADS", mirror.url)
+    monkeypatch.setenv("no_proxy", "*")
     monkeypatch.setenv("DCOS_ETCD_BINARIES", str(tmp_path / "cache"))
     monkeypatch.setattr("sys.argv", ["etcd_binaries.py", "--require-all"])
     return module
 
 
 @pytest.fixture
-def published(tool, tmp_path):
+def published(mirror):
     """The archives by their versions."""
-    archives = {}
-    for version in ("3.4.23", "3.5.30", *map(tool.read_pinned_version, ("3.6", "3.7"))):
-        name = f"etcd-v{version}-linux-{'arm64' if platform.machine() == 'aarch64' else 'amd64'}"
-        files = create_fake_releases(tmp_path / version, name)
-        (files / name / "etcd").write_text(f"#!/bin/sh\necho etcd Version: {version}\n")
-        archives[version] = archive = Path(shutil.make_archive(tmp_path / f"v{version}" / name, "gztar", files))
-        digest = hashlib.sha256(archive.read_bytes()).hexdigest()
-        archive.with_name("SHA256SUMS").write_text(f"{'0' * 64}  etcd-darwin-arm64.zip\n{digest}  {archive.name}\n")
-    return archives
+    return {version: mirror.publish(version) for version in install.TESTED_RELEASES.values()}
 
 
 def test_unpacks_the_binaries(tool, published, tmp_path):
     assert tool.main() == 0
 
     installed = sorted(path.parts[-2:] for path in tmp_path.glob("cache/*/*"))
-    assert installed == [(version, name) for version in published for name in ("etcd", "etcdctl")]
+    assert installed == [(version, name) for version in published for name in ("etcd", "etcdctl", "etcdutl")]
 
 
 def test_refuses_an_archive_with_another_hash(tool, published, tmp_path, capsys):
@@ -57,5 +54,18 @@ def test_refuses_an_archive_with_another_hash(tool, published, tmp_path, capsys)
 
     assert tool.main() == 1
 
-    assert "sha256sum exited with 1" in capsys.readouterr().out
+    assert "is corrupt: its SHA-256" in capsys.readouterr().out
     assert not (tmp_path / "cache/3.4.23").exists()
+
+
+def test_starts_on_a_fresh_clone(tmp_path):
+    for folder in ("python", "tools"):
+        shutil.copytree(ROOT / folder, tmp_path / folder, ignore=shutil.ignore_patterns("*.so", "__pycache__"))
+
+    listed = subprocess.check_output(
+        [sys.executable, "-I", "-S", tmp_path / "tools/etcd_binaries.py", "--list", "3.4"],
+        env={"XDG_CACHE_HOME": str(tmp_path)},
+        text=True,
+    )
+
+    assert listed.split() == ["etcd", "3.4.23", "MISSING"]
