@@ -433,7 +433,7 @@ FOR_THE_EYE = {
 GUARDS = {"recover": {"endpoints"}, "replace-member": {"endpoints"}}
 
 
-@pytest.mark.parametrize("command", sorted(set(COMMANDS) - {"completion"}))
+@pytest.mark.parametrize("command", sorted(set(COMMANDS) - {"completion", "install-etcd"}))
 def test_each_flag_has_a_counterpart(command):
     groups = [one for one in build_command_parser(command)._action_groups if one.title != "cluster flags"]
     shown = [action for one in groups for action in one._group_actions if action.help != argparse.SUPPRESS]

@@ -42,6 +42,7 @@ CASES = {
     "stats": "a.db --html new.html",
     "objects": "objects.db configmaps",
     "serve": "objects.db --kubeconfig new.kubeconfig",
+    "install-etcd": "3.6.999 --mirror file:///missing",
     "completion": "bash",
 }
 """Arguments with which each command makes all the changes that it can make."""
@@ -148,7 +149,7 @@ def test_a_dry_run_wins_over_yes(command, call):
 
 @pytest.mark.parametrize("command", FORMATTED)
 def test_the_verdict_is_the_exit_status(command, call):
-    done = call(command, "--json", *["--dry-run"] * (command in ("put-back", "revert")))
+    done = call(command, "--json", *["--dry-run"] * (command in ("put-back", "revert", "install-etcd")))
 
     last = json.loads(done.stdout if command == "objects" else done.stdout.splitlines()[-1])
     assert done.returncode == (command in (*OVER_SSH, "diff")), done.stderr
@@ -177,5 +178,6 @@ def test_a_failure_is_one_object(command, tmp_path, monkeypatch):
     found = json.loads(done.stdout)
     assert (done.returncode > 0, found["ok"]) == (True, False)
     if command != "diagnostic":  # its report is about the failure
-        assert found["error"]["id"] in ("file-not-found", "no-endpoint-available", "recovery"), found
+        ids = ("failed",) if command == "install-etcd" else ("file-not-found", "no-endpoint-available", "recovery")
+        assert found["error"]["id"] in ids, found
         assert found["error"]["message"].split()[0] in done.stderr

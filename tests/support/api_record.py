@@ -164,6 +164,8 @@ def list_situations(cluster, directory):
         ("no agent", "recover", archive, "--hosts=m1", "--ssh=false"),
         ("no name", "replace-member"),
         ("no agent", "replace-member", "m1", "--hosts=m2", "--ssh=false"),
+        ("planned", "install-etcd", "3.6.999", "--dry-run", f"--mirror={directory.as_uri()}"),
+        ("no version", "install-etcd", "new", f"--mirror={directory.as_uri()}"),
     ]
     yield "equal", "diff", archive, archive
     yield from [("different", "diff", *sides, "--values") for sides in ((archive, empty), (empty, archive))]

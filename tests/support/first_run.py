@@ -53,6 +53,7 @@ OUTCOMES = {
     "stats": (0, "/registry/"),
     "objects": (0, "ConfigMap"),
     "serve": (0, "Ctrl-C stops the server"),
+    "install-etcd": (0, "would download https://"),
     "completion": (0, "complete "),
     "agent": (0, ""),
     # The second attempts, with the argument that the first one has asked for.
@@ -73,7 +74,8 @@ def write_backups(directory):
 
 
 def list_required(command):
-    words = []
+    # No test downloads from the internet.
+    words = ["--dry-run"] if command == "install-etcd" else []
     for action in build_command_parser(command)._actions:
         if action.required and action.nargs != "*":
             words += [*action.option_strings[:1], VALUES[action.metavar]]

@@ -82,6 +82,7 @@ def test_flags_and_arguments(command, cluster, repository, closed, capfd):
         "KEY": "/a",
         "P": "/",
         "--endpoints": closed if command == "record" else cluster.endpoints[0],
+        "--mirror": closed,
         "--ssh": "/bin/false",
         "--prefix": "/",
         "--keep-last": "9",
@@ -100,7 +101,7 @@ def test_flags_and_arguments(command, cluster, repository, closed, capfd):
             # An empty list would mean the default endpoint.
             given = base | {name: f"{closed},{value}" if name == "--endpoints" else value}
             flags = [f"{one}={text}" for one, text in given.items() if one.startswith("-")] + partners.get(name, [])
-            flags += ["--dry-run"] if command in ("put-back", "restore") else []
+            flags += ["--dry-run"] if command in ("put-back", "restore", "install-etcd") else []
             positionals = [text for one, text in given.items() if not one.startswith("-")]
 
             output = call_main(command, *flags, "--", *positionals).stderr + capfd.readouterr().err

@@ -40,7 +40,8 @@ GROUPS = {
         "objects": "print the Kubernetes objects in a snapshot, like kubectl get",
         "serve": "let kubectl, helm and k9s browse the objects in a snapshot",
     },
-    "shell": {
+    "set up": {
+        "install-etcd": "download an official etcd release for drills and tests",
         "completion": "print a completion script for a shell",
     },
 }
@@ -81,6 +82,7 @@ EXAMPLES = {
     "stats": ("stats etcd.tar.zst --depth 2",),
     "objects": ("objects backups/ deploy web -n shop -o yaml",),
     "serve": ("serve backups/ --kubeconfig backup.kubeconfig",),
+    "install-etcd": ("install-etcd", "install-etcd 3.6"),
     "completion": ("completion bash",),
 }
 """The command lines at the end of the help of each command."""

@@ -1,0 +1,202 @@
+"""Tests `install-etcd` against a mirror on 127.0.0.1."""
+
+import json
+import random
+import signal
+import socket
+import subprocess
+import sys
+
+import pytest
+
+import dcos_etcd
+from dcos_etcd._servers import install
+from dcos_etcd.testing import EtcdBinaries, make_snapshot
+from support.command_line import call_main
+from support.etcd.mirror import fake_binaries, serve_mirror, write_checksum
+from support.stores.http_server import FixedAnswerServer, raw_answer
+
+REAL_ETCD = EtcdBinaries.find()
+VERSION = "3.6.2"
+MIB = 1 << 20
+
+
+@pytest.fixture(autouse=True)
+def cache(tmp_path, monkeypatch):
+    monkeypatch.delenv("DCOS_ETCD_BINARIES", raising=False)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.setenv("PATH", "")
+    return tmp_path / "dcos-etcd" / "etcd"
+
+
+@pytest.fixture(autouse=True)
+def mirror(tmp_path, monkeypatch):
+    """Also replaces the default address."""
+    with serve_mirror(tmp_path / "mirror") as mirror:
+        monkeypatch.setattr(install, "OFFICIAL_DOWNLOADS", mirror.url)
+        monkeypatch.setenv("no_proxy", "*")
+        yield mirror
+
+
+@pytest.fixture
+def silent_server():
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        yield server, f"--mirror=http://127.0.0.1:{server.getsockname()[1]}"
+
+
+def report(*arguments, **variables):
+    done = call_main("install-etcd", *arguments, "--json", **variables)
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)
+
+
+def failure(cache, *flags):
+    done = call_main("install-etcd", VERSION, *flags)
+    assert (done.returncode, list(cache.iterdir())) == (1, [])
+    assert f"etcd {VERSION} was not installed: " in done.stderr
+    return done.stderr
+
+
+def test_fixtures_and_drills_use_the_installed_release(mirror, cache, tmp_path):
+    mirror.publish(REAL_ETCD.version, {"etcd": REAL_ETCD.etcd.read_bytes()})
+    make_snapshot(tmp_path / "a.db", {"/a": "1"})
+
+    report(REAL_ETCD.version)
+
+    assert EtcdBinaries.find().etcd == cache / REAL_ETCD.version / "etcd"
+    assert dcos_etcd.drill(tmp_path / "a.db", members=1).ok
+
+
+@pytest.mark.parametrize(("words", "version"), [([], "3.7.1"), (["3.5"], "3.5.30"), (["v3.8.0-rc.1"], "3.8.0-rc.1")])
+def test_downloads_a_release_once(words, version, mirror, cache):
+    archive = mirror.publish(version)
+
+    assert report(*words) == {"ok": True, "version": version, "directory": str(cache / version), "state": "installed"}
+    archive.unlink()
+    assert report(*words)["state"] == "already installed"
+
+
+def test_unpacks_only_the_binaries(mirror, cache):
+    mirror.publish(VERSION, {"README.md": b"", "../../../outside": b"", "etcdutl": "etcd"})
+
+    report(VERSION)
+
+    assert sorted(path.name for path in cache.rglob("*")) == [VERSION, "etcd", "etcdctl"]
+
+
+def test_installs_from_a_directory_into_the_first_directory_of_the_variable(mirror, tmp_path):
+    mirror.publish(VERSION)
+    copy = mirror.directory.rename(tmp_path / "copy")
+
+    report(VERSION, f"--mirror={copy.as_uri()}/", DCOS_ETCD_BINARIES=f"{tmp_path}/a:{tmp_path}/b")
+
+    assert (tmp_path / "a" / VERSION / "etcdutl").exists()
+
+
+def test_follows_redirects(mirror):
+    names = ("SHA256SUMS", mirror.publish(VERSION).name)
+    with FixedAnswerServer() as server:
+        server.first_answers = [raw_answer(302, Location=f"{mirror.url}/v{VERSION}/{name}") for name in names]
+
+        assert report(VERSION, "--mirror", server.url)["state"] == "installed"
+        assert server.first_answers == []
+
+
+def test_a_dry_run_sends_no_request(cache):
+    with FixedAnswerServer() as server:
+        assert report("--dry-run", "--mirror", server.url)["state"] == "not installed"
+
+    assert (server.requests, cache.exists()) == ([], False)
+
+
+def test_refuses_a_truncated_archive(mirror, cache):
+    archive = mirror.publish(VERSION)
+    archive.write_bytes(archive.read_bytes()[:-20])
+
+    assert "is corrupt: its SHA-256 is" in failure(cache)
+    write_checksum(archive)
+    assert "is not a valid tar.gz archive" in failure(cache)
+
+
+@pytest.mark.parametrize(("size", "reason"), [(MIB, "has no checksum for"), (MIB + 1, "exceeds the limit of 1 MiB")])
+def test_refuses_an_unusable_list_of_checksums(size, reason, mirror, cache):
+    mirror.publish(VERSION).with_name("SHA256SUMS").write_bytes(b"\xff" * size)
+
+    assert f"SHA256SUMS {reason}" in failure(cache)
+
+
+@pytest.mark.parametrize("limit", ["MAX_ARCHIVE_MIB", "MAX_UNPACKED_MIB"])
+def test_refuses_a_large_archive(limit, mirror, cache, monkeypatch):
+    monkeypatch.setattr(install, limit, 1)
+    mirror.publish(VERSION, {"README.md": random.Random(1).randbytes(MIB)})
+
+    assert ".tar.gz exceeds the limit of 1 MiB" in failure(cache)
+
+
+@pytest.mark.parametrize(
+    ("files", "reason"),
+    [
+        ({"etcdctl": "etcd"}, "lacks etcd or etcdctl"),
+        ({"etcd": b"\x7fELF"}, "does not run on this machine"),
+        (fake_binaries("3.6.20"), "contains etcd 3.6.20"),
+    ],
+)
+def test_refuses_wrong_binaries(files, reason, mirror, cache):
+    mirror.publish(VERSION, files)
+
+    assert reason in failure(cache)
+
+
+@pytest.mark.parametrize(
+    ("answer", "reason"),
+    [(raw_answer(404), "has this version"), (raw_answer(503), "503; try again"), (b"SSH-2.0\r\n", "is not valid")],
+)
+def test_explains_the_answer_of_the_server(answer, reason, cache):
+    with FixedAnswerServer() as server:
+        server.raw = answer
+
+        assert reason in failure(cache, "--mirror", server.url)
+
+
+def test_gives_up_on_a_silent_server(silent_server, cache, monkeypatch):
+    monkeypatch.setattr(install, "STALL_TIMEOUT", 0.05)
+    _, flag = silent_server
+
+    assert "timed out" in failure(cache, flag)
+
+
+def test_a_signal_leaves_nothing(silent_server, cache):
+    server, flag = silent_server
+    with subprocess.Popen([sys.executable, "-m", "dcos_etcd", "install-etcd", flag]) as process, server.accept()[0]:
+        process.terminate()
+
+        assert (process.wait(), list(cache.iterdir())) == (128 + signal.SIGTERM, [])
+
+
+def test_two_installations_can_overlap(mirror, cache):
+    mirror.publish(VERSION)
+
+    def fetch(directory):
+        install.fetch_official(install.archive_url(VERSION), directory)
+        assert EtcdBinaries.available([cache]) == []
+        report(VERSION)
+
+    assert [install.install(fetch, VERSION)] == list(cache.iterdir())
+
+
+@pytest.mark.parametrize(("name", "fix"), [(f"{VERSION}/notes", "delete it"), ("", "set DCOS_ETCD_BINARIES")])
+def test_keeps_a_file_that_is_in_the_way(name, fix, mirror, cache):
+    mirror.publish(VERSION)
+    (cache / name).parent.mkdir(parents=True)
+    (cache / name).touch()
+
+    done = call_main("install-etcd", VERSION)
+
+    assert (done.returncode, fix in done.stderr, (cache / name).is_file()) == (1, True, True)
+
+
+@pytest.mark.parametrize("word", ["", "3.99", "../3.6.2", "--mirror=", "--mirror=http://me:secret@127.0.0.1:1"])
+def test_refuses_a_wrong_argument(word):
+    done = call_main("install-etcd", word, "--dry-run")
+
+    assert (done.returncode, "secret" in done.stderr) == (2, False)
