@@ -352,3 +352,19 @@ def test_the_report_names_the_chosen_etcd(tmp_path: Path) -> None:
     drilled = call_main("drill", path, "--members=1", DCOS_ETCD_BINARIES=str(release.etcd.parent))
 
     assert f"etcd:     {release.version}" in drilled.stdout.splitlines()
+
+
+@pytest.mark.parametrize(("release_line", "warns"), [("3.5.1", True), ("3.6", False), ("3.7", False)])
+def test_warns_if_its_etcd_is_older_than_the_backup(release_line, warns, tmp_path, monkeypatch):
+    repository, release = dcos_etcd.Repository(tmp_path), find_etcd(release_line)
+    with Cluster(1, binaries=find_etcd("3.6")) as cluster:
+        cluster.put("/a", "1")
+        repository.backup(**cluster.access)
+    monkeypatch.setenv("DCOS_ETCD_BINARIES", str(release.etcd.parent))
+
+    result = repository.drill(members=1)
+
+    assert (result.ok, result.etcd_version) == (True, release.version)
+    assert f"etcd:     {release.version}" in str(result)
+    assert any("'dcos-etcdctl install-etcd 3.6'" in warning for warning in result.warnings) == warns
+    assert repository.list().drills == (result,)

@@ -141,6 +141,8 @@ class DrillResult(ReportDisplay):
         members: The number of etcd servers in the test. It is 0 if `verify` or `prune` has found the backup corrupt.
         failure: The reason why the data can't be restored, or `None` if the test was successful.
         warnings: Checks that were skipped, and a failure to store the result, each with the reason.
+        etcd_version: The version of the etcd in the test. It is `None` if the test needed no etcd for its verdict, and
+            in results that were read from a repository, which does not store it.
     """
 
     backup: str | None
@@ -150,6 +152,7 @@ class DrillResult(ReportDisplay):
     members: int
     failure: str | None
     warnings: tuple[str, ...] = ()
+    etcd_version: str | None = field(default=None, compare=False)
     _is_listed: bool = field(default=False, repr=False, compare=False, metadata={"json": False})
 
     @property
@@ -168,12 +171,12 @@ class DrillResult(ReportDisplay):
         """The name of the tested backup, or for example `revision 12890`."""
         return self.backup or f"revision {self.revision}"
 
-    def _printable(self, etcd_version: str | None = None) -> PrintableReport:
+    def _printable(self) -> PrintableReport:
         pairs = [
             *([("backup", self.backup)] if self.backup else []),
             ("revision", self.revision),
             ("members", self.members),
-            *([("etcd", etcd_version)] if etcd_version else []),
+            *([("etcd", self.etcd_version)] if self.etcd_version else []),
             ("duration", f"{self.seconds:.1f} s"),
             ("verdict", f"can't be restored: {self.failure}" if self.failure else "can be restored"),
         ]

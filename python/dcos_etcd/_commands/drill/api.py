@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import time
+from dataclasses import replace
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING
 
@@ -37,9 +38,15 @@ def drill(
 ) -> Task[DrillResult]:
     """Test whether a backup can be restored. The result is stored in its repository, if it has one.
 
+        >>> import dcos_etcd
+        >>> result = dcos_etcd.drill("etcd.tar.gz", members=1)
+        >>> result.ok
+        True
+
     The backup is restored into a temporary directory, and real etcd servers start with the restored data on 127.0.0.1.
     The test compares the keys of each server and their hash with the backup, and writes a new key. The etcd program is
-    searched as described in `dcos_etcd.testing.EtcdBinaries.find`, but etcdctl is not needed.
+    searched as described in `dcos_etcd.testing.EtcdBinaries.find`, but etcdctl is not needed. If this etcd is from an
+    older release line than the backup, the result has a warning. `dcos-etcdctl install-etcd` installs a current one.
 
     No result is stored for the backups of another tool, because nothing is written into its directory. If a repository
     is read-only, the result has a warning.
@@ -106,7 +113,8 @@ async def run_drill(drill: Drill) -> DrillResult:
             members=drill.members,
         )
         try:
-            return await drill.run_task(model_task(DrillResult, core_task))
+            stored = await drill.run_task(model_task(DrillResult, core_task))
+            return replace(stored, etcd_version=drill.etcd_version)
         except OSError as error:
             # A user may only have the right to read the repository, or the single archive whose path was given.
             is_read_only = isinstance(error, PermissionError) or error.errno == errno.EROFS
@@ -124,4 +132,5 @@ async def run_drill(drill: Drill) -> DrillResult:
         revision=revision,
         seconds=seconds,
         members=drill.members,
+        etcd_version=drill.etcd_version,
     )

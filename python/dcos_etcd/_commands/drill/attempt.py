@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd._calls import log
 from dcos_etcd._calls.tasks import task_factory
 from dcos_etcd._commands import read
-from dcos_etcd._commands.drill.checks import RestoredClusterError, check_hash, check_keys, check_write
+from dcos_etcd._commands.drill.checks import RestoredClusterError, check_hash, check_keys, check_version, check_write
 from dcos_etcd._commands.drill.choice import Source
 from dcos_etcd._commands.drill.leftovers import DIRECTORY_PREFIX, delete_leftovers
 from dcos_etcd._commands.drill.runner import Drill
@@ -50,6 +50,7 @@ async def try_restore(drill: Drill, source: Source) -> int:
     with tempfile.TemporaryDirectory(prefix=DIRECTORY_PREFIX) as directory, ExitStack() as stack:
         try:
             binaries = await drill.call(find_server)
+            drill.etcd_version = binaries.version
             # The quota of the old cluster is not known, so the test has none.
             flags = ["--quota-backend-bytes=-1"]
             cluster = Cluster(drill.members, binaries=binaries, directory=directory, extra_args=flags)
@@ -63,12 +64,14 @@ async def try_restore(drill: Drill, source: Source) -> int:
             arguments: dict[str, Any] = {**member.restore_arguments, "initial_cluster_token": None}
             with log.timed("drill", f"restoring {member.name}"):
                 await drill.run_task(create(**arguments))
-        with log.timed("drill", f"starting etcd {cluster.binaries.version} from {cluster.binaries.etcd}"):
-            await drill.call(cluster.start)
         # The warnings about the data belong in the result, so the task issues no Python warnings.
         opening = task_factory(read.open)(source.path, **moment)
         opening = replace(opening, build_result=partial(read.Snapshot, path=str(source.path)))
         with await drill.run_task(opening) as snapshot:
+            # The version is checked first, because an old etcd can be the reason for a failed start.
+            check_version(drill, cluster, snapshot)
+            with log.timed("drill", f"starting etcd {cluster.binaries.version} from {cluster.binaries.etcd}"):
+                await drill.call(cluster.start)
             is_moment = source.backup is None
             drill.warnings += snapshot.warnings if is_moment else snapshot._core.properties()["origin_warnings"]
             try:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import errno
+import re
 import secrets
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.commands import PROGRAM, Command
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._calls.tasks import model_task, task_factory
 from dcos_etcd._commands import read
@@ -24,6 +26,17 @@ _HASH_TIMEOUT = 60
 
 class RestoredClusterError(EtcdError):
     """The cluster of a test restore rejects requests, or its keys differ from the tested data."""
+
+
+def check_version(drill: Drill, cluster: Cluster, snapshot: read.Snapshot) -> None:
+    """Warn if the servers are from an older release line than the data. A database records no patch version."""
+    line = re.match(r"(\d{1,3})\.(\d{1,3})", snapshot.cluster_version or snapshot.storage_version or "")
+    if line and cluster.binaries.line < (int(line[1]), int(line[2])):
+        drill.warnings.append(
+            f"the backup is from etcd {line[0]}, but the test used the older etcd {cluster.binaries.version}, so the "
+            f"verdict may not hold for your cluster; run '{Command(PROGRAM, 'install-etcd', line[0])}', and repeat "
+            "the test"
+        )
 
 
 async def check_keys(drill: Drill, cluster: Cluster, snapshot: read.Snapshot) -> None:

@@ -19,7 +19,7 @@ R = TypeVar("R")
 
 @dataclass
 class Drill:
-    """One test restore: the arguments of `drill`, and the warnings so far.
+    """One test restore: the arguments of `drill`, the warnings so far, and the version of the chosen etcd.
 
     Its methods run all slow tasks, and block the calling thread. `AwaitingDrill` awaits them.
     """
@@ -32,6 +32,7 @@ class Drill:
     progress: ProgressArgument = None
     skip_hash_check: bool = False
     warnings: list[str] = field(default_factory=list[str])
+    etcd_version: str | None = None
 
     async def run_task(self, task: StartableTask[R]) -> R:
         """Block the thread until the task has ended, and return its result."""

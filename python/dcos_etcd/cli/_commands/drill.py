@@ -53,22 +53,12 @@ def _run(flags: argparse.Namespace) -> str | None:
     if flags.write_out == "json":
         print_json(result)
     else:
-        print_report(result._printable(_etcd_version()))
+        print_report(result._printable())
     if not result.failure:
         return None
     failure = f"{result.tested_data} can't be restored: {result.failure}"
     print_quiet_failure(failure)
     return failure
-
-
-def _etcd_version() -> str | None:
-    """Return the version of the etcd that a drill runs. A corrupt backup gets a verdict even without etcd."""
-    from dcos_etcd._servers.binaries import BinariesNotFoundError, find_server  # noqa: PLC0415 - slow
-
-    try:
-        return find_server().version
-    except BinariesNotFoundError:
-        return None
 
 
 SPEC = Spec(
