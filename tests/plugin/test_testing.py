@@ -294,3 +294,10 @@ def test_a_cancelled_start_kills_an_etcdctl_that_hangs(etcd_binaries, tmp_path):
 
     assert not is_running(int(pid_file.read_text()))
     assert not cluster.members[0].running
+
+
+def test_a_string_of_flags_is_split_into_words(etcd_cluster):
+    [member] = etcd_cluster(1, extra_args="--a=1 --b 'two words'").members
+    member.extra_args = "--c"
+
+    assert member.command()[-4:] == ["--a=1", "--b", "two words", "--c"]

@@ -24,7 +24,7 @@ from dcos_etcd._commands.put_back import put_back
 from dcos_etcd._commands.restore import restore as restore_member
 from dcos_etcd._servers.binaries import CommandFailedError, EtcdBinaries, run_program
 from dcos_etcd._servers.certificates import Certificates
-from dcos_etcd._servers.member import START_TIMEOUT, Member, NotReadyError
+from dcos_etcd._servers.member import START_TIMEOUT, Member, NotReadyError, split_flags
 from dcos_etcd._servers.processes import ReservedPort, run_in_thread
 from dcos_etcd._servers.snapshots import snapshot_path
 
@@ -62,7 +62,7 @@ class Cluster:
         tls: `True` to create certificates, or existing certificates. Clients and peers must then present one.
         auth: Name and password of a user with the role root; `True` means `("root", "root")`. A new cluster gets this
             user and enables authentication. Existing data directories must already have it.
-        extra_args: Additional flags for every server.
+        extra_args: Additional flags for every server. A string is split as in a shell.
         directory: The directory for data (`<name>/`) and logs (`<name>.log`). It is kept. With `None`, a temporary
             directory is used and deleted.
         token: `--initial-cluster-token`.
@@ -91,7 +91,7 @@ class Cluster:
         binaries: EtcdBinaries | None = None,
         tls: bool | Certificates = False,
         auth: bool | tuple[str, str] = False,
-        extra_args: Iterable[str] = (),
+        extra_args: str | Iterable[str] = (),
         directory: StrPath | None = None,
         token: str = "etcd-cluster",  # noqa: S107 - a cluster token, not a secret
         names: str = "m",
@@ -101,7 +101,7 @@ class Cluster:
             raise ValueError(f"members: {members} is not a valid number of members")
         self.binaries: EtcdBinaries = binaries or EtcdBinaries.find(version)
         self.token = token
-        self.extra_args: list[str] = list(extra_args)
+        self.extra_args: list[str] = split_flags(extra_args)
         self._names = names
         self._log_level = log_level
         self.user = ("root", "root") if auth is True else auth or None

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 import signal
 import subprocess
 from contextlib import suppress
 from dataclasses import dataclass, field
 from http.client import HTTPException
 from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
 
 from dcos_etcd._calls.arguments import Duration, to_seconds
 from dcos_etcd._calls.signatures import check_arguments
@@ -17,6 +19,7 @@ from dcos_etcd._calls.waiting import wait_for
 from dcos_etcd._servers.processes import spawn_process
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
     from pathlib import Path
 
     from dcos_etcd._servers.cluster import Cluster
@@ -52,6 +55,11 @@ class PortTakenError(NotReadyError):
     """A member could not start, because another program uses its port."""
 
 
+def split_flags(flags: str | Iterable[str]) -> list[str]:
+    """Return the words of `extra_args`. A string is split as in a shell."""
+    return shlex.split(flags) if isinstance(flags, str) else list(flags)
+
+
 @dataclass(eq=False)
 class Member:
     """One etcd server of a `Cluster`.
@@ -77,6 +85,16 @@ class Member:
     _joining: bool = field(default=False, repr=False, kw_only=True)
     _startup_log_size: int = field(default=0, repr=False, kw_only=True)
     """Size of the log in bytes when the member was ready for the first time."""
+
+    @property
+    def host(self) -> str:
+        """The host of `client_url`, for clients that take no URL."""
+        return str(urlsplit(self.client_url).hostname)
+
+    @property
+    def port(self) -> int:
+        """The port of `client_url`. It stays the same after a restart."""
+        return int(self.client_url.rpartition(":")[2])
 
     @property
     def db(self) -> Path:
@@ -196,7 +214,7 @@ class Member:
             f"--initial-cluster-state={'existing' if self._joining else 'new'}",
             f"--initial-cluster-token={cluster.token}",
             *cluster.server_flags(),
-            *self.extra_args,
+            *split_flags(self.extra_args),
         ]
 
     def wait(self, timeout: Duration = START_TIMEOUT) -> None:

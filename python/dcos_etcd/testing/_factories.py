@@ -25,7 +25,7 @@ LOG_LEVEL = "info"
 
 @dataclass(frozen=True)
 class ClusterFactory:
-    """Creates clusters that are closed after the test. This is the class of the fixture `etcd_cluster`."""
+    """Creates clusters that are closed when its fixture ends: `etcd_cluster` or `etcd_session_cluster`."""
 
     _binaries: EtcdBinaries
     _releases: Releases
