@@ -17,6 +17,7 @@ from jupyter_client.manager import KernelManager
 from nbclient import NotebookClient
 from traitlets.config import Config
 
+from support.etcd.releases import NEWEST, find_etcd
 from support.paths import ROOT
 
 NOTEBOOKS = sorted((ROOT / "docs" / "notebooks").glob("*.ipynb"))
@@ -45,7 +46,9 @@ def use_unix_sockets(directory: Path) -> dict[str, str]:
 
 
 @each_notebook
-def test_notebooks_run_and_show_tables_and_plots(path: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
+@pytest.mark.parametrize("release_line", [NEWEST, "3.5.1"])
+def test_notebooks_run_and_show_tables_and_plots(path, release_line, tmp_path_factory, monkeypatch):
+    monkeypatch.setenv("DCOS_ETCD_BINARIES", str(find_etcd(release_line).etcd.parent))
     notebook, directory = read_notebook(path), tmp_path_factory.mktemp("notebook")
     config = Config(KernelManager=use_unix_sockets(directory))
     # A notebook can read the sample of Kubernetes by a relative path.
@@ -59,6 +62,8 @@ def test_notebooks_run_and_show_tables_and_plots(path: Path, tmp_path_factory: p
     assert len(tables) >= 1
     assert all("text/plain" in data for data in tables)
     assert len([output for output in outputs if "image/png" in output.get("data", {})]) >= 1
+    if path.stem == "who-filled-my-etcd":
+        assert ("defragmented" in str(outputs)) == (release_line != "3.5.1")
 
 
 # The tests below run single cells in a kernel.
