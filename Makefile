@@ -132,7 +132,8 @@ check-python: $(TOOLS) $(MODULE) ## Check the formatting, lints and types of Pyt
 check-shell: $(TOOLS) ## Check the shell scripts
 	$(BIN)/shellcheck $(SCRIPTS)
 
-docs: $(TOOLS) $(MODULE) ## Build the documentation in target/docs. A warning is an error
+# The build runs the notebooks, which start etcd.
+docs: $(TOOLS) $(MODULE) any-etcd ## Build the documentation in target/docs. A warning is an error
 	$(BIN)/sphinx-build --quiet -W --nitpicky --keep-going -b html -d target/doctrees docs target/docs
 
 build-release: $(RELEASE_MODULE) ## Install an optimized build in .venv, as each benchmark does
