@@ -63,7 +63,7 @@ def test_notebooks_run_and_show_tables_and_plots(path, release_line, tmp_path_fa
     assert all("text/plain" in data for data in tables)
     assert len([output for output in outputs if "image/png" in output.get("data", {})]) >= 1
     if path.stem == "who-filled-my-etcd":
-        assert ("defragmented" in str(outputs)) == (release_line != "3.5.1")
+        assert ("<td>defragmented</td>" in str(outputs)) == (release_line != "3.5.1")
 
 
 # The tests below run single cells in a kernel.

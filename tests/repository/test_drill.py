@@ -213,7 +213,9 @@ def test_needs_only_etcd_where_its_advice_says(
     (programs / "etcd").symlink_to(etcd)
 
     result = drill_backup_and_store_result(snapshot, members=1)
-    assert (result.failure, result.warnings) == (None, ())
+    # `make_snapshot` writes a database of etcd 3.5.
+    expected = ["the backup is from etcd 3.5"] if release_line == "3.4" else []
+    assert (result.failure, [warning.partition(",")[0] for warning in result.warnings]) == (None, expected)
 
 
 @pytest.mark.parametrize("can_be_listed", [True, False])
