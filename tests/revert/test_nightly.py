@@ -131,7 +131,7 @@ def test_a_mistyped_key_does_not_pass_in_silence(cluster, gateway, nightly):
     done = run(cluster, "revert", nightly, "--exact-key=/other", "--exact-key=/typo")
 
     assert (done.returncode, "/typo" in done.stderr, cluster.get("/other")) == (1, True, "later")
-    assert "no key that matches" in run(cluster, "put-back", nightly, "--exact-key=/typo").stderr
+    assert "no key /typo" in run(cluster, "put-back", nightly, "--exact-key=/typo").stderr
 
 
 def test_a_deleted_lock_returns_to_its_old_holder_only_by_force(cluster, gateway, tmp_path):

@@ -32,7 +32,7 @@ use crate::base::option::{Choice, FORCE};
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::client::{ClusterAccess, ClusterKeyReader, EndpointUrl};
-use crate::commands::compare::{KeyChangeKind, KeyDiffCounts, KeyDifference, KeySource, KeySpaceComparer};
+use crate::commands::compare::{KeyChangeKind, KeyDifference, KeySource, KeySpaceComparer};
 use crate::commands::log::KeyFilter;
 use crate::commands::open::{Input, Opened};
 use crate::snapshot::calico;
@@ -223,8 +223,11 @@ impl PutBackPlan {
             plan.warnings.extend(deletion.warnings(revision, ended));
         } else if plan.changes.iter().any(|change| calico::is_ipam_key(&change.key)) {
             plan.risks.push(calico::ROLLBACK_WARNING.to_owned());
-        } else if comparer.counts_so_far() == KeyDiffCounts::default() {
-            plan.warnings.push("the snapshot has no key that matches these arguments; 'keys' lists them".to_owned());
+        }
+        for key in &options.filter.keys {
+            if plan.store.get_key(key, Some(revision), progress)?.is_none() {
+                plan.warnings.push(format!("the snapshot has no key {}; 'keys' lists what it has", key.escape_ascii()));
+            }
         }
         Ok(plan)
     }

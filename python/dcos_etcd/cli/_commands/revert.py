@@ -114,7 +114,8 @@ def _run(flags: argparse.Namespace) -> int:
         return DONE if flags.dry_run and plan.ok else FAILED
     print(end="", flush=True)
     report = plan.apply(progress=flags.progress)
-    print_warnings(warning for warning in report.warnings if warning not in plan.warnings)
+    shown = set(plan.warnings)
+    print_warnings(warning for warning in report.warnings if warning not in shown)
     if as_json:
         print_json({"plan": plan, "result": report})
     elif not flags.quiet:
