@@ -33,7 +33,7 @@ spec:
             runAsGroup: 0
           containers:
             - name: backup
-              image: localhost/dcos-etcd:0.4.0
+              image: localhost/dcos-etcd:0.5.0
               # For alerts, add --ping-url=URL.
               args: [backup, --keep-within=2d, --keep-daily=14, --max-rate=50MiB]
               env:

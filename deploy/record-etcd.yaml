@@ -31,7 +31,7 @@ spec:
         runAsGroup: 0
       containers:
         - name: record
-          image: localhost/dcos-etcd:0.4.0
+          image: localhost/dcos-etcd:0.5.0
           # For alerts, add --ping-url=URL, or --metrics-address=:9479, which opens that port on the node.
           args: [record, --backup-every=1h, --keep-within=2d, --keep-daily=14, --max-rate=50MiB]
           env:
