@@ -9,6 +9,7 @@ import pytest
 from aio.tasks import expect_cancelled
 from dcos_etcd import aio
 from support.faults.faulty_servers import SilentServer
+from support.paths import ROOT
 from support.waiting import wait_until
 
 HOUR = 3600
@@ -45,3 +46,9 @@ def test_defrag_does_not_wait_for_a_silent_member():
         work = aio.defrag(endpoints=server.url, dial_timeout=HOUR, command_timeout=HOUR)
 
         cancel_when(lambda: server.wait_for_connection() or True, work)
+
+
+def test_no_module_has_a_wait_of_its_own():
+    sources = {path: path.read_text() for path in (ROOT / "python/dcos_etcd").rglob("*.py")}
+
+    assert [path for path, text in sources.items() if "time.sleep(" in text or "subprocess.run(" in text] == []

@@ -29,7 +29,7 @@ from support.docs.documents import (
     read_inline_tokens,
 )
 from support.docs.examples import split_examples
-from support.docs.generated_docs import DOCS, generate_pages
+from support.docs.generated_docs import DOCS, INTERNAL_RECORDS, generate_pages
 from support.etcd.diagnosing import list_core_finding_ids
 from support.etcd.releases import find_etcd
 from support.paths import ROOT
@@ -155,7 +155,9 @@ def test_reference_lists_every_public_name() -> None:
     text = "".join(page.read_text(encoding="utf-8") for page in (DOCS / "reference").glob("*.md"))
     names = [name for module in (dcos_etcd, dcos, kubernetes, testing) for name in module.__all__]
 
-    assert Counter(re.findall(r"^### `(\w+)`", text, re.MULTILINE)) == Counter(names) - Counter(["__version__", "aio"])
+    assert Counter(re.findall(r"^### `(\w+)`", text, re.MULTILINE)) == Counter(names) - Counter(
+        ["__version__", "aio", *INTERNAL_RECORDS]
+    )
 
 
 @pytest.mark.parametrize("command", COMMANDS)
