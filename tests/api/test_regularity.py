@@ -96,7 +96,7 @@ def test_the_source_is_called_path():
 @pytest.mark.parametrize(
     ("options", "target", "fixed"),
     [
-        (_options.BackupOptions, "backup", "path endpoints tls"),
+        (_options.BackupOptions, "backup", "path endpoints tls containers statefulset context image"),
         (_options.MemberListOptions, "member_list", "endpoints tls"),
         (
             _options.RestoreOptions,
@@ -427,7 +427,7 @@ OF_THE_SHELL = {
 FOR_THE_EYE = {
     "diff": {"encryption_config", "show_secrets"},
     "get": {"encryption_config", "show_secrets"},
-    "log": {"endpoints"},
+    "log": {"all", "endpoints"},
 }
 # These commands reach no endpoint for their work. The flag only stops a user who believes that they do.
 GUARDS = {"recover": {"endpoints"}, "replace-member": {"endpoints"}}

@@ -105,5 +105,14 @@ def format_inline(steps: Advice) -> str:
 
 def from_text(advice: str) -> Advice:
     """Return the steps for a finding that has only text. Agents of 0.4.0 and older send their commands in that."""
-    lines = advice.split("\n")
-    return join(AdviceStep(kind="command", text=line.strip()) if line.startswith(_INDENT) else line for line in lines)
+    return join(map(_from_line, advice.split("\n")))
+
+
+def _from_line(line: str) -> AdviceStep | str:
+    if line.startswith(_INDENT):
+        return AdviceStep(kind="command", text=line.strip())
+    return (
+        AdviceStep(kind="condition", text=line[:-1])
+        if line.startswith(("If ", "Only if ")) and line[-1] == ":"
+        else line
+    )

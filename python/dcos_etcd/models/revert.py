@@ -158,7 +158,7 @@ def nearby_blocks(nearby: tuple[NearbyChanges, ...], unchecked: tuple[str, ...])
     for changes in nearby:
         remark = " (probably routine)" if changes.is_doubtful else ""
         heading = f"Nearby: {changes.summary}{remark}. Only if this belongs to the mistake, undo it afterwards:"
-        yield FieldList([("run", ShellLine(changes.revert))], heading)
+        yield FieldList([("run", ShellLine(changes.revert))] if changes.revert else [], heading)
     if unchecked:
         heading = "Some nearby changes could not be checked, so a part of the mistake may be left:"
         yield FieldList([("cause", Prose(cause)) for cause in unchecked], heading)

@@ -55,9 +55,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 def _connection(flags: argparse.Namespace) -> dict[str, Any]:
     """Return the connection arguments, or an empty dictionary if both A and B are snapshots."""
     if hasattr(flags, "endpoints"):
-        raise UsageError(
-            "diff does not accept --endpoints", "give the endpoints as A or B, such as http://127.0.0.1:2379"
-        )
+        raise UsageError("diff does not accept --endpoints", "give the cluster as B, such as http://127.0.0.1:2379")
     if flags.b is None and not shared.read_container_flags(flags):
         raise UsageError("the following arguments are required: B")
     # The `ETCDCTL_*` variables are not read for two snapshots, because `ETCDCTL_USER` can cause a password prompt.
