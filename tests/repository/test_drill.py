@@ -370,3 +370,10 @@ def test_warns_if_its_etcd_is_older_than_the_backup(release_line, warns, tmp_pat
     assert f"etcd:     {release.version}" in str(result)
     assert any("'dcos-etcdctl install-etcd 3.6'" in warning for warning in result.warnings) == warns
     assert repository.list().drills == (result,)
+
+
+def test_warns_if_the_variable_names_no_etcd(archive, tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(find_etcd("3.6").etcd.parent), prepend=":")
+    monkeypatch.setenv("DCOS_ETCD_BINARIES", str(tmp_path / "typo"))
+
+    assert any("typo names no directory" in warning for warning in dcos_etcd.drill(archive, members=1).warnings)

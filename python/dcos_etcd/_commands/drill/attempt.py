@@ -18,7 +18,7 @@ from dcos_etcd._commands.drill.choice import Source
 from dcos_etcd._commands.drill.leftovers import DIRECTORY_PREFIX, delete_leftovers
 from dcos_etcd._commands.drill.runner import Drill
 from dcos_etcd._commands.restore import restore
-from dcos_etcd._servers.binaries import BinariesNotFoundError, find_server
+from dcos_etcd._servers.binaries import BinariesNotFoundError, explain_fallback, find_server
 from dcos_etcd._servers.cluster import Cluster
 from dcos_etcd._servers.member import NotReadyError, ServerExitedError
 from dcos_etcd.exceptions import CompactedError, EtcdError, FutureRevisionError, RequestRefusedError
@@ -51,6 +51,7 @@ async def try_restore(drill: Drill, source: Source) -> int:
         try:
             binaries = await drill.call(find_server)
             drill.etcd_version = binaries.version
+            drill.warnings += filter(None, [explain_fallback(binaries)])
             # The quota of the old cluster is not known, so the test has none.
             flags = ["--quota-backend-bytes=-1"]
             cluster = Cluster(drill.members, binaries=binaries, directory=directory, extra_args=flags)
