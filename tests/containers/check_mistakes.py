@@ -236,6 +236,7 @@ def test_the_advice_for_files_and_containers_works_as_pasted(trio):
 
     trio.paste("docker stop t3 && chown -R 0:1 3 && chmod 700 3")
     trio.follow("chown")
+    trio.follow("docker start")  # only now can the data be checked
     trio.check()
 
 
@@ -260,8 +261,9 @@ def test_the_advice_for_the_list_of_members_works_as_pasted(trio):
 def test_the_advice_for_a_clone_works_as_pasted(trio):
     trio.paste("docker stop t2 t3 && rm -r 3/member && cp -a 2/member 3/ && docker start t2 t3")
 
-    trio.follow("docker stop")
-    trio.follow("replace-member")
+    # Depending on the leader's log, the clone keeps running or panics.
+    if "docker stop" in trio.follow(""):
+        trio.follow("replace-member")
 
     trio.check()
 

@@ -304,6 +304,8 @@ class Examiner:
             is_moved=self._is_here and listed is not None and restart.is_moved(setup, listed),
             is_strict=setup.peer is None or setup.peer.is_strict,
         )
+        if settings.is_moved:
+            own = replace(own, peer_urls=setup.peer_urls)
         own = replace(own, settings=settings, unreached=neighbours.unreached(), refusals=neighbours.refusals())
         own = self.member.add_clues(self.member.add_process(own, is_alone=not others))
         if self._is_here and own.is_running and listed is not None:
