@@ -1,6 +1,6 @@
 //! Reads the facts about a member that only its Prometheus metrics have.
 
-use super::access::ClusterAccess;
+use super::access::{ClusterAccess, EndpointUrl};
 use super::peer::{http_client, read_body};
 
 /// The text of a member's page `/metrics`.
@@ -8,8 +8,14 @@ pub(super) struct Metrics(String);
 
 impl Metrics {
     /// Returns `None` if the client URL does not serve the page, as on k3s.
-    pub(super) async fn read(access: &ClusterAccess, url: &str) -> Option<Self> {
-        let client = http_client(&access.tls.clone().unwrap_or_default(), access.command_timeout).ok()?;
+    pub(super) async fn read(access: &ClusterAccess, endpoint: &EndpointUrl) -> Option<Self> {
+        let tls = access.tls.clone().unwrap_or_default();
+        let client = http_client(&tls, access.command_timeout, endpoint.socket.as_deref()).ok()?;
+        let url = match (&endpoint.socket, endpoint.is_tls) {
+            (None, _) => endpoint.url().to_owned(),
+            (Some(_), false) => "http://localhost".to_owned(),
+            (Some(_), true) => format!("https://{}", tls.server_name.as_ref().unwrap_or(&endpoint.host)),
+        };
         let response = client.get(format!("{url}/metrics")).send().await.ok()?.error_for_status().ok()?;
         Some(Self(String::from_utf8_lossy(&read_body(response).await).into_owned()))
     }

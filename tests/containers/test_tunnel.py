@@ -51,6 +51,7 @@ def test_defragments_each_member_through_its_own_socket(cluster):
         member.name for member in cluster.members
     ]
     assert {member.endpoint[-2:] for member in report.members} == {".a", ".b", ".c"}
+    assert [warning for warning in report.warnings if "metrics" in warning] == []
 
 
 def test_a_backup_names_the_member_that_is_left_out(cluster, tmp_path):
