@@ -110,6 +110,7 @@ def test_recovers_in_spite_of_a_hook(cluster):
 
 def test_a_pod_that_cannot_mount_its_volume_is_skipped_with_its_event(cluster):
     with StatefulSet(cluster, "kamaji") as stateful_set:
+        assert "metrics" not in stateful_set.run("defrag")
         member = stateful_set.members[2]
         member.host.run(f"mv {member.volume} {member.volume}.away")
         stateful_set.kubectl("delete", "pod", member.name, "--now")
@@ -118,6 +119,8 @@ def test_a_pod_that_cannot_mount_its_volume_is_skipped_with_its_event(cluster):
             "backup", f"{stateful_set.directory}/backup.db", f"--context={CONTEXT}"
         )
         assert "FailedMount" in stateful_set.run("diagnostic", status=1)
+        advice = stateful_set.run("diagnostic", f"--without={member.name}", status=1)
+        assert ("delete its PVC" in advice, "NEW_HOST" in advice) == (True, False), advice
         assert "other" in stateful_set.run("diagnostic", "--context=other", status=1)
 
 

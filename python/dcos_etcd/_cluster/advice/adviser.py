@@ -275,7 +275,7 @@ class Adviser(Situation):
     def _replace(self, step: Step, member: Evidence) -> Placed:
         text = f"Give {'this member' if member is self.here else member.name} the data of the others."
         if member.is_gone:
-            text = f"Set up etcd {self.wording.new_place} NEW_HOST, and give it the place of {member.name}."
+            text = self.wording.prepare_successor(self.controls_of(member), member.name).text
         steps = join(text, self._carry_out(lambda means: means.replace(member, step.loss)))
         if step.rival is not None:
             steps = self._offer_both(step.rival, self.verdict.serving, steps)

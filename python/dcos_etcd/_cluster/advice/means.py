@@ -55,7 +55,8 @@ class WithAgents:
                 flags.append("--drop-writes")
         if not self._situation.is_local:
             others = hosts_flag(other.host for other in self._verdict.serving if other is not member)
-            flags += ["--host", "NEW_HOST" if member.is_gone else member.host, *others]
+            successor = self._situation.wording.prepare_successor(self._situation.controls_of(member), member.name)
+            flags += [*(successor.flags if member.is_gone else ("--host", member.host)), *others]
         command = Command(PROGRAM, "replace-member", member.name, *flags, Need.MEMBERS)
         return join(text, f"{self._describe_plan()}:", in_shell(command))
 

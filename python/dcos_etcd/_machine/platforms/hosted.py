@@ -19,7 +19,7 @@ from dcos_etcd._calls.waiting import pause
 from dcos_etcd._machine import hosting, server_log, system
 from dcos_etcd._machine.platforms.base import Condition, Platform, ServiceState, Ssh, build_controls
 from dcos_etcd._machine.platforms.controls import Controls
-from dcos_etcd._machine.platforms.wording import Wording
+from dcos_etcd._machine.platforms.wording import Successor, Wording
 from dcos_etcd._machine.service import MAX_RESTARTS, Service
 from dcos_etcd.models import Finding, MemberSetup, Tls
 from dcos_etcd.models.advice import (
@@ -36,7 +36,6 @@ _NOWHERE = "/etcd-does-not-run"
 
 
 class _Wording(Wording):
-    new_place = "in a new container"
     name_base = (
         "copy it into etcd's volume, let etcd's user read it, and add --salvage-base with its path in the container"
     )
@@ -49,6 +48,15 @@ class _Wording(Wording):
         if controls.kind == "docker":
             return super().start(controls, where)
         return join("The kubelet starts it again by itself, within five minutes.")
+
+    def prepare_successor(self, controls: Controls, name: str) -> Successor:
+        if controls.kind == "docker":
+            return Successor(f"Set up etcd in a new container NEW_HOST, and give it the place of {name}.")
+        return Successor(
+            f"If the volume of {name} is lost for good, delete its PVC and its pod. When the new pod has started, give "
+            "it the data of the others.",
+            flags=(),
+        )
 
     def reach(self) -> str:
         return "It may still be starting, or wait for the other members."

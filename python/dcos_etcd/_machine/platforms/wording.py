@@ -53,11 +53,15 @@ class Survivor(NamedTuple):
     is_damaged: bool = False
 
 
+class Successor(NamedTuple):
+    """What the operator does first, and the flags with which `replace-member` then finds the new member."""
+
+    text: str
+    flags: tuple[str, ...] = ("--host", "NEW_HOST")
+
+
 class Wording:
     """The steps on machines that have nothing but etcd and etcdctl. A platform overrides what it does differently."""
-
-    new_place = "on a new machine"
-    """Where the successor of a lost member is set up."""
 
     name_base = "add --salvage-base with its path on that machine"
     """How a salvage on a member gets a backup."""
@@ -71,6 +75,10 @@ class Wording:
     def control(self, command: str) -> AdviceStep:
         """Return the step for `Controls.start` or `Controls.stop`."""
         return on_files(command)
+
+    def prepare_successor(self, controls: Controls, name: str) -> Successor:
+        """Return where the member that replaces a lost one is set up."""
+        return Successor(f"Set up etcd on a new machine NEW_HOST, and give it the place of {name}.")
 
     # Repairs in place
 
