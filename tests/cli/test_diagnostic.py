@@ -35,6 +35,8 @@ def test_diagnostic_prints_one_json_document(diagnose: FakeApiFunction, capsys: 
     assert document["header"]["member_id"] == document["members"][0]["ID"] == largest_id
     assert document["endpoints"][0]["member_id"] == largest_id
     assert document["endpoints"][0]["member_id_hex"] == f"{largest_id:x}"
+    steps = [finding.pop("steps") for finding in document["findings"]]
+    assert [step["text"] for step in steps[0]] == ["start it"]
     assert document["findings"] == sample_reports.DIAGNOSIS["findings"]
     assert document["healthy"] is False
 
@@ -42,20 +44,19 @@ def test_diagnostic_prints_one_json_document(diagnose: FakeApiFunction, capsys: 
 def test_advised_commands_contain_the_given_flags(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    def command(line, *needs, endpoint=None):
+    def command(line, *needs):
         program, *arguments = line.split()
-        return {"program": program, "arguments": arguments, "needs": needs, "endpoint": endpoint}
+        return {"program": program, "arguments": arguments, "needs": needs}
 
     steps = [
-        "Replace it:\n  ",
-        command("etcdctl member remove 7", "endpoints", "login", endpoint="https://b:2379"),
-        " && ",
+        "Replace it:",
+        command("etcdctl member remove 7", "endpoints", "login"),
         command("etcdctl alarm disarm", "endpoints", "login"),
-        "\n  ",
+        "Or run:",
         command("dcos-etcdctl backup a.db --endpoints https://b:2379", "login"),
-        "\n  ",
+        "Or run:",
         command("dcos-etcdctl recover --from-member b", "members"),
-        "\n  ",
+        "Or run:",
         command("dcos-etcdctl diagnostic --endpoints https://b:2379", "login"),
     ]
     result = sample_reports.DIAGNOSIS | {"findings": [sample_reports.DIAGNOSIS["findings"][0] | {"advice": steps}]}
@@ -68,7 +69,7 @@ def test_advised_commands_contain_the_given_flags(
     assert "  dcos-etcdctl recover --from-member b --user=root\n" in out
     credentials = "ETCDCTL_CACERT=ca.pem ETCDCTL_USER=root"
     assert (
-        f"ETCDCTL_ENDPOINTS=https://b:2379 {credentials} etcdctl member remove 7 && "
+        f"ETCDCTL_ENDPOINTS=https://a:2379 {credentials} etcdctl member remove 7 && "
         f"ETCDCTL_ENDPOINTS=https://a:2379 {credentials} etcdctl alarm disarm\n"
     ) in out
     for command in ("backup a.db", "diagnostic"):

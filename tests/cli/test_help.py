@@ -48,7 +48,7 @@ def test_error_about_a_missing_argument_shows_the_usage() -> None:
     result = call_main("put-back")
 
     assert result.returncode == 2
-    assert "hint: usage: dcos-etcdctl put-back PATH [flags]; 'dcos-etcdctl put-back --help'" in result.stderr
+    assert "hint: usage: dcos-etcdctl put-back PATH --prefix P [flags]; 'dcos-etcdctl put-back --help'" in result.stderr
 
 
 def test_help_and_version_are_also_commands() -> None:

@@ -26,7 +26,7 @@ from dcos_etcd.drilling import (
     delete_leftovers,
     drill_backup_and_store_result,
 )
-from dcos_etcd.testing import Cluster, Member, ServerExitedError, make_snapshot
+from dcos_etcd.testing import Cluster, EtcdBinaries, Member, ServerExitedError, make_snapshot
 from oracle import bbolt
 from support.command_line import call_main, run
 from support.etcd.gateway import connect
@@ -373,7 +373,7 @@ def test_warns_if_its_etcd_is_older_than_the_backup(release_line, warns, tmp_pat
 
 
 def test_warns_if_the_variable_names_no_etcd(archive, tmp_path, monkeypatch):
-    monkeypatch.setenv("PATH", str(find_etcd("3.6").etcd.parent), prepend=":")
+    monkeypatch.setenv("PATH", str(EtcdBinaries.find().etcd.parent), prepend=":")
     monkeypatch.setenv("DCOS_ETCD_BINARIES", str(tmp_path / "typo"))
 
     assert any("typo names no directory" in warning for warning in dcos_etcd.drill(archive, members=1).warnings)

@@ -7,7 +7,6 @@ from collections.abc import Generator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
-from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._base.output.formats import dump_json, escape_bytes
 from dcos_etcd._calls.progress import open_progress
 from dcos_etcd._commands import compare
@@ -28,11 +27,9 @@ _KEY_ROW = "{:10} {:>10} {:>10} {:>10} {:>10}  {}"
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("a", metavar="A", help="snapshot file, or endpoints of a cluster (http://... or https://...)")
-    second = parser.add_argument(
+    parser.add_argument(
         "b", metavar="B", help="the snapshot or cluster to compare with A; omit it with --containers or --statefulset"
     )
-    second.required = False  # with nargs="?", no flag could stand between A and B
-    parser.usage = f"{PROGRAM} diff A B [flags]"
     shared.add_prefix_flag(parser, "compare only keys that start with P")
     shared.add_revision_flag(parser, "read A", "--revision-a")
     shared.add_revision_flag(parser, "read B", "--revision-b")
@@ -56,8 +53,6 @@ def _connection(flags: argparse.Namespace) -> dict[str, Any]:
     """Return the connection arguments, or an empty dictionary if both A and B are snapshots."""
     if hasattr(flags, "endpoints"):
         raise UsageError("diff does not accept --endpoints", "give the cluster as B, such as http://127.0.0.1:2379")
-    if flags.b is None and not shared.read_container_flags(flags):
-        raise UsageError("the following arguments are required: B")
     # The `ETCDCTL_*` variables are not read for two snapshots, because `ETCDCTL_USER` can cause a password prompt.
     if not (compare.is_live_cluster(flags.a) or compare.is_live_cluster(flags.b) or shared.read_container_flags(flags)):
         return {}
@@ -181,4 +176,6 @@ def _state_json(difference: ClusterStateDifference) -> dict[str, Any]:
 
 
 # Status 1 means that differences were found.
-SPEC = Spec(_add_args, _run, ignores_endpoints=None, failure_status=USAGE)
+SPEC = Spec(
+    _add_args, _run, ignores_endpoints=None, failure_status=USAGE, substitutes={"b": ("--containers", "--statefulset")}
+)

@@ -31,7 +31,7 @@ from dcos_etcd.models.put_back import conflict_warnings, unanswered_warning
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
-    shared.add_prefix_flag(parser, "write back only keys that start with P; use '' for all keys")
+    shared.add_prefix_flag(parser, "write back only keys that start with P; use '' for all keys", required=True)
     parser.add_argument(
         "--exact-key", metavar="KEY", type=os.fsencode, action="append", help="write back this key; can be repeated"
     )
@@ -67,8 +67,6 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(flags: argparse.Namespace) -> int:
-    if not (flags.prefix or flags.exact_key):
-        raise UsageError("the following arguments are required: --prefix or --exact-key")
     connection = read_connection(flags, os.environ)
     if not (flags.dry_run or flags.yes or can_ask(flags)):
         raise UsageError(
@@ -184,4 +182,10 @@ def _confirm(change_count: int) -> bool:
     return False
 
 
-SPEC = Spec(_add_args, _run, ignores_endpoints=None, dry_run="print the changes and write nothing, even with --yes")
+SPEC = Spec(
+    _add_args,
+    _run,
+    substitutes={"prefix": ("--exact-key",)},
+    ignores_endpoints=None,
+    dry_run="print the changes and write nothing, even with --yes",
+)

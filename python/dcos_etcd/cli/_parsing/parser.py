@@ -187,6 +187,9 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     parser = build_command_parser(command)
     warn_about_typos(os.environ)
     spec: Spec = parser.get_default("spec")
+    typed = {word.partition("=")[0] for word in rest}
+    for action in parser._actions:
+        action.required &= typed.isdisjoint(spec.substitutes.get(action.dest, ()))
     positionals = allow_omitted_path(parser, os.environ) if spec.has_repository else []
     try:
         _parse_command(parser, rest, flags)

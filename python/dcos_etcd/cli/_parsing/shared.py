@@ -310,13 +310,14 @@ def add_recipient_flags(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def add_prefix_flag(parser: argparse.ArgumentParser, help_text: str) -> None:
+def add_prefix_flag(parser: argparse.ArgumentParser, help_text: str, *, required: bool = False) -> None:
     """Add `--prefix`. Its value is a list of the original bytes of the arguments, or `None`."""
     parser.add_argument(
         "--prefix",
         metavar="P",
         type=os.fsencode,
         action="append",
+        required=required,
         help=f"{help_text}; can be repeated",
     )
 

@@ -1,7 +1,7 @@
 """What a command declares about itself. The parser knows nothing else about it."""
 
 import argparse
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from dcos_etcd.cli._output import FAILED, FailedReport
@@ -15,6 +15,7 @@ class Spec(NamedTuple):
         run: Runs the command, and returns the exit status.
         has_repository: True if the first argument can be a repository, so that a variable is its default.
         without_backup: The flags with which the command reads no backup, so that no variable is used.
+        substitutes: For a required argument, the flags with which it can be left out.
         rest: The list of arguments that may continue after a flag.
         ignored_flags: Flags of etcdutl that have no effect here.
         ignores_endpoints: Why `--endpoints` has no effect, or `None` if it has one.
@@ -31,6 +32,7 @@ class Spec(NamedTuple):
     run: Callable[[argparse.Namespace], int]
     has_repository: bool = True
     without_backup: tuple[str, ...] = ()
+    substitutes: Mapping[str, tuple[str, ...]] = {}
     rest: str | None = None
     ignored_flags: tuple[str, ...] = ()
     ignores_endpoints: str | None = "does not use your cluster"
