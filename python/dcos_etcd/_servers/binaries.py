@@ -297,4 +297,4 @@ def run_program(command: Sequence[str | bytes], command_in_errors: str, stdin: b
     stdout, stderr = (output.decode(errors="replace") for output in (done.stdout, done.stderr))
     if done.returncode != 0:
         raise CommandFailedError(command_in_errors, done.returncode, stdout, stderr)
-    return stdout
+    return str(stdout)
