@@ -168,4 +168,7 @@ def choose_peer_urls(survey: Survey, *, is_alone: bool) -> tuple[str, ...]:
     urls = survey.moved_urls or survey.setup.peer_urls
     if is_alone or not all(map(is_loopback, url_hosts(urls))):
         return urls
-    return survey.own.peer_urls if survey.own else urls
+    own = survey.own
+    # Members that share one loopback differ only in their ports, and copied data has the port of its source.
+    is_copy = own and own.name not in ("", survey.setup.name) and all(map(is_loopback, url_hosts(own.peer_urls)))
+    return own.peer_urls if own and not is_copy else urls
