@@ -44,6 +44,14 @@ class HeldRecovery(Coordinator):
         self.set_up = set_up
         super().__init__(set_up, point, *words, *set_up.flags, command=command)
 
+    def _holds(self, step):
+        # A start can recreate a pod. The call that has passed is then repeated on a new connection.
+        if self._point and self.passed and (step.moment, step.call) == ("before", self._point.call):
+            earlier = self.steps[: self.steps.index(step._replace(host=self.passed[0]))]
+            if all(other.host != step.host for other in earlier):
+                return False
+        return super()._holds(step)
+
     def build_command(self, host, relay, *words):
         client, directory = Path(self.set_up.client), f"{self.set_up.directory}/bin"
         host.write(f"{directory}/{client.name}", WRAPPER.format(relay=relay, client=client), 0o755)
