@@ -254,6 +254,13 @@ class Kubectl(Runtime):
         pod = self._get_same(host)
         if pod.held_image in (None, pod.etcd["image"]):
             self._run(*self._hold(pod))
+            if not self._watch(
+                host, lambda now: now.read_state(self._agents[host]).name == "inactive", _FIRST_BACK_OFF
+            ):
+                wait = (
+                    f"the kubelet has not confirmed the stop of {host}; after many restarts, that can take five minutes"
+                )
+                report_wait(host, "stopping", wait)
 
     def _start(self, host: str) -> None:
         pod = self._get_same(host)
