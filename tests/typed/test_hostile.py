@@ -101,7 +101,7 @@ def test_flags_and_arguments(command, cluster, repository, closed, capfd):
             # An empty list would mean the default endpoint.
             given = base | {name: f"{closed},{value}" if name == "--endpoints" else value}
             flags = [f"{one}={text}" for one, text in given.items() if one.startswith("-")] + partners.get(name, [])
-            flags += ["--dry-run"] if command in ("put-back", "restore", "install-etcd") else []
+            flags += ["--dry-run"] if command in ("put-back", "restore", "install-etcd") or name == "--every" else []
             positionals = [text for one, text in given.items() if not one.startswith("-")]
 
             output = call_main(command, *flags, "--", *positionals).stderr + capfd.readouterr().err
