@@ -200,7 +200,7 @@ def read_error(done: subprocess.CompletedProcess[bytes]) -> str:
     return " ".join(done.stderr.decode(errors="replace").split())[-600:] or f"exit status {done.returncode}"
 
 
-def report_wait(host: str, step: Literal["checking", "starting"], reason: str) -> None:
+def report_wait(host: str, step: Literal["checking", "stopping", "starting"], reason: str) -> None:
     if caller := CALLER.get():
         caller.report(RecoveryProgress(host=host, step=step, obstacle=reason))
 
