@@ -19,6 +19,7 @@ from __future__ import annotations
 import os
 import shutil
 import sys
+from functools import cache
 from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeGuard
@@ -232,16 +233,17 @@ def _header(config: pytest.Config, tests: Sequence[pytest.Item] | None) -> list[
     ]
 
 
-def _list_choices(config: pytest.Config, tests: Sequence[pytest.Item]) -> list[Any]:
+def _list_choices(config: pytest.Config, tests: Sequence[pytest.Item]) -> list[ReleaseChoice]:
     """Return the releases that the fixtures of these tests will start."""
-    wanted: dict[tuple[tuple[str | None, ...], int | None], None] = {}
+    choose = cache(lambda *versions: _installed(config).choose_for_test(list(versions)))
+    choices: list[ReleaseChoice] = []
     for test in tests:
         fixtures = getattr(test, "fixturenames", ())
         if "etcd_binaries" in fixtures:
-            wanted[tuple(_as_list(_mark_arguments(test).get("version"))), None] = None
+            choices += choose(*_as_list(_mark_arguments(test).get("version")))
         if "etcd_session_cluster" in fixtures:
-            wanted[(None,), 1] = None
-    return [one for versions, most in wanted for one in _installed(config).choose_for_test(list(versions))[:most]]
+            choices += choose(None)[:1]
+    return choices
 
 
 def _mark_arguments(test: nodes.Node) -> dict[str, Any]:
