@@ -8,16 +8,17 @@ from typing import TYPE_CHECKING
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Unknown
 from dcos_etcd._cluster.recover import identity
-from dcos_etcd._machine.journal import SIDE_PREFIX
+from dcos_etcd._machine.journal import SIDE_PREFIX, side_root
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
 
     from dcos_etcd._cluster.examine.survey import Survey
     from dcos_etcd._cluster.judge.evidence import Evidence
     from dcos_etcd._cluster.judge.verdict import Verdict
     from dcos_etcd._cluster.recover.export import Export
     from dcos_etcd._machine.journal import Journal, Log, Recovery, Target
+    from dcos_etcd.models import MemberSetup
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,9 +135,10 @@ def warn_about_unfinished(journals: Mapping[str, Journal], surveys: Mapping[str,
             members[host] = surveys[host]
     is_undo = any(journal.is_reversed for journal in journals.values())
     lost = count_kept(last.recovery, members, is_undo=is_undo).describe()
+    place = name_place(last.recovery, (journal.setup for journal in journals.values()))
     warning = (
         f"the unfinished recovery {last.recovery.id} has already dropped {lost}, which only the data in "
-        f"{name_place(last.recovery, surveys)} has. This plan does not count that"
+        f"{place} has. This plan does not count that"
     )
     return [warning] if lost else []
 
@@ -222,7 +224,7 @@ def _has_all_writes(survivor: Log | None, log: Log) -> bool:
     return is_comparable and log.write <= survivor.end
 
 
-def name_place(recovery: Recovery, surveys: Mapping[str, Survey]) -> str:
+def name_place(recovery: Recovery, setups: Iterable[MemberSetup]) -> str:
     """Return the directory with the data that a recovery has replaced, with a placeholder if the members differ."""
-    roots = {survey.setup.keep_dir or survey.setup.data_dir for survey in surveys.values()}
+    roots = set(map(side_root, setups))
     return f"{roots.pop() if len(roots) == 1 else 'DATA_DIR'}/{SIDE_PREFIX}{recovery.id}"

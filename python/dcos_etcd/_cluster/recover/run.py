@@ -98,7 +98,7 @@ class Run:
         recovery, is_undo = self.recovery, outcome == "undone"
         lost = loss.count_kept(recovery, surveys, is_undo=is_undo)
         is_more = lost != loss.count_planned(recovery, self.planned, is_undo=is_undo)
-        place = loss.name_place(recovery, surveys)
+        place = loss.name_place(recovery, (survey.setup for survey in surveys.values()))
         dropped = [f"the cluster has lost {lost.describe()}, which only the data in {place} has"]
         return RecoveryReport(
             id=recovery.id,
