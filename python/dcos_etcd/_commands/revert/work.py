@@ -129,11 +129,13 @@ class Work:
         )
         self.steps += book.settled
 
-    def refuse_empty(self) -> None:
+    def check_exact_keys(self) -> None:
         if self.request.state is not None:
             unplanned = self.request.exact_keys.difference(step.key for step in self.steps)
             unknown = {escape_bytes(key) for key in unplanned if not (self.book and self.book.store.snapshot.get(key))}
             self.warnings += check_unknown(unknown, self.request)
+
+    def refuse_empty(self) -> None:
         if self.steps or self.routine:
             return
         found = self.span.properties()
@@ -194,6 +196,7 @@ def make_work(changes: Changes, request: Request, caller: Caller) -> Work:
         def plan() -> Work:
             work = Work(changes.find_span(request, caller), request)
             work.plan(connect, caller)
+            work.check_exact_keys()
             work.refuse_empty()
             return work
 
