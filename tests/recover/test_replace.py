@@ -62,6 +62,39 @@ def test_a_new_address_needs_no_new_list_in_the_settings(own_site):
     assert [url] in [one["peerURLs"] for one in list_members(first)]
 
 
+def run_clone(site):
+    """Let m3 run with a copy of the data of m2, until the entry of m2 has the name m3. Then stop the clone."""
+    first, source, clone = site.members
+    clone.crash(clone.unit)
+    source.systemctl("kill", "--signal=STOP", source.unit)
+    clone.run(f"rm -r {clone.data_dir}/member")
+    shutil.copytree(source.machine.path(f"{source.data_dir}/member"), clone.machine.path(f"{clone.data_dir}/member"))
+    clone.run(f"chown -R --reference={clone.data_dir} {clone.data_dir}")
+    clone.systemctl("start", clone.unit)
+    wait_until(lambda: [entry["name"] for entry in list_members(first)].count(clone.name) == 2)
+    clone.crash(clone.unit)
+    # A leader that remembers the position of the clone would make the source panic.
+    first.crash(first.unit)
+    source.systemctl("kill", "--signal=CONT", source.unit)
+    first.systemctl("start", first.unit)
+    site.wait([first, source])
+
+
+@pytest.mark.parametrize("port", [2380, 2390], ids=["same address", "new address"])
+def test_keeps_the_member_whose_entry_has_the_name_of_its_clone(own_site, port):
+    first, source, clone = own_site.members
+    ids = {entry["name"]: f"{int(entry['ID']):x}" for entry in list_members(first)}
+    run_clone(own_site)
+    url = f"https://{clone.ip}:{port}"
+    clone.configure({"listen-peer-urls": url, "initial-advertise-peer-urls": url})
+
+    plan = succeed(own_site, clone.name, f"--host={clone.ip}", on=first)["plan"]
+
+    assert plan["removed"] == [ids[clone.name]]
+    source.systemctl("restart", source.unit)
+    check_whole(own_site)
+
+
 def test_brings_back_a_member_that_a_recovery_has_left_out(site):
     first, second, absent = site.members
     absent.crash(absent.unit)

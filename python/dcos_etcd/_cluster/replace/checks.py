@@ -150,8 +150,12 @@ def _check_place(fleet: Fleet, scene: Scene) -> None:
     setup, host = scene.target.setup, scene.host
     if all(map(is_loopback, url_hosts(scene.peer_urls))) and not fleet.access.transport.share_network(scene.surveys):
         raise RecoveryError(f"{host} has no peer URL that the others can reach; set one in {setup.source}")
+    # The list can have the name of a clone for its source, so the settings count.
+    names = {survey.status.member_id: survey.setup.name for survey in scene.others.values()}
     for other in (one for one in scene.members if one not in (*scene.old, *scene.unstarted)):
-        is_name_taken = other.name == setup.name and all(old.name != setup.name for old in scene.old)
+        is_name_taken = names.get(other.id, other.name) == setup.name and all(
+            old.name != setup.name for old in scene.old
+        )
         if is_name_taken or set(other.peer_urls) & set(scene.peer_urls):
             raise RecoveryError(f"{host} is set up as the member {other.name}; check the host, and {setup.source}")
     needed = WAL_SPACE + (2 if scene.outdated else 1) * max(one.database_size for one in scene.others.values())

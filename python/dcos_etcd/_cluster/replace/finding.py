@@ -161,19 +161,34 @@ class Finder:
         if target.is_older:
             raise RecoveryError(f"{host} can't take the new member: {OTHER_RELEASE}")
         urls = set(membership.choose_peer_urls(target, is_alone=False))
-        # A clone that has run gives its name to the entry of its source, which must stay.
-        if any(one.name == request.name and urls & set(one.peer_urls) for one in named):
-            namesakes = [one for one in named if one.name == request.name and urls.isdisjoint(one.peer_urls)]
-            named = [one for one in named if one not in namesakes]
-            self._add_members(namesakes if request.hosts is None else ())
+        old = self._choose_old(named, host, urls)
         # A learner has no name before its first start.
-        old = named + [one for one in members if not one.name and one not in named and urls & set(one.peer_urls)]
+        old += [one for one in members if not one.name and one not in old and urls & set(one.peer_urls)]
         if not old and not self._is_named(host, target) and not self._was_named(target):
             raise _unknown(request.name, members)
         others = self._serving(without={one.id for one in old})
         self._check_quorum(members, others)
         _find_helper(others)
         return Scene(host=host, target=target, others=others, members=members, old=tuple(old))
+
+    def _choose_old(self, named: list[Member], host: str, urls: set[str]) -> list[Member]:
+        """Return the entries that the new member at `urls` replaces. At most one of them has ever started.
+
+        A name can fit a healthy member too, which must not be removed: members can share a host or etcd's default
+        name, and a clone that has run gives its name to the entry of its source.
+        """
+        if len(named) > 1 and self._request.hosts is None:
+            self._add_members(named)
+        if at_address := [member for member in named if member.name and urls & set(member.peer_urls)]:
+            return at_address
+        staying = {survey.status.member_id for other, survey in self._serving().items() if other != host}
+        old = [member for member in named if member.id not in staying]
+        if sum(bool(member.name) for member in old) > 1:
+            listed = "; ".join(f"{member.id} at {', '.join(member.peer_urls)}" for member in old)
+            raise InvalidArgumentError(
+                f"{self._request.name} fits several members ({listed}); give the id of the one to replace"
+            )
+        return old
 
     def _resolve_name(self) -> str:
         """Return the member's name for that of its host, unless another host is set up with it too."""
