@@ -20,7 +20,7 @@ from kubeadm.steps import (
 from recover.following import list_unconditional
 from recover.sites import check_error
 from support.machines.hosts import as_operator
-from support.machines.kubeadm.node import SLOW, repeat_until, wait_until
+from support.machines.kubeadm.node import ETCDCTL, SLOW, repeat_until, wait_until
 
 CONFIG = "/var/lib/kubelet/config.yaml"
 
@@ -94,26 +94,26 @@ def test_a_first_node_that_has_started_empty_is_replaced_and_not_recovered_alone
     plan = call(first, "recover", "/root/empty.db", "--hosts=cp1")
     cluster.run_on_each(lambda node: node.run("ip link set eth0 up"), (second, third))
     wait_until(lambda: second.has_leader() and third.has_leader())
-    second.run("dcos-etcdctl replace-member cp1 --yes")
+    first.run(f"{ETCDCTL} put mark alone")
+    replaced = call(second, "replace-member", "cp1", "--yes")
 
+    assert (replaced.returncode, "writes that only cp1 has" in replaced.stderr) == (0, True), replaced.stderr
     wait_for_health(cluster)
     check_error(refusal, "cp2", "cp3")
     assert sorted(re.findall(r"the backup also lists (\w+)", plan.stderr)) == ["cp2", "cp3"], plan.stdout + plan.stderr
 
 
 RESUMING_DIAGNOSTIC = """
-import os, signal, sys, time
+import os, signal, sys
 from dcos_etcd._machine import kubelet
 from dcos_etcd.cli import main
 
-def sleep(seconds, real_sleep=time.sleep):
-    if sys._getframe(1).f_code is kubelet.wait_for_etcd.__code__:
-        time.sleep = real_sleep
-        os.kill(pid, signal.SIGCONT)
-        print("the kubelet was resumed", file=sys.stderr)
-    real_sleep(seconds)
+def resume(seconds, pause=kubelet.pause):
+    kubelet.pause = pause
+    os.kill(pid, signal.SIGCONT)
+    print("the kubelet was resumed", file=sys.stderr)
 
-pid, time.sleep = int(sys.argv.pop()), sleep
+pid, kubelet.pause = int(sys.argv.pop()), resume
 kubelet._POD_TIME *= 10  # for a busy machine
 sys.exit(main())
 """

@@ -167,13 +167,17 @@ def find_gap_in(member: Evidence, group: Sequence[Evidence]) -> Gap | Unknown | 
     return next((result for result in results if isinstance(result, Unknown)), results[0])
 
 
-def is_left_out(member: Evidence, other: Evidence) -> bool:
-    """Return whether a recovery has replaced the cluster of `member` by that of `other`."""
+def has_former_id(member: Evidence, other: Evidence) -> bool:
+    """Return whether `member` has the id that the cluster of `other` had before a recovery."""
     if not (isinstance(member.ids, Ids) and isinstance(other.ids, Ids)):
         return False
-    has_former_id = member.ids.cluster != other.ids.cluster and member.ids.cluster in other.ids.former
+    return member.ids.cluster != other.ids.cluster and member.ids.cluster in other.ids.former
+
+
+def is_left_out(member: Evidence, other: Evidence) -> bool:
+    """Return whether a recovery has replaced the cluster of `member` by that of `other`."""
     # A cluster that began empty after the recovery has the former id too, but nobody has given up its writes.
-    return has_former_id and not began_empty(member, other)
+    return has_former_id(member, other) and not began_empty(member, other)
 
 
 def find_given_up(member: Evidence, group: Sequence[Evidence]) -> Gap | None:

@@ -83,7 +83,10 @@ def check_writes(request: Request, scene: Scene) -> list[str]:
         return []
     if isinstance(gap, Unknown):
         return [f"it is unknown whether {name} has writes that the others lack, because {gap.reason}. Its data is kept"]
-    if request.drop_writes or gap.is_given_up:
+    # Scripts replace a member with a former id without the flag, even if it has started empty and stored new keys.
+    own = scene.target.to_evidence(scene.host)
+    is_former = any(copies.has_former_id(own, survey.to_evidence(host)) for host, survey in scene.others.items())
+    if request.drop_writes or is_former:
         return [f"writes that only {name} has stay in its old data, and are not in the cluster: {gap.evidence}"]
     recover = Command(PROGRAM, "recover", "--from-member", scene.host, *hosts_flag(scene.surveys), Need.MEMBERS)
     raise RecoveryError(
