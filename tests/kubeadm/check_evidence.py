@@ -67,12 +67,17 @@ def test_the_first_node_is_not_taken_for_the_only_one(cluster, lost, advised):
     assert list_unconditional(advice) == advised
 
 
-def test_no_member_joins_a_first_node_that_has_started_empty(cluster):
-    first, second, third = cluster.planes
+def start_empty(first):
+    """Restart the first node without data. On a node that was just set up, this would be no sign of a loss."""
     first.run("touch --date '1 hour ago' /etc/kubernetes/admin.conf")
-    lose_data(second)
     first.run("pkill -STOP -x etcd; rm -r /var/lib/etcd/member; pkill -KILL -x etcd; systemctl restart kubelet")
     wait_until(first.has_leader)
+
+
+def test_no_member_joins_a_first_node_that_has_started_empty(cluster):
+    first, second, third = cluster.planes
+    lose_data(second)
+    start_empty(first)
 
     own, advice = diagnose(first)["findings"], diagnose(second, "--all-members")["findings"][0]["advice"]
     third.run("dcos-etcdctl recover --from-member cp3 --hosts cp1,cp2,cp3 --yes")
@@ -86,8 +91,7 @@ def test_a_first_node_that_has_started_empty_is_replaced_and_not_recovered_alone
     """After a recovery, the settings of this node give other ids. With the same ones, the leader would mend it."""
     first, second, third = cluster.planes
     first.run("dcos-etcdctl backup /root/empty.db; dcos-etcdctl recover /root/empty.db --yes")
-    first.run("pkill -STOP -x etcd; rm -r /var/lib/etcd/member; pkill -KILL -x etcd; systemctl restart kubelet")
-    wait_until(first.has_leader)
+    start_empty(first)
 
     refusal = call(first, "recover", "/root/empty.db", "--yes", "--hosts=cp1")
     cluster.run_on_each(lambda node: node.run("ip link set eth0 down"), (second, third))
