@@ -67,3 +67,11 @@ def test_the_revision_of_a_report_includes_writes_after_the_start(etcd, tmp_path
 
     assert replace(report, manifest=started_earlier).revision == 2
     assert replace(report, manifest=replace(started_earlier, check=None)).revision == 1
+
+
+@pytest.mark.parametrize("name", ["drill", "open", "restore", "verify"])
+def test_a_method_that_is_given_a_backup_names_the_function_for_it(tmp_path, name):
+    method = getattr(dcos_etcd.Repository(tmp_path), name)
+
+    with pytest.raises(TypeError, match=rf"^Repository\.{name}\(\) .* call dcos_etcd\.{name}\(backup"):
+        method(tmp_path / "backup.tar.zst")

@@ -45,6 +45,9 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 
+_CHOOSING_METHODS = ("drill", "open", "restore", "verify")
+"""These methods choose the backup themselves, whereas the function of the same name is given one."""
+
 
 class RepositoryPath:
     """The path or URL of a repository. The base class of `dcos_etcd.Repository` and `dcos_etcd.aio.Repository`."""
@@ -77,6 +80,11 @@ def as_method(
     @hide_frames
     def method(repository: RepositoryPath, /, *args: P.args, **kwargs: P.kwargs) -> R:
         __tracebackhide__ = True  # notebooks and pytest leave this function out of a traceback
+        if args and method.__name__ in _CHOOSING_METHODS:
+            raise TypeError(
+                f"{method.__qualname__}() takes only keyword arguments; to name a backup, call "
+                f"dcos_etcd.{method.__name__}(backup, ...)"
+            )
         return function(repository.path, *args, **kwargs)
 
     method.__doc__ = documentation or function.__doc__
