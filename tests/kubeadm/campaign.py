@@ -52,7 +52,7 @@ class NodeOperator(Operator):
         """Also start the programs that a refusal names."""
         super()._paste(member, command)
         for host, start in re.findall(
-            r"([\d.]+): the [\w ]+ does not run.*? it: (systemctl restart \w+)", self.messages[-1]
+            r'([\d.]+): the [\w ]+ does not run.*? it: "(systemctl restart \w+)"', self.messages[-1]
         ):
             self._find(host, None).run(start)
 
