@@ -207,7 +207,11 @@ class Finder:
         self._failures |= failures
 
     def _add_members(self, members: Iterable[Member]) -> None:
-        self._add([membership.host_of(one) for one in members if not membership.is_covered(one, self._surveys)])
+        # The data of a stopped member may be a copy, so only its settings show which entry is its own.
+        running = {host: survey for host, survey in self._surveys.items() if survey.status.answers}
+        configured = {url for survey in self._surveys.values() for url in survey.setup.peer_urls}
+        elsewhere = [member for member in members if configured.isdisjoint(member.peer_urls)]
+        self._add([membership.host_of(member) for member in elsewhere if not membership.is_covered(member, running)])
 
     def _first_hosts(self) -> list[str]:
         """Return the masters, or this machine and the members in its data. The old machine may be gone."""
