@@ -37,14 +37,15 @@ def test_the_tour_has_the_same_output(tmp_path):
     blocks, script, shown = read_code_blocks(ROOT / "docs/guide/python.md"), [], []
     with closing(PageRunner(tmp_path, EtcdBinaries.find())) as runner:
         for block, following in zip(blocks, [*blocks[1:], None], strict=True):
-            is_example = block.language == "python" and not block.file
+            # The page says that `aio` needs a newer Python.
+            is_example = block.language == "python" and not block.file and "aio." not in block.text
             if is_example and run_36(runner, "-c", f"compile({block.text!r}, '', 'exec')").returncode == 0:
                 script += [runner.insert_real_paths(block.text), f"print({END!r})"]
                 shown.append(following if following and following.language == "output" else None)
 
         done = run_36(runner, "-c", "\n".join(script))
 
-    assert (done.returncode, done.stderr, len(shown)) == (0, "", 4)
+    assert (done.returncode, done.stderr, len(shown)) == (0, "", 5)
     for block, printed in zip(shown, done.stdout.split(f"{END}\n"), strict=False):
         if block:
             assert_like(block.text, printed, block.location)
