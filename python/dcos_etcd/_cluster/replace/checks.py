@@ -83,7 +83,8 @@ def check_writes(request: Request, scene: Scene) -> list[str]:
         return []
     if isinstance(gap, Unknown):
         return [f"it is unknown whether {name} has writes that the others lack, because {gap.reason}. Its data is kept"]
-    # Scripts replace a member with a former id without the flag, even if it has started empty and stored new keys.
+    # A recovery has given up the former cluster. A member that has since started empty has that id too, and may have
+    # new keys. It needs no flag either, because scripts for released versions pass none.
     own = scene.target.to_evidence(scene.host)
     is_former = any(copies.has_former_id(own, survey.to_evidence(host)) for host, survey in scene.others.items())
     if request.drop_writes or is_former:
@@ -153,12 +154,11 @@ def _check_place(fleet: Fleet, scene: Scene) -> None:
     setup, host = scene.target.setup, scene.host
     if all(map(is_loopback, url_hosts(scene.peer_urls))) and not fleet.access.transport.share_network(scene.surveys):
         raise RecoveryError(f"{host} has no peer URL that the others can reach; set one in {setup.source}")
+    is_new_name = all(old.name != setup.name for old in scene.old)
     # The list can have the name of a clone for its source, so the settings count.
     names = {survey.status.member_id: survey.setup.name for survey in scene.others.values()}
     for other in (one for one in scene.members if one not in (*scene.old, *scene.unstarted)):
-        is_name_taken = names.get(other.id, other.name) == setup.name and all(
-            old.name != setup.name for old in scene.old
-        )
+        is_name_taken = is_new_name and names.get(other.id, other.name) == setup.name
         if is_name_taken or set(other.peer_urls) & set(scene.peer_urls):
             raise RecoveryError(f"{host} is set up as the member {other.name}; check the host, and {setup.source}")
     needed = WAL_SPACE + (2 if scene.outdated else 1) * max(one.database_size for one in scene.others.values())
