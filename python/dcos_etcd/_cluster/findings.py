@@ -128,6 +128,7 @@ FINDINGS = {
     "replacement-unfinished": Traits(),
     "requests-time-out": Traits("{} applies no write in time"),
     "runtime-down": Traits(),
+    "second-etcd": Traits(),
     "serializable-read-failed": Traits(),
     "settings-changed": Traits(),
     "settings-unreadable": Traits(),

@@ -208,6 +208,10 @@ class Journal:
     def is_finished(self) -> bool:
         return self.state in ("done", "undone")
 
+    def is_of(self, setup: MemberSetup) -> bool:
+        """Return whether this is the journal of a member. A machine with two clusters has one journal for both."""
+        return self.setup.unit == setup.unit or self.setup.data_dir == setup.data_dir
+
     def reconcile(self, inode: int | None, log: Log | None) -> Journal:
         """Correct the inodes by the data in place. The member may have joined again, and inodes are used again."""
         staged, before = self.staged, self.before

@@ -106,10 +106,13 @@ def recovery_warnings() -> tuple[str, ...]:
         return ()
     warning = (
         f"the recovery {journal.recovery.id} is unfinished on this machine, and can't be resumed or undone after a "
-        f'restore to {journal.setup.data_dir}; first end it with "{_command("--resume", journal)} --yes", or with '
-        "--undo instead of --resume"
+        f"restore to {journal.setup.data_dir}; {advise_ending(journal)}"
     )
     return (warning,)
+
+
+def advise_ending(journal: Journal) -> str:
+    return f'first end it with "{_command("--resume", journal)} --yes", or with --undo instead of --resume'
 
 
 def _command(action: str, journal: Journal) -> Command:

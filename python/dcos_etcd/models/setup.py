@@ -68,6 +68,7 @@ class MemberSetup:
         data_doubt: Why `data_dir` is only a guess, or can't be seen from here. Empty if it is certain.
         drift: How the etcd that runs differs from these settings, or an empty text.
         files: The files that have its settings.
+        ambiguity: The one of the `obstacles` that only says that another cluster runs here too, or an empty text.
     """
 
     kind: Kind
@@ -91,3 +92,4 @@ class MemberSetup:
     data_doubt: str = field(default="", compare=False, repr=False)
     drift: str = field(default="", compare=False, repr=False)
     files: tuple[Path, ...] = field(default=(), compare=False, repr=False)
+    ambiguity: str = field(default="", compare=False, repr=False)

@@ -57,6 +57,13 @@ class Situation:
     def _sample(self) -> Controls:
         return next(iter(self.controls.values()), self.hint)
 
+    @property
+    def unit(self) -> str | None:
+        """The unit that advised commands must name, because a machine also has a member of another cluster."""
+        units = {controls.unit for controls in self.controls.values()}
+        is_needed = any(controls.ambiguity for controls in self.controls.values())
+        return units.pop() if is_needed and len(units) == 1 else None
+
     def controls_of(self, member: Evidence | None) -> Controls:
         if member is not None and member in self.controls:
             return self.controls[member]
@@ -65,9 +72,12 @@ class Situation:
     def list_obstacles(self, members: Iterable[Evidence]) -> list[str]:
         """Return each reason once why `recover` and `replace-member` would refuse one of these members."""
         names: dict[str, list[str]] = {}
+        needs_choice = self.unit is None and bool(self.verdict.steps)
         for member in members:
-            for obstacle in self.controls[member].obstacles if member in self.controls else ():
-                names.setdefault(obstacle, []).append(member.name)
+            controls = self.controls.get(member, NO_CONTROLS)
+            for obstacle in controls.obstacles:
+                if needs_choice or obstacle != controls.ambiguity:
+                    names.setdefault(obstacle, []).append(member.name)
         return [f"on {', '.join(affected)}, {obstacle}" for obstacle, affected in names.items()]
 
     def find_listed(self, member: Evidence) -> Member | None:

@@ -97,7 +97,7 @@ def diagnose_all_members(
         progress: See `dcos_etcd.recovering`.
 
     Raises:
-        RecoveryError: No machine could be examined, or the containers are different clusters.
+        RecoveryError: No machine could be examined, or the named members are in different clusters.
     """
     timeouts = {
         "dial_timeout": to_seconds("dial_timeout", dial_timeout),
@@ -128,6 +128,10 @@ class _Cluster:
         self._examine(self._first_hosts())
         while hosts := self._next_hosts():
             self._examine(hosts)
+        if self._request.unit is None and (unit := self._settle_unit()):
+            flags = USER_FLAGS.get()
+            with using(flags._replace(members=(*flags.members, "--unit", unit))):
+                return _Cluster(self._fleet, replace(self._request, unit=unit)).diagnose()
         if not self._found:
             raise RecoveryError(describe_failures(self._failures) or f"{option('without')} leaves no member")
         # The cluster is described by the machine that has heard the most.
@@ -163,6 +167,19 @@ class _Cluster:
             if found.unfinished:
                 return _add_unfinished(found.unfinished, owns[name], adviser.verdict, diagnosis)
         return diagnosis
+
+    def _settle_unit(self) -> str | None:
+        """Return the meant unit if a machine may have shown the member of its other cluster.
+
+        A machine that lacks the meant unit does that, and so does an agent of 0.5.0, which does not report its unit.
+        """
+        shown = {found.controls.unit for found in self._found.values() if found.controls.kind == "systemd"}
+        for found in self._found.values():
+            controls = found.controls
+            other_units = {source.partition(" ")[0] for source in controls.others}
+            if controls.ambiguity and (None in shown or other_units & shown):
+                return controls.unit
+        return None
 
     def _first_hosts(self) -> list[str]:
         request = self._request
@@ -224,7 +241,9 @@ class _Cluster:
             self._fleet.caller.report(RecoveryProgress(host=host, step="checking"))
         found, failures = self._fleet.attempt(hosts, examine)
         self._failures |= failures
-        check_one_cluster(self._fleet, {host: _read_ids(examined.own) for host, examined in found.items()})
+        if request.hosts:
+            ids = {host: _read_ids(examined.own) for host, examined in found.items()}
+            check_one_cluster(self._fleet, ids, request.unit)
         for host, one in found.items():
             is_twice = any(
                 (it.own.name, it.own.peer_urls) == (one.own.name, one.own.peer_urls)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base.output.commands import USER_FLAGS, using
 from dcos_etcd._cluster.diagnose.repairs import complete, put_outage_first
 from dcos_etcd._cluster.findings import FINDINGS, SEVERITIES, traits_of
 from dcos_etcd._cluster.judge.evidence import Ids, Settings, Unknown
@@ -38,6 +39,13 @@ class Report:
 
     def build(self, others: Iterable[Finding], host: str | None = None) -> Diagnosis:
         """`others` are the findings about the machines that the judge has not seen. The core has run on `host`."""
+        flags, unit = USER_FLAGS.get(), self._adviser.unit
+        if unit and "--unit" not in flags.members:
+            flags = flags._replace(members=(*flags.members, "--unit", unit))
+        with using(flags):
+            return self._build(others, host)
+
+    def _build(self, others: Iterable[Finding], host: str | None) -> Diagnosis:
         verdict = self._adviser.verdict
         findings = list(filter(None, map(self._tell_step, verdict.steps)))
         later = LATER if verdict.steps else "Run this diagnosis again."
@@ -51,7 +59,9 @@ class Report:
             if member.empty_start and member.is_running and not member.elsewhere:
                 findings.append(self._describe_empty_start(member))
         findings += [*others, *(replace(finding, host=host) for finding in self._list_rest())]
-        findings += self._list_obstacles()
+        findings += self._list_second_etcds()
+        if all(finding.severity != "critical" for finding in findings):
+            findings += self._list_obstacles()
         findings.sort(key=lambda finding: SEVERITIES.index(finding.severity))
         findings = put_outage_first(verdict, findings)
         if self._awaits_promotion(findings):
@@ -61,6 +71,19 @@ class Report:
             ]
         is_healthy = self._answers.diagnosis.healthy and all(finding.severity != "critical" for finding in findings)
         return replace(self._answers.diagnosis, findings=tuple(findings), healthy=is_healthy)
+
+    def _list_second_etcds(self) -> Iterator[Finding]:
+        for member, controls in self._adviser.controls.items():
+            if controls.ambiguity:
+                yield Finding(
+                    id="second-etcd",
+                    severity="info",
+                    message=f"the machine of {member.name} has a second etcd, which was not examined",
+                    evidence=f"this report is about {controls.unit or controls.data_dir}, and not about "
+                    + " or ".join(controls.others),
+                    advice="To check the other etcd, name it with --unit or --endpoints. On such a machine, 'recover' "
+                    "and 'replace-member' work only for a systemd unit that you name with --unit.",
+                )
 
     def _list_obstacles(self) -> Iterator[Finding]:
         """Yield what would block a recovery. In an outage, the advice for the recovery names it instead."""

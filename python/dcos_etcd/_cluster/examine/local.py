@@ -355,6 +355,9 @@ class Examiner:
             descriptor=data_dir.find_deleted_database() if own.database == "deleted" else None,
             obstacles=() if is_forcing else setup.obstacles or controls.obstacles,
             may_have_peers=controls.may_have_peers and not has_member_list,
+            unit=setup.unit,
+            others=setup.others,
+            ambiguity=setup.ambiguity,
         )
 
 

@@ -19,6 +19,7 @@ from dcos_etcd._machine.discovery.units import is_absent_credential
 from dcos_etcd._machine.journal import SIDE_PREFIX, Before, Journal, Log, Recovery, side_root
 from dcos_etcd._machine.platforms.registry import find_platform, find_service
 from dcos_etcd._machine.replacement import Replacement, read_replacement
+from dcos_etcd._machine.unfinished import advise_ending
 from dcos_etcd.exceptions import AccessDeniedError, EtcdError, RecoveryError
 from dcos_etcd.models import DataDirInspection, HashKv, Member, MemberList, MemberSetup, RecoveryMember
 from dcos_etcd.models._convert import build_model
@@ -271,6 +272,12 @@ def check_setup(setup: MemberSetup, journal: Journal | None) -> None:
     service = find_service(setup)
     if obstacles := setup.obstacles or service.obstacles():
         raise RecoveryError(". ".join(obstacles))
+    # A repair would overwrite the journal, and the other cluster could then be neither resumed nor undone.
+    if journal is not None and not journal.is_finished and not journal.is_of(setup):
+        raise RecoveryError(
+            f"the recovery {journal.recovery.id} of {journal.setup.unit or journal.setup.source} is unfinished on this "
+            f"machine; {advise_ending(journal)}"
+        )
     is_stopping = any(one is not None and not one.is_finished for one in (journal, read_replacement()))
     if not is_stopping and not service.is_started() and (users := service.list_users()):
         raise RecoveryError(f"{users[0]} uses {setup.data_dir}, but {setup.source} has not started it; stop it")

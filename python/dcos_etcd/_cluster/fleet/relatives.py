@@ -29,10 +29,34 @@ def refuse_unrelated_containers(surveys: Mapping[str, Survey]) -> None:
         return
     are_all_single = all(map(_is_single, surveys.values()))
     holders = [host for host, survey in surveys.items() if survey.members and (survey.has_keys or are_all_single)]
-    groups = group_hosts(surveys, holders, _belong_together)
+    _refuse_groups(group_hosts(surveys, holders, _belong_together))
+
+
+def refuse_unrelated_hosts(surveys: Mapping[str, Survey]) -> None:
+    """Refuse hosts whose clusters have no machine in common. A member whose settings name no cluster may be in any."""
+
+    def share_machine(first: Survey, second: Survey) -> bool:
+        return are_related(first, second) or not _list_machines(first).isdisjoint(_list_machines(second))
+
+    if name_members_option() == "hosts":
+        holders = [host for host, survey in surveys.items() if survey.has_keys and _list_configured(survey)]
+        _refuse_groups(group_hosts(surveys, holders, share_machine))
+
+
+def _list_configured(survey: Survey) -> set[str]:
+    return keep_remote(survey.setup.peer.initial_urls if survey.setup.peer else ())
+
+
+def _list_machines(survey: Survey) -> set[str]:
+    """Return the hosts that the data or the settings of a member name."""
+    listed = keep_remote(url for member in survey.members for url in member.peer_urls)
+    return set(url_hosts(listed | _list_configured(survey)))
+
+
+def _refuse_groups(groups: Sequence[Sequence[str]]) -> None:
     if len(groups) > 1:
         listed = " and ".join(", ".join(group) for group in groups)
-        choices = ", and once with ".join(option("containers", ",".join(group)) for group in groups)
+        choices = ", and once with ".join(option(name_members_option(), ",".join(group)) for group in groups)
         raise RecoveryError(
             f"{listed} are different clusters: neither their data nor their settings list each other. Run this "
             f"command once with {choices}"
@@ -69,7 +93,8 @@ def group_hosts(
 def list_lineage(survey: Survey) -> tuple[str, ...]:
     """Return the ids in the data of a host, and in its journal, unless the machine has got other data since."""
     journal = survey.journal
-    if journal is None or (survey.has_keys and not survey.has_new_data and not survey.has_old_data):
+    has_other_data = survey.has_keys and not survey.has_new_data and not survey.has_old_data
+    if journal is None or has_other_data or not journal.is_of(survey.setup):
         return survey.ids
     ids = (one.cluster_id for one in (journal.staged, journal.before) if one)
     return (*survey.ids, *filter(None, ids), *journal.recovery.former_ids)
@@ -83,7 +108,7 @@ def are_related(first: Survey, second: Survey) -> bool:
 
 
 def _is_set_up_with(first: Survey, second: Survey) -> bool:
-    return first.setup.peer is not None and not keep_remote(first.setup.peer.initial_urls).isdisjoint(second.peer_urls)
+    return not _list_configured(first).isdisjoint(second.peer_urls)
 
 
 def _includes(first: Survey, second: Survey) -> bool:

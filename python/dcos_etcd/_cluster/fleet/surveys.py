@@ -13,7 +13,7 @@ from dcos_etcd._cluster.examine.peers import Chains, Peer, Probe
 from dcos_etcd._cluster.examine.survey import Survey
 from dcos_etcd._cluster.fleet import calls
 from dcos_etcd._cluster.fleet.hosts import describe_failures
-from dcos_etcd._cluster.fleet.relatives import may_be_unrelated, refuse_unrelated_containers
+from dcos_etcd._cluster.fleet.relatives import may_be_unrelated, refuse_unrelated_containers, refuse_unrelated_hosts
 from dcos_etcd._machine.system import is_loopback
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import RecoveryRisk
@@ -36,12 +36,15 @@ def survey_hosts(
     return fleet.attempt(hosts, survey)
 
 
-def check_one_cluster(fleet: Fleet, answers: Mapping[str, tuple[str, str] | None]) -> None:
-    """Refuse containers of different clusters. `answers` has the cluster id and the member id of each."""
+def check_one_cluster(fleet: Fleet, answers: Mapping[str, tuple[str, str] | None], unit: str | None = None) -> None:
+    """Refuse named members of different clusters. `answers` has the cluster id and the member id of each."""
     ids = set(filter(None, answers.values()))
-    are_members_of_one = len(ids) == len(answers) and len({cluster for cluster, _ in ids}) == 1
-    if may_be_unrelated() and len(answers) > 1 and not are_members_of_one:
-        refuse_unrelated_containers(survey_hosts(fleet, answers, as_is=True)[0])
+    # Containers from one Compose file have equal ids, and a silent one may belong to any cluster.
+    is_doubtful = may_be_unrelated() and len(ids) < len(answers)
+    if len(answers) > 1 and (is_doubtful or len({cluster for cluster, _ in ids}) > 1):
+        surveys, _ = survey_hosts(fleet, answers, unit, as_is=True)
+        refuse_unrelated_containers(surveys)
+        refuse_unrelated_hosts(surveys)
 
 
 def ask_peer(fleet: Fleet, surveys: Mapping[str, Survey], peer_urls: Sequence[str]) -> Probe:

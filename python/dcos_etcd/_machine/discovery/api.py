@@ -8,10 +8,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd._base.paths import expand_path
+from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS
 from dcos_etcd._calls.tasks import hide_frames
 from dcos_etcd._machine.dcos.local_master import is_master
 from dcos_etcd._machine.discovery import managers, pods, process, systemd
 from dcos_etcd._machine.discovery.machine import Machine
+from dcos_etcd._machine.discovery.member import are_exclusive
+from dcos_etcd._machine.discovery.settings import DEFAULTS
 from dcos_etcd.exceptions import DiscoveryError, InvalidArgumentError
 
 if TYPE_CHECKING:
@@ -62,14 +65,7 @@ def discover_member(root: StrPath = "/", *, unit: str | None = None) -> MemberSe
             "nor a unit like etcd.service; if a unit with another name starts etcd, give it with --unit",
             is_absent=True,
         )
-    chosen, *others = members
-    if not others:
-        return chosen
-    chosen = replace(chosen, others=tuple(other.source for other in others))
-    obstacle = _name_several(members, copies=pods.find_copies(chosen))
-    if all(member.unit for member in members) and process.find_holder(chosen.data_dir) is None:
-        chosen = replace(chosen, data_doubt=obstacle)
-    return replace(chosen, obstacles=(*chosen.obstacles, obstacle))
+    return _choose(members)
 
 
 @hide_frames
@@ -124,8 +120,31 @@ def _list_members(machine: Machine) -> list[MemberSetup]:
     # A package that was installed for its etcdctl leaves an unused unit on a Kubernetes node.
     found += systemd.find_units(machine, only_running=bool(found or with_data or pods.find_misplaced(machine)))
     # A distribution without data uses another database, such as the etcd of a unit.
-    members = with_data + found or managed
-    return sorted(members, key=lambda one: process.find_holder(one.data_dir) is None)
+    return with_data + found or managed
+
+
+def _choose(members: list[MemberSetup]) -> MemberSetup:
+    """Return the first member, whether it runs or not. Otherwise its failure would lead commands to another cluster.
+
+    Only among set-ups that exclude each other, such as an old unit and its successor, the running one is meant.
+    """
+    if len(members) == 1:
+        return members[0]
+    # While the default endpoint answers, the commands use it without a discovery. So its member comes first.
+    defaults = (*DEFAULT_ENDPOINTS, DEFAULTS["listen-client-urls"])
+    first = next((member for member in members if member.client_url in defaults), members[0])
+    candidates = [member for member in members if are_exclusive(member, first)]
+    running = next((member for member in candidates if process.find_holder(member.data_dir)), None)
+    chosen = running or candidates[0]
+    others = [member for member in members if member is not chosen]
+    chosen = replace(chosen, others=tuple(other.source for other in others))
+    copies = pods.find_copies(chosen)
+    obstacle = _name_several([chosen, *others], copies)
+    if len(candidates) == 1 and not copies:
+        chosen = replace(chosen, ambiguity=obstacle)
+    elif running is None and all(member.unit for member in candidates):
+        chosen = replace(chosen, data_doubt=obstacle)
+    return replace(chosen, obstacles=(*chosen.obstacles, obstacle))
 
 
 def _name_several(members: list[MemberSetup], copies: list[str]) -> str:

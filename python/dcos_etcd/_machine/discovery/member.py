@@ -63,6 +63,16 @@ def describe(machine: Machine, settings: Settings, kind: Kind, starter: str) -> 
     )
 
 
+def are_exclusive(first: MemberSetup, second: MemberSetup) -> bool:
+    """Return whether two set-ups need the same data directory or client port, so that only one of them can run."""
+    urls = (first.client_url, second.client_url)
+    is_same_port = len({url.rpartition(":")[2] for url in urls}) == 1
+    hosts = set(system.url_hosts(urls))
+    # A member that is reached at loopback can listen on the other addresses too.
+    is_same_host = len(hosts) == 1 or any(map(system.is_local, hosts))
+    return first.data_dir == second.data_dir or (is_same_port and is_same_host)
+
+
 def _doubt_data(launch: Launch, data_dir: str, source: str) -> str:
     if UNKNOWN in data_dir:
         return f"the etcd of {source} gets its data-dir only when it starts"

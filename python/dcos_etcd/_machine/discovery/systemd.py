@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 from dcos_etcd._machine import system
 from dcos_etcd._machine.dcos import local_master
 from dcos_etcd._machine.discovery import process, units
-from dcos_etcd._machine.discovery.member import BY_HAND, describe
-from dcos_etcd._machine.discovery.settings import read_settings
+from dcos_etcd._machine.discovery.member import BY_HAND, are_exclusive, describe
+from dcos_etcd._machine.discovery.settings import DEFAULTS, PEER_URLS, read_settings
 from dcos_etcd._machine.discovery.wrappers import find_etcd
 from dcos_etcd._machine.system import RUNNING, STOPPED
 from dcos_etcd.exceptions import DcosError, DiscoveryError
@@ -23,10 +23,11 @@ if TYPE_CHECKING:
     from dcos_etcd._machine.discovery.settings import Settings
 
 DCOS_UNIT = f"{local_master.UNIT}.service"
+_MAIN_UNIT = "etcd.service"
 
 
 def find_units(machine: Machine, *, only_running: bool) -> list[MemberSetup]:
-    """Return the members of the units with `etcd` in their names, the likeliest first.
+    """Return the members of the units with `etcd` in their names, `etcd.service` first.
 
     Units such as `etcd-backup.service` are left out. So are masked ones and unused ones, if there are others.
     """
@@ -34,13 +35,20 @@ def find_units(machine: Machine, *, only_running: bool) -> list[MemberSetup]:
     used: list[MemberSetup] = []
     unused: list[MemberSetup] = []
     masked: list[MemberSetup] = []
-    for unit in sorted(found.values(), key=lambda unit: (not unit.pid, unit.name != "etcd.service")):
-        is_named = unit.name == "etcd.service" or unit.name.startswith("etcd@")
+    for unit in sorted(found.values(), key=lambda unit: unit.name != _MAIN_UNIT):
+        is_named = unit.name == _MAIN_UNIT or unit.name.startswith("etcd@")
         is_running = unit.state in RUNNING
         if (is_running or not only_running) and (member := _read_member(machine, unit, is_named=is_named)):
             is_enabled = unit.values.get("UnitFileState", "").startswith("enabled")
             (used if is_running or is_enabled else masked if unit.is_masked else unused).append(member)
-    return used or unused or masked
+    members = used or unused or masked
+    return [*(member for member in (*unused, *masked) if _is_still_meant(member, members)), *members]
+
+
+def _is_still_meant(member: MemberSetup, others: list[MemberSetup]) -> bool:
+    """Return whether a disabled or masked unit is the main one, and neither a package's default nor superseded."""
+    is_set_up = member.peer_urls != (DEFAULTS[PEER_URLS],)
+    return member.unit == _MAIN_UNIT and is_set_up and not any(are_exclusive(member, other) for other in others)
 
 
 def read_named(machine: Machine, name: str) -> MemberSetup:

@@ -22,6 +22,7 @@ class Controls:
         wal_dir: As in `MemberSetup`.
         config_file: The configuration file of the program that manages etcd, if it is not the default one.
         join_source: Where this machine sets the URL with which that program joins the cluster, or an empty text.
+        unit: As in `MemberSetup`, like `others` and `ambiguity`.
     """
 
     start: str
@@ -38,3 +39,6 @@ class Controls:
     wal_dir: Path | None = None
     config_file: str = ""
     join_source: str = ""
+    unit: str | None = None
+    others: tuple[str, ...] = ()
+    ambiguity: str = ""

@@ -1,0 +1,109 @@
+"""Machines with members of two clusters, as with kubespray's cluster for events."""
+
+import json
+
+import pytest
+
+from recover.coordinators import Point, kill_at
+from recover.sites import BACKUP, check_error, list_risks, lose_data
+from support.machines.etcd_layouts import KUBESPRAY_UNIT, format_variables
+from support.machines.hosts import TEMPORARY
+from support.waiting import repeat_until
+
+EVENTS, EVENTS_DIR, EVENTS_URL = "etcd-events", "/var/lib/etcd-events", "http://127.0.0.1:2383"
+EVENTS_BACKUP = f"{TEMPORARY}/events.tar.zst"
+
+
+def ask_events(member, *words):
+    command = ("etcdctl", f"--endpoints={EVENTS_URL}", "-w", "json", *words)
+    return json.loads(repeat_until(lambda: member.machine.run(*command), lambda done: not done.returncode).stdout)
+
+
+def start_events(members):
+    cluster = ",".join(f"{member.name}-events=http://{member.ip}:2382" for member in members)
+    for member in members:
+        settings = {
+            "name": f"{member.name}-events",
+            "data-dir": EVENTS_DIR,
+            "listen-peer-urls": f"http://{member.ip}:2382",
+            "initial-advertise-peer-urls": f"http://{member.ip}:2382",
+            "listen-client-urls": "http://0.0.0.0:2383",
+            "advertise-client-urls": f"http://{member.ip}:2383",
+            "initial-cluster": cluster,
+        }
+        member.write(f"/etc/{EVENTS}.env", format_variables(settings))
+        member.write(f"/etc/systemd/system/{EVENTS}.service", KUBESPRAY_UNIT)
+        member.run(f"install -d -m 700 -o etcd {EVENTS_DIR}; systemctl enable --now --no-block {EVENTS}")
+    ask_events(members[0], "put", "event", "saved")
+
+
+@pytest.fixture
+def twin_site(new_site):
+    start_events(new_site.members)
+    return new_site
+
+
+def diagnose(member, *flags):
+    return json.loads(member.machine.run("dcos-etcdctl", "diagnostic", "--json", *flags).stdout)
+
+
+def list_events(site, unit):
+    return [[event for event in member.read_events() if event.service == unit] for member in site.members]
+
+
+def test_a_failed_member_does_not_lead_to_the_other_cluster(twin_site):
+    first, second, _ = twin_site.members
+    healthy = repeat_until(lambda: diagnose(first), lambda report: report["healthy"])
+    findings = {finding["id"]: finding for finding in healthy["findings"]}
+    assert EVENTS in findings["second-etcd"]["evidence"]
+    assert "recovery-blocked" not in findings
+
+    first.systemctl("disable", "--now", "etcd")
+    twin_site.wait(twin_site.members[1:])
+    assert first.machine.run("dcos-etcdctl", "backup", "/root/wrong.db").returncode == 1
+    assert not diagnose(first)["healthy"]
+    assert "start --no-block etcd.service" in diagnose(second, "--all-members")["findings"][0]["advice"]
+
+    first.run(f"rm -r {first.data_dir}/member")
+    command = diagnose(second, "--all-members")["findings"][0]["steps"][-1]["text"]
+    assert "replace-member m1" in command
+    assert "add --yes" in second.run(command)
+
+    first.run("rm $(systemctl show --value -p FragmentPath etcd); rm -f /lib/systemd/system/etcd.service")
+    first.systemctl("daemon-reload")
+    report = json.dumps(diagnose(second, "--all-members"))
+    assert "there is no unit etcd.service" in report
+    assert "m1-events" not in report
+
+
+def test_each_cluster_is_recovered_without_touching_the_other(twin_site):
+    site, first = twin_site, twin_site.members[0]
+    first.run(f"dcos-etcdctl backup {EVENTS_BACKUP} --endpoints {EVENTS_URL}")
+    site.fetch(EVENTS_BACKUP)
+    saved, starts = ask_events(first, "get", "event")["kvs"], list_events(site, EVENTS)
+
+    for member in site.members:
+        lose_data(member)
+    kill_at(site, Point("begin"), BACKUP, "--unit=etcd")
+    check_error(site.recover(EVENTS_BACKUP, f"--unit={EVENTS}", "--yes"), "of etcd.service is unfinished")
+    site.succeed("--resume", "--yes", site.hosts)
+    main = site.read()
+    assert main.keys[b"marker"] == b"saved"
+    assert (ask_events(first, "get", "event")["kvs"], list_events(site, EVENTS)) == (saved, starts)
+
+    starts = list_events(site, "etcd")
+    for member in site.members:
+        member.run(f"systemctl stop {EVENTS}; rm -r {EVENTS_DIR}/member")
+    assert "other-cluster" in list_risks(site.succeed(BACKUP, f"--unit={EVENTS}")["plan"])
+    site.succeed(EVENTS_BACKUP, f"--unit={EVENTS}", "--yes")
+
+    assert ask_events(first, "get", "", "--prefix")["kvs"] == saved
+    assert (site.read(), list_events(site, "etcd")) == (main, starts)
+
+
+def test_hosts_of_two_clusters_are_not_judged_as_one(own_site):
+    start_events(own_site.members[:2])
+    start_events(own_site.members[2:])
+    words = ("dcos-etcdctl", "diagnostic", "--all-members", f"--unit={EVENTS}", own_site.hosts)
+
+    check_error(own_site.members[0].machine.run(*words), "different clusters", "--hosts m1,m2")
