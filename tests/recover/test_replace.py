@@ -95,6 +95,20 @@ def test_keeps_the_member_whose_entry_has_the_name_of_its_clone(own_site, port):
     check_whole(own_site)
 
 
+def test_a_repeated_replacement_keeps_the_source_of_the_clone(own_site):
+    first, source, clone = own_site.members
+    ids = {entry["name"]: entry["ID"] for entry in list_members(first)}
+    run_clone(own_site)
+    words = (clone.name, f"--host={clone.ip}")
+    assert f"{int(ids[clone.name]):x} at https://{clone.ip}:2380" in replace(own_site, *words, on=first).stdout
+    check_error(own_site.recover(BACKUP, "--hosts=m1,m3"), source.ip, "would keep the old data")
+    with Coordinator(own_site, Point("remove", 1), *words, own_site.hosts, command="replace-member") as coordinator:
+        coordinator.kill()
+
+    assert succeed(own_site, *words, on=first)["plan"]["removed"] == []
+    assert ids[source.name] in [entry["ID"] for entry in list_members(first)]
+
+
 def test_brings_back_a_member_that_a_recovery_has_left_out(site):
     first, second, absent = site.members
     absent.crash(absent.unit)

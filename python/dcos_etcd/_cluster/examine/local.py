@@ -26,7 +26,6 @@ from dcos_etcd._machine.discovery.process import find_holder
 from dcos_etcd._machine.platforms.base import Condition, read_login
 from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd._machine.platforms.registry import find_platform
-from dcos_etcd._machine.system import is_remote
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import Finding, Member, MemberSetup
 from dcos_etcd.models.advice import (
@@ -199,9 +198,7 @@ class Examiner:
         live = next((member for member in sources.from_answers(answers) if member.endpoint == own.endpoint), None)
         if live is None:
             return replace(own, process="stopped")
-        # Loopback URLs may only be etcd's defaults. But copied data is listed with the URLs of its source.
-        are_settings_right = any(map(is_remote, own.peer_urls)) or replace(own, ids=live.ids).has_foreign_data
-        urls = own.peer_urls if are_settings_right else live.peer_urls or own.peer_urls
+        urls = sources.choose_peer_urls(replace(own, ids=live.ids), live.peer_urls)
         host = next(iter(system.url_hosts(urls)), own.host)
         return replace(live, host=host, name=own.name, peer_urls=urls, settings=own.settings, database="unchecked")
 

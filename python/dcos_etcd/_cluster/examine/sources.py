@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd._cluster.judge.evidence import NOT_ASKED, Evidence, Ids, Keys, Log, Run, Settings, Unknown
-from dcos_etcd._machine.system import url_hosts
+from dcos_etcd._machine.system import is_remote, url_hosts
 from dcos_etcd.models import Diagnosis, Member
 
 if TYPE_CHECKING:
@@ -119,6 +119,16 @@ def from_setup(setup: MemberSetup) -> Evidence:
         endpoint=setup.client_url,
         settings=Settings(is_strict=setup.peer is None or setup.peer.is_strict),
     )
+
+
+def choose_peer_urls(own: Evidence, listed: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the peer URLs in a member's settings, or else the `listed` ones, which its data has for its id.
+
+    etcd ignores the setting after its first start, so loopback URLs may only be the defaults. But copied data has the
+    URLs of its source.
+    """
+    are_settings_right = any(map(is_remote, own.peer_urls)) or own.has_foreign_data
+    return own.peer_urls if are_settings_right else listed or own.peer_urls
 
 
 def add_origin(ids: Ids, origin: Recovery | None) -> Ids:

@@ -139,7 +139,21 @@ class Survey:
     @property
     def own(self) -> Member | None:
         """This member, as its data lists it."""
-        return next((member for member in self.members if member.id == self.member_id), None)
+        return next((member for member in self.members if member.id == self.own_id), None)
+
+    @property
+    def server_id(self) -> str | None:
+        """The member id with which etcd runs, or would start. The data of a running member can be out of sight."""
+        return self.status.member_id or self.member_id
+
+    @property
+    def own_id(self) -> str | None:
+        """The `server_id`, unless the data is a copy of another member's."""
+        return None if self.to_evidence("").has_foreign_data else self.server_id
+
+    def holds(self, member: Member) -> bool:
+        """Return whether an entry of a member list belongs to this machine. A clone does not hold its source."""
+        return member.id == self.own_id or not self.peer_urls.isdisjoint(member.peer_urls)
 
     @property
     def peer_urls(self) -> set[str]:
@@ -221,7 +235,7 @@ class Survey:
             return replace(self.evidence, host=host)
         status, log = self.status, self.log
         ids = sources.to_ids(
-            status.cluster_id or self.cluster_id, status.member_id or self.member_id, self.members, is_live=False
+            status.cluster_id or self.cluster_id, self.server_id, self.members, is_live=False
         )
         if isinstance(ids, evidence.Ids):
             ids = sources.add_origin(replace(ids, unstarted=self.unstarted), self.origin)

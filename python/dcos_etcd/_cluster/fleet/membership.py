@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd._base.output.commands import hosts_flag, name_members_option
 from dcos_etcd._base.output.options import option
+from dcos_etcd._cluster.examine import sources
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._machine.data_dir import inspect
 from dcos_etcd._machine.journal import Target
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.platforms.wording import Wording
-from dcos_etcd._machine.system import is_loopback, url_hosts
+from dcos_etcd._machine.system import url_hosts
 from dcos_etcd.exceptions import DcosError, DiscoveryError, EtcdError, InvalidArgumentError, RecoveryError
 from dcos_etcd.models.advice import (
     Advice,
@@ -142,7 +143,7 @@ def find_old_members(surveys: Mapping[str, Survey], in_backup: Sequence[Member])
 
 def is_covered(member: Member, surveys: Mapping[str, Survey]) -> bool:
     """Return whether a member of the old cluster runs on one of the hosts."""
-    return any(member.id == one.member_id or not one.peer_urls.isdisjoint(member.peer_urls) for one in surveys.values())
+    return any(survey.holds(member) for survey in surveys.values())
 
 
 def refuse_forgotten(missing: Sequence[Member], surveys: Mapping[str, Survey], without: Collection[str]) -> None:
@@ -165,12 +166,8 @@ def refuse_forgotten(missing: Sequence[Member], surveys: Mapping[str, Survey], w
 
 
 def choose_peer_urls(survey: Survey, *, is_alone: bool) -> tuple[str, ...]:
-    """Return the configured peer URLs. etcd ignores them after its first start, so they may have been removed."""
+    """Return the peer URLs that a member has after a repair."""
     urls = survey.moved_urls or survey.setup.peer_urls
-    if is_alone or not all(map(is_loopback, url_hosts(urls))):
+    if is_alone or survey.own is None:
         return urls
-    own = survey.own
-    # Members that share one loopback differ only in their ports, and copied data has the port of its source.
-    is_on_loopback = own and all(map(is_loopback, url_hosts(own.peer_urls)))
-    is_copy = is_on_loopback and replace(survey.to_evidence(""), peer_urls=urls).has_foreign_data
-    return own.peer_urls if own and not is_copy else urls
+    return sources.choose_peer_urls(replace(survey.to_evidence(""), peer_urls=urls), survey.own.peer_urls)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Literal, NoReturn
 from dcos_etcd.models import Finding, HashKv, Member
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Collection, Iterable, Sequence
 
 
 @dataclass(frozen=True, slots=True)
@@ -280,10 +280,10 @@ class Evidence:
         return named is not None and named.id != self.ids.member and (here is None or here is named)
 
     def _find_named(self, ids: Ids) -> Member | None:
-        """Several members can have etcd's default name. A clone that has run gives its name to its source's entry."""
+        """Return the entry with this member's name. If several have etcd's default name, that name shows nothing."""
         named = [member for member in ids.members if member.name == self.name]
-        if self.name != "default" and (here := self.find_at(ids)) in named:
-            return here
+        if len(named) > 1 and self.name != "default":
+            named = choose_namesakes(named, self.peer_urls, [self.ids.member] if isinstance(self.ids, Ids) else [])
         return named[0] if len(named) == 1 else None
 
     def has_ids_of(self, other: Evidence) -> bool:
@@ -304,6 +304,16 @@ class Evidence:
     def find_at(self, ids: Ids) -> Member | None:
         """Return the member that another lists at the address of this one."""
         return next((member for member in ids.members if not set(member.peer_urls).isdisjoint(self.peer_urls)), None)
+
+
+def choose_namesakes(named: Sequence[Member], peer_urls: Collection[str], taken: Collection[str]) -> list[Member]:
+    """Return those entries of one name that can belong to the machine with these peer URLs.
+
+    A name proves nothing, because a clone that has run gives its name to the entry of its source. So the address
+    decides. For a machine that has moved, each entry is possible whose id is not `taken` by another machine.
+    """
+    at_address = [member for member in named if member.name and not set(member.peer_urls).isdisjoint(peer_urls)]
+    return at_address or [member for member in named if member.id not in taken]
 
 
 def list_unexamined(members: Iterable[Evidence]) -> tuple[Evidence, ...]:

@@ -21,7 +21,7 @@ from dcos_etcd._cluster.replace import checks
 from dcos_etcd._cluster.replace.finding import Finder, Request, refuse_managed
 from dcos_etcd._cluster.replace.run import carry_out
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import Tls
+from dcos_etcd.models import Member, Tls
 from dcos_etcd.models.recovery import RecoveryMember, RecoveryRisk, ReplacementReport, recovery_table
 
 if TYPE_CHECKING:
@@ -47,6 +47,7 @@ class ReplacementPlan(TabularReport):
         members: The machine of the new member, and those of the members that serve.
         warnings: The warnings, which begin with the messages of `risks`. Read them before you apply the plan.
         risks: The choices that are dangerous, and the checks that are missing because of an older release.
+        removed_members: The entries of the member list whose ids are in `removed`.
     """
 
     name: str
@@ -58,6 +59,7 @@ class ReplacementPlan(TabularReport):
     members: tuple[RecoveryMember, ...]
     warnings: tuple[str, ...]
     risks: tuple[RecoveryRisk, ...] = ()
+    removed_members: tuple[Member, ...] = ()
     _work: Callable[[Caller], ReplacementReport] = field(repr=False, compare=False, metadata={"json": False})
 
     @property
@@ -79,11 +81,12 @@ class ReplacementPlan(TabularReport):
 
     def _printable(self) -> PrintableReport:
         stopping = next(one.dependents for one in self.members if one.host == self.host)
+        removed = "; ".join(f"{member.id} at {', '.join(member.peer_urls)}" for member in self.removed_members)
         pairs = [
             *(("risk", risk.code) for risk in self.risks),
             ("member", f"{self.name} at {', '.join(self.peer_urls)}"),
             ("cluster", self.cluster_id),
-            ("removes", ", ".join(self.removed) or "no member"),
+            ("removes", removed or "no member"),
             ("plan", self.summary),
             *([(f"stops on {self.host}", ", ".join(("etcd", *stopping)))] if stopping else []),
         ]
@@ -185,12 +188,14 @@ def _plan(access: Access, request: Request, caller: Caller) -> ReplacementPlan:
         warnings = [*(risk.message for risk in target_risks), *checks.check(fleet, request, scene)]
     rest = "start it as a learner, promote it, and compare the hashes"
     is_joining = checks.is_joining(scene)
+    removed = () if is_joining else (*scene.old, *scene.unstarted)
     return ReplacementPlan(
         name=scene.target.setup.name,
         host=scene.host,
         peer_urls=scene.peer_urls,
         cluster_id=scene.cluster_id,
-        removed=() if is_joining else tuple(member.id for member in (*scene.old, *scene.unstarted)),
+        removed=tuple(member.id for member in removed),
+        removed_members=removed,
         summary=f"go on with the new member: {rest}" if is_joining else f"stop etcd, and move its data aside; {rest}",
         members=tuple(survey.describe(host, "") for host, survey in scene.surveys.items()),
         warnings=tuple(warnings),

@@ -203,7 +203,7 @@ def _warn(scene: Scene) -> list[str]:
     if any(copies.is_left_out(own, one.to_evidence(host)) for host, one in scene.others.items()):
         warnings.append(f"{scene.host} has data from before the last recovery. It is kept, and not used")
     for old in scene.old:
-        if not membership.is_covered(old, {scene.host: target}):
+        if not target.holds(old):
             warnings.append(
                 f"{old.name or old.id} was at {', '.join(old.peer_urls)}. Its data was not compared with the cluster"
             )

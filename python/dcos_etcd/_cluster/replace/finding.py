@@ -15,7 +15,7 @@ from dcos_etcd._cluster.fleet.signatures import OTHER_RELEASE
 from dcos_etcd._cluster.fleet.surveys import survey_hosts
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.judge import copies
-from dcos_etcd._cluster.judge.evidence import Ids
+from dcos_etcd._cluster.judge.evidence import Ids, choose_namesakes
 from dcos_etcd._cluster.judge.steps import judge
 from dcos_etcd._cluster.replace import calls
 from dcos_etcd._machine.platforms.controls import Controls
@@ -58,6 +58,7 @@ class Scene:
             An agent of an older release among them can neither change the members nor report a hash.
         members: The members of the cluster.
         old: Those of them that the new member replaces. An interrupted replacement may have left none, or a learner.
+        namesakes: The machines that show that an entry with the old member's name belongs to another member.
     """
 
     host: str
@@ -65,6 +66,7 @@ class Scene:
     others: dict[str, Survey]
     members: tuple[Member, ...]
     old: tuple[Member, ...]
+    namesakes: tuple[str, ...] = ()
 
     @property
     def unstarted(self) -> tuple[Member, ...]:
@@ -161,7 +163,10 @@ class Finder:
         if target.is_older:
             raise RecoveryError(f"{host} can't take the new member: {OTHER_RELEASE}")
         urls = set(membership.choose_peer_urls(target, is_alone=False))
-        old = self._choose_old(named, host, urls)
+        if request.hosts is None:
+            self._add_members(named)
+        namesakes = self._find_namesakes(named, host)
+        old = self._choose_old(named, target, namesakes.values())
         # A learner has no name before its first start.
         old += [one for one in members if not one.name and one not in old and urls & set(one.peer_urls)]
         if not old and not self._is_named(host, target) and not self._was_named(target):
@@ -169,20 +174,27 @@ class Finder:
         others = self._serving(without={one.id for one in old})
         self._check_quorum(members, others)
         _find_helper(others)
-        return Scene(host=host, target=target, others=others, members=members, old=tuple(old))
+        return Scene(host=host, target=target, others=others, members=members, old=tuple(old), namesakes=tuple(namesakes))
 
-    def _choose_old(self, named: list[Member], host: str, urls: set[str]) -> list[Member]:
-        """Return the entries that the new member at `urls` replaces. At most one of them has ever started.
+    def _find_namesakes(self, named: list[Member], host: str) -> dict[str, str]:
+        """Return the other machines whose entries fit the name although their settings don't, with the entries' ids."""
+        others = {
+            other: survey for other, survey in self._surveys.items() if other != host and not self._is_named(other, survey)
+        }
+        return {other: member.id for other, survey in others.items() for member in named if survey.holds(member)}
 
-        A name can fit a healthy member too, which must not be removed: members can share a host or etcd's default
-        name, and a clone that has run gives its name to the entry of its source.
+    def _choose_old(self, named: list[Member], target: Survey, taken: Iterable[str]) -> list[Member]:
+        """Return the entries that the new member replaces. At most one of them has ever started.
+
+        The source of a clone must stay even while its machine is off, so the clone's data and journal count too.
         """
-        if len(named) > 1 and self._request.hosts is None:
-            self._add_members(named)
-        if at_address := [member for member in named if member.name and urls & set(member.peer_urls)]:
-            return at_address
-        staying = {survey.status.member_id for other, survey in self._serving().items() if other != host}
-        old = [member for member in named if member.id not in staying]
+        kept, journal = set(taken), target.replacement
+        is_old_removed = journal is not None and not journal.is_finished and journal.member_id is not None
+        for member in named:
+            is_source = member.id == target.server_id and target.own_id is None
+            if member.name == self._request.name and (is_source or (is_old_removed and not target.holds(member))):
+                kept.add(member.id)
+        old = choose_namesakes(named, membership.choose_peer_urls(target, is_alone=False), kept)
         if sum(bool(member.name) for member in old) > 1:
             listed = "; ".join(f"{member.id} at {', '.join(member.peer_urls)}" for member in old)
             raise InvalidArgumentError(
@@ -207,11 +219,7 @@ class Finder:
         self._failures |= failures
 
     def _add_members(self, members: Iterable[Member]) -> None:
-        # The data of a stopped member may be a copy, so only its settings show which entry is its own.
-        running = {host: survey for host, survey in self._surveys.items() if survey.status.answers}
-        configured = {url for survey in self._surveys.values() for url in survey.setup.peer_urls}
-        elsewhere = [member for member in members if configured.isdisjoint(member.peer_urls)]
-        self._add([membership.host_of(member) for member in elsewhere if not membership.is_covered(member, running)])
+        self._add([membership.host_of(one) for one in members if not membership.is_covered(one, self._surveys)])
 
     def _first_hosts(self) -> list[str]:
         """Return the masters, or this machine and the members in its data. The old machine may be gone."""
@@ -229,7 +237,7 @@ class Finder:
 
     def _is_named(self, host: str, survey: Survey) -> bool:
         names = (host, host.rpartition("@")[2], survey.setup.name, *url_hosts(survey.peer_urls))
-        return self._request.name in (*names, survey.member_id)
+        return self._request.name in (*names, survey.own_id)
 
     def _was_named(self, target: Survey) -> bool:
         """Return whether a replacement is unfinished on the named machine, whose member has another name."""
@@ -241,7 +249,7 @@ class Finder:
         for host, survey in self._surveys.items():
             is_other = host != self._request.host and not self._is_named(host, survey)
             if is_other and survey.status.has_quorum and survey.status.member_id not in without:
-                found.setdefault(f"{survey.status.cluster_id} {survey.member_id}", (host, survey))
+                found.setdefault(f"{survey.status.cluster_id} {survey.server_id}", (host, survey))
         return dict(found.values())
 
     def _list_members(self) -> tuple[Member, ...]:
@@ -268,9 +276,7 @@ class Finder:
 
         def search() -> str | None:
             is_meant = (host for host, one in self._surveys.items() if self._is_named(host, one))
-            covering = (
-                host for host, one in self._surveys.items() for old in named if membership.is_covered(old, {host: one})
-            )
+            covering = (host for host, one in self._surveys.items() if any(map(one.holds, named)))
             return next(is_meant, None) or next(covering, None)
 
         if found := search():

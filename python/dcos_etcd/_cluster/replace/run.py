@@ -62,7 +62,7 @@ def take_step(host: Host, setup: MemberSetup, step: calls.StepCall[P, R], /, *ar
 class _Run:
     def __init__(self, fleet: Fleet, request: Request, planned: Scene) -> None:
         self._fleet, self._scene = fleet, planned
-        self._request = replace(request, host=planned.host, hosts=list(planned.others))
+        self._request = replace(request, host=planned.host, hosts=[*planned.others, *planned.namesakes])
         self._may_have_writes = False
         self._step: Step = "checking"
         self.outcome: Literal["unchanged", "unfinished"] = "unchanged"
