@@ -375,3 +375,13 @@ def test_swapped_disks_are_no_clones():
     assert list_steps([first, replace(second, ids=third.ids), replace(third, ids=second.ids)]) == [
         ("investigate", "m2")
     ]
+
+
+def test_a_partition_keeps_the_reason_that_etcd_has_logged():
+    first, second, third = see("running", "running", "running")
+    state = "its log says: x509: certificate is valid for 10.0.0.3, not 10.0.0.13"
+    rejected = replace(third, answer="no-quorum", unreached=first.peer_urls, has_logged=True, state=state)
+
+    [problem] = judge([first, second, rejected]).problems
+
+    assert (problem.id, state in problem.evidence) == ("partition", True)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import sys
+import time
 from datetime import datetime, timedelta, timezone
 
 import pytest
@@ -397,3 +399,56 @@ def test_a_changed_data_dir_is_a_warning_before_the_restart(new_site):
 
     found = [(one["id"], one["severity"]) for one in diagnose(member)]
     assert found == [("settings-changed", "warning"), ("recovery-blocked", "warning")]
+
+
+def wait_for_clock(seconds):
+    """Let the clock advance, because the diagnosis compares the times of files with those of processes."""
+    end = time.time() + seconds
+    wait_until(lambda: time.time() > end)
+
+
+def test_an_added_member_only_needs_its_first_start(new_site):
+    first, second = make_single(new_site), new_site.members[1]
+    second.run(f"rm -r {second.data_dir}/member")
+    cluster = ",".join(f"{member.name}=https://{member.ip}:2380" for member in (first, second))
+    second.configure({"initial-cluster": cluster, "initial-cluster-state": "new"})
+    first.connect().call("cluster/member/add", {"peerURLs": [f"https://{second.ip}:2380"]})
+
+    def read_advice():
+        return Operator(new_site).diagnose(first, "dcos-etcdctl diagnostic --all-members")["advice"]
+
+    assert "systemctl start" not in read_advice()
+    second.configure({"initial-cluster-state": "existing"})
+    assert "Do not start" not in diagnose(second)[0]["advice"]
+    start, _, fallback = read_advice().partition("Only if")
+    second.run(re.search("systemctl start.*", start)[0])
+
+    assert "dcos-etcdctl recover" in fallback
+    new_site.wait([first, second])
+    new_site.check_old([first, second])
+
+
+def test_settings_that_were_written_after_the_start_need_a_restart(own_site):
+    member = own_site.members[2]
+    listening = member.settings["listen-peer-urls"]
+    member.configure({"listen-peer-urls": None})
+    member.systemctl("restart", member.unit)
+    wait_for_clock(4)
+    member.configure({"listen-peer-urls": listening})
+
+    assert "this diagnosis on" not in find(member, "peer-url-unused", "restart etcd")["advice"]
+
+
+def test_data_that_was_copied_back_is_not_called_lost(new_site):
+    member = make_single(new_site)
+    data = f"{member.data_dir}/member"
+    member.run(f"systemctl stop etcd; rm -r {data}; systemctl start etcd")
+    wait_for_clock(2)
+    member.run(f"systemctl stop etcd; tar -cSPf /root/saved.tar {data}; rm -r {data}; systemctl start etcd")
+    assert "started-empty" in [finding["id"] for finding in diagnose(member)]
+
+    wait_for_clock(2)
+    member.run(f"systemctl stop etcd; rm -r {data}; tar -xPf /root/saved.tar; systemctl reset-failed etcd")
+    member.systemctl("start", "etcd")
+
+    assert "started-empty" not in [finding["id"] for finding in diagnose(member)]

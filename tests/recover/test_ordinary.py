@@ -1,6 +1,7 @@
 """Outages that leave the data intact: the advice names the cause, and replaces nothing."""
 
 import re
+from functools import partial
 
 from recover.following import DIAGNOSTIC, Operator
 from recover.sites import stop_all
@@ -19,6 +20,10 @@ def wait_for_finding(site, name, command=ALL_MEMBERS):
         return finding
 
     return repeat_until(diagnose, lambda finding: finding and finding["id"] == name)
+
+
+def read_verdict(member, command):
+    return member.machine.run(*command.split()).stdout.partition("verdict: ")[2]
 
 
 def restart_with(site, settings):
@@ -44,16 +49,15 @@ def test_members_that_listen_for_peers_on_localhost_are_told_so(own_site):
 def test_a_stopped_member_says_whether_the_others_serve_and_all_starts_come_together(own_site):
     first = own_site.members[0]
     first.systemctl("stop", first.unit)
-    evidence = "still serving: m2, m3"
-    repeat_until(
-        lambda: wait_for_finding(own_site, "local-etcd-silent", DIAGNOSTIC), lambda it: evidence in it["evidence"]
-    )
+    own_site.wait(own_site.members[1:])
+    for member, command in ((first, DIAGNOSTIC), (own_site.members[1], ALL_MEMBERS)):
+        verdict = repeat_until(partial(read_verdict, member, command), lambda text: "still served by m2, m3" in text)
+    assert "127.0.0.1" not in verdict
     stop_all(own_site)
 
-    assert (
-        "no other member was found serving" in wait_for_finding(own_site, "local-etcd-silent", DIAGNOSTIC)["evidence"]
-    )
-    verdict = first.machine.run(*ALL_MEMBERS.split()).stdout.partition("verdict: ")[2]
+    assert "no member was found serving" in read_verdict(first, DIAGNOSTIC)
+    verdict = read_verdict(first, ALL_MEMBERS)
+    assert "no member was found serving" in verdict
     assert verdict.count("systemctl start") == 3, verdict
 
 

@@ -100,10 +100,20 @@ def has_begun_anew(unit: str, member_id: str, since: float, created: float | Non
     return count > 0
 
 
+def has_created(unit: str, member_id: str, born: float) -> bool:
+    """Return whether etcd has created the data that appeared at a Unix time. With a copy, it would have restarted."""
+    return any(_list_starts(unit, member_id, born))
+
+
 def _count_new_starts(unit: str, member_id: str, since: float) -> int:
     """Count the starts without data that have followed another start since a Unix time."""
-    starts = [line for _, line in read_unit_log(unit, since, _MAX_LINES, _START_LINE) if member_id in line]
-    return sum("restarting" not in line for line in starts[1:])
+    return sum(_list_starts(unit, member_id, since)[1:])
+
+
+def _list_starts(unit: str, member_id: str, since: float) -> list[bool]:
+    """Return for each start since a Unix time whether it was without data."""
+    lines = (line for _, line in read_unit_log(unit, since, _MAX_LINES, _START_LINE))
+    return ["restarting" not in line for line in lines if member_id in line]
 
 
 def list_unit_directories(unit: str) -> list[Path]:

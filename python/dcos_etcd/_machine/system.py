@@ -253,15 +253,16 @@ def is_remote(url: str) -> bool:
 
 
 def read_creation(path: Path) -> float:
-    """Return the Unix time at which a file was created. Where that is not recorded, return that of its last change.
+    """Return the Unix time at which a file was created. Where that is not recorded, return that of its last change."""
+    return read_birth(path) or path.stat().st_mtime
 
-    etcd changes its folder `member` at each start, and Python does not have the time of the creation on Linux.
-    """
-    changed = path.stat().st_mtime
+
+def read_birth(path: Path) -> int | None:
+    """Return the Unix time at which a file was created, if it is recorded. Python does not have it on Linux."""
     with suppress(DiscoveryError, OSError, ValueError, subprocess.SubprocessError):
         words = [str(_find_program(Path("/"), "stat")), "--dereference", "--format=%W", "--", str(path)]
-        return int(run_program(words, _TIMEOUT).stdout) or changed
-    return changed
+        return int(run_program(words, _TIMEOUT).stdout) or None
+    return None
 
 
 def is_refused(address: str | tuple[str, int]) -> bool:

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 FOLLOW_FIRST = "First follow the advice of the first finding."
 LATER = f"{FOLLOW_FIRST} Then run this diagnosis again."
 
+_BLOCK_WRITES = ("alarm-nospace", "alarm-corrupt", "requests-time-out")
 _FIXED_WITH_NOSPACE = ("database-near-quota", "database-fragmented")
 # Their evidence is the size of a database, which the table of endpoints shows for each member.
 _ABOUT_SIZE = ("alarm-nospace", *_FIXED_WITH_NOSPACE)
@@ -70,6 +71,8 @@ class Finding:
     advice: str
     host: str | None = None
     steps: tuple[AdviceStep, ...] = field(default=(), compare=False, repr=False)
+    # The loopback address of another machine would mislead the reader of the report.
+    _hides_endpoint: bool = field(default=False, compare=False, repr=False, metadata={"json": False})
 
     def __post_init__(self) -> None:
         """Keep both forms equal if only `advice` was given or replaced."""
@@ -105,6 +108,12 @@ class Diagnosis(TabularReport):
         """The same as `healthy`."""
         return self.healthy
 
+    @property
+    def serving(self) -> tuple[str, ...]:
+        """The names of the members that have answered a linearizable read, which needs a quorum."""
+        answered = (facts for facts in self.endpoints if facts.linearizable and facts.linearizable.healthy)
+        return tuple(sorted({facts.name or facts.endpoint for facts in answered}))
+
     def __bool__(self) -> bool:
         return compat.judge(self, is_ok=self.ok)
 
@@ -126,7 +135,7 @@ class Diagnosis(TabularReport):
         groups = _group_findings(self)
         ending = FieldList((), f"verdict: {verdict}", highlight)
         if not self.healthy:
-            ending = _finding_fields(self, groups.pop(0), f"verdict: {verdict}")
+            ending = _finding_fields(self, groups.pop(0), f"verdict: {verdict}", ("clients", _describe_service(self)))
 
         def arrange(*, has_borders: bool) -> tuple[ReportBlock, ...]:
             members = _member_tables(self, has_borders=has_borders) if self.healthy or lists_members else []
@@ -143,6 +152,18 @@ def _verdict(diagnosis: Diagnosis) -> tuple[str, Highlight]:
         return (f"healthy, but {gap}", "warning") if gap else ("healthy", "good")
     cause = diagnosis.findings[0]
     return f"unhealthy: {cause.message} [{cause.id}]", cause.severity
+
+
+def _describe_service(diagnosis: Diagnosis) -> str:
+    """Say whether a fault is an outage. The diagnosis writes no key, so only a finding shows that writes fail."""
+    names, ids = ", ".join(diagnosis.serving), {finding.id for finding in diagnosis.findings}
+    if names and ids.isdisjoint(_BLOCK_WRITES):
+        return f"still served by {names}"
+    if names:
+        return f"reads are served by {names}, but writes can fail"
+    if any(facts.denied for facts in diagnosis.endpoints):
+        return "unknown, because etcd denies access"
+    return "no member was found serving"
 
 
 def _group_findings(diagnosis: Diagnosis) -> list[list[Finding]]:
@@ -221,11 +242,11 @@ def _advice_fields(group: Sequence[Finding]) -> list[tuple[str, str]]:
     return fields
 
 
-def _finding_fields(diagnosis: Diagnosis, group: list[Finding], heading: str) -> FieldList:
+def _finding_fields(diagnosis: Diagnosis, group: list[Finding], heading: str, *lead: tuple[str, str]) -> FieldList:
     """Show findings with the same advice as one. Evidence is repeated only if it differs."""
     first, *others = group
-    fields = [("endpoint", first.endpoint)] if first.endpoint else []
-    fields.append(("evidence", first.evidence))
+    places = [("endpoint", first.endpoint)] if first.endpoint and not first._hides_endpoint else []
+    fields = [("evidence", first.evidence)]
     equal_members = []
     for other in others:
         if name := _repeating_member(diagnosis, first, other):
@@ -233,8 +254,8 @@ def _finding_fields(diagnosis: Diagnosis, group: list[Finding], heading: str) ->
         else:
             fields.append(("also", f"{other.message}: {other.evidence}"))
     if equal_members:
-        fields.insert(1 if first.endpoint else 0, ("also on", ", ".join(equal_members)))
-    return FieldList([*fields, *_advice_fields(group)], heading, first.severity)
+        places.append(("also on", ", ".join(equal_members)))
+    return FieldList([*lead, *places, *fields, *_advice_fields(group)], heading, first.severity)
 
 
 def _member_tables(diagnosis: Diagnosis, *, has_borders: bool) -> list[ReportTable]:

@@ -27,6 +27,7 @@ class PeerSetup:
         forces_new_cluster: True if it drops all other members at its start.
         is_strict: False if it changes the members without a check of their health.
         serves_v2: True if it has the v2 API, whose keys are in no snapshot.
+        joins: True if its `initial-cluster-state` is `existing`, so that it forms no cluster when it has no data.
     """
 
     listen_urls: tuple[str, ...]
@@ -39,6 +40,7 @@ class PeerSetup:
     forces_new_cluster: bool = False
     is_strict: bool = True
     serves_v2: bool = False
+    joins: bool = False
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -58,7 +58,7 @@ class Adviser(Situation):
         has_peers = self.controls_of(member).may_have_peers
         return join(
             "If the cluster has other members, run this diagnosis on them first." if has_peers else None,
-            "Unless other members had the keys, all writes from before are lost.",
+            "Unless other members had the keys, the writes from before are not in the data that etcd now uses.",
             condition("Only if keys are missing"),
             "Stop the clients. If the data-dir setting has changed or a volume is not mounted, correct that. Otherwise "
             "restore a BACKUP.",
@@ -210,7 +210,8 @@ class Adviser(Situation):
             where = "there again" if member.name else "there with --initial-cluster-state existing"
             start = self.wording.start(controls, "again" if member is self.here else where)
         is_last = bool(self.verdict.serving) or len(self.verdict.members) == 1
-        return Placed(note, start, None if is_last else AGAIN, place=member)
+        otherwise = self._word_fallback(step, "it can't start, or was added by mistake")
+        return Placed(note, start, None if is_last else AGAIN, otherwise, place=member)
 
     def _guard_start(self, step: Step, member: Evidence) -> tuple[str, AdviceStep | None]:
         """Return the words about the writes that a start can lose, and the command that saves them."""

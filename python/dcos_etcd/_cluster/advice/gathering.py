@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, is_plain
@@ -41,6 +42,8 @@ def advise_gathering(situation: Situation, step: Step, word_steps: Callable[[Ver
         return _advise_hidden(situation, hidden)
     if not situation.is_local:
         return _explain_failures(situation, step)
+    if situation.here in step.unknown and os.geteuid() == 0:
+        return join("Make its data directory readable: check the disk and the mount.", AGAIN)
     if situation.here in step.unknown:
         return join("Run this diagnosis as root:", in_shell(Command(PROGRAM, "diagnostic", Need.MEMBERS)))
     steps = join(_describe_timeouts(step))
@@ -143,10 +146,15 @@ def _explain_failures(situation: Situation, step: Step) -> Advice:
 def _advise_workstation(situation: Situation) -> Advice:
     hosts = ",".join(sorted(member.host for member in situation.verdict.members if not member.is_gone))
     command = Command(PROGRAM, "diagnostic", "--all-members", "--hosts", hosts, Need.MEMBERS)
+    steps = join("Let this user log in to all members as root or with sudo, or name another user in --hosts.", AGAIN)
+    if situation.here is not None:
+        steps = join(
+            "The members need no SSH access to each other. Run this on your workstation, or any machine from which you "
+            "can log in to all of them as root or with sudo:",
+            in_shell(command),
+        )
     return join(
-        "The members need no SSH access to each other. Run this on your workstation, or any machine from which you can "
-        "log in to all of them as root or with sudo:",
-        in_shell(command),
+        steps,
         WITHOUT_SSH,
         "Run the diagnosis with --endpoints and the client URLs of the members. It then prints manual steps.",
     )

@@ -292,6 +292,13 @@ class _Cluster:
     def _is_gone(self, one: Evidence) -> bool:
         return not {one.name, one.host}.isdisjoint(self._request.without)
 
+    def _explain_absence(self, member: Evidence) -> str:
+        if self._is_gone(member):
+            return f"it is in {option('without')}"
+        if self._request.hosts:
+            return f"it is not in {option(name_members_option())}"
+        return f"no examined machine is set up with its peer URL {', '.join(member.peer_urls)}"
+
     def _list_absent(self, main: Examination) -> Iterator[Evidence]:
         """Yield the members that were not examined, as the others see them."""
         seen: set[str] = set()
@@ -302,7 +309,7 @@ class _Cluster:
                     (text for host, text in self._failures.items() if host.rpartition("@")[2] in (one.host, one.name)),
                     None,
                 )
-                reason = failure or f"it is not in {option(name_members_option())}"
+                reason = failure or self._explain_absence(one)
                 if not failure and self._failures and self._request.hosts:
                     # The operator's name for a machine or a container does not show which member it runs.
                     reason = describe_failures(self._failures)

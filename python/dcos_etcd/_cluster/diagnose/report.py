@@ -6,10 +6,12 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.commands import USER_FLAGS, using
+from dcos_etcd._cluster.advice.causes import describe_newer_files
 from dcos_etcd._cluster.diagnose.repairs import complete, put_outage_first
 from dcos_etcd._cluster.findings import FINDINGS, SEVERITIES, traits_of
 from dcos_etcd._cluster.judge.evidence import Ids, Settings, Unknown
 from dcos_etcd._cluster.judge.problems import Problem
+from dcos_etcd._machine.system import is_remote
 from dcos_etcd.models import Finding
 from dcos_etcd.models.advice import (
     advise,
@@ -24,6 +26,12 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.judge.evidence import Evidence
     from dcos_etcd._cluster.judge.verdict import Step
     from dcos_etcd.models import Diagnosis
+
+_CHECK_LISTENER = (
+    "The other members can't connect to it. Check the firewall, and that the running etcd has this URL in its "
+    "listen-peer-urls."
+)
+"""Replaces the advice of the core, which is to examine the machine."""
 
 
 class Report:
@@ -126,18 +134,7 @@ class Report:
             finding = self._describe(step.problem)
         worded = adviser.advise(step)
         parts = (worded.steps, finding.steps) if step.action == "log-in" else (finding.steps, worded.steps)
-        evidence = "; ".join(filter(None, (finding.evidence, self._describe_others(step))))
-        return replace(finding, evidence=evidence, host=self._host(worded.place), **advise(parts))
-
-    def _describe_others(self, step: Step) -> str:
-        """Say whether the fault of this machine is an outage."""
-        adviser, here = self._adviser, self._adviser.here
-        others = [member for member in adviser.verdict.members if member is not here]
-        if not (adviser.is_local and here and others) or here.has_leader or step.problem.member is not here:
-            return ""
-        if serving := sorted(member.name for member in others if member.answer == "serves"):
-            return f"still serving: {', '.join(serving)}"
-        return "no other member was found serving"
+        return replace(finding, host=self._host(worded.place), **advise(parts))
 
     def _choose_problem(self, step: Step) -> Problem:
         """The problem of this machine says more than that of the cluster."""
@@ -170,7 +167,11 @@ class Report:
             message=message,
             evidence=problem.evidence,
             advice="",
+            _hides_endpoint=member is not None and self._is_loopback_elsewhere(member),
         )
+
+    def _is_loopback_elsewhere(self, member: Evidence) -> bool:
+        return not self._adviser.is_local and member is not self._adviser.here and not is_remote(member.endpoint)
 
     def _list_rest(self) -> Iterator[Finding]:
         """Yield the other findings of the core. While there is a step, they name no second repair."""
@@ -182,17 +183,20 @@ class Report:
             if finding.id == "cluster-unreachable":
                 is_told = bool(silent) and not self._lists_endpoint_errors
             if finding.id == "member-private":
-                is_told = any(
-                    isinstance(member.ids, Ids) and member.ids.member == subject for member in self._adviser.controls
-                )
+                is_told = self._is_examined(subject)
             if finding.id == "peer-url-unused" and self._has_fault(finding):
                 continue
             if traits_of(finding.id).is_silence and is_told:
                 continue
             if verdict.steps and (traits_of(finding.id).is_judged or not finding.advice):
                 yield replace(finding, advice=LATER)
+            elif finding.id == "peer-url-unused" and self._is_examined(subject):
+                yield replace(finding, advice=describe_newer_files(self._adviser) + _CHECK_LISTENER)
             else:
                 yield complete(self._adviser, self._answers, finding, subject)
+
+    def _is_examined(self, member_id: str | None) -> bool:
+        return any(isinstance(member.ids, Ids) and member.ids.member == member_id for member in self._adviser.controls)
 
     def _has_fault(self, finding: Finding) -> bool:
         """Return whether the examination of a machine has found the same, together with its cause."""
@@ -208,6 +212,9 @@ class Report:
 
 def place_finding(finding: Finding, member: Evidence, here: Evidence | None) -> Finding:
     """Return a finding of one machine as a part of the diagnosis of all."""
+    if finding.id == "members-missing":  # its own advice is to diagnose all members
+        advice = "If the cluster was made smaller, correct initial-cluster. Otherwise check the other machines in it."
+        finding = replace(finding, advice=advice)
     return replace(
         finding, message=f"on {member.name}, {finding.message}", host=None if member is here else member.host
     )

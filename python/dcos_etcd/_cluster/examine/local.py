@@ -302,6 +302,7 @@ class Examiner:
         settings = Settings(
             is_moved=self._is_here and listed is not None and restart.is_moved(setup, listed),
             is_strict=setup.peer is None or setup.peer.is_strict,
+            joins=setup.peer is not None and setup.peer.joins,
         )
         if settings.is_moved:
             own = replace(own, peer_urls=setup.peer_urls)

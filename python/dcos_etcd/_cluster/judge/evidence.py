@@ -110,11 +110,13 @@ class Settings:
         faults: What keeps etcd from working, and is repaired in place.
         is_moved: True if the cluster lists other peer URLs than those at which the member listens.
         is_strict: False if `strict-reconfig-check` is off.
+        joins: As in `PeerSetup`.
     """
 
     faults: tuple[Finding, ...] = ()
     is_moved: bool = False
     is_strict: bool = True
+    joins: bool = False
 
 
 @dataclass(frozen=True, slots=True)

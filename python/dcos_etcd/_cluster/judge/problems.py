@@ -15,7 +15,7 @@ from dcos_etcd._cluster.judge.copies import (
     have_different_keys,
     is_majority,
 )
-from dcos_etcd._cluster.judge.evidence import Ids, Unknown
+from dcos_etcd._cluster.judge.evidence import Ids, Settings, Unknown
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -39,6 +39,8 @@ class Problem:
 
 def find_problem(member: Evidence, members: Sequence[Evidence], serving: Sequence[Evidence]) -> Problem | None:
     cluster = serving[0].ids if serving else None
+    if not serving and is_newcomer(member, members):
+        return Problem("member-unstarted", member, f"it was added, and is set up to join; {member.state}")
     found = _check_place(member, serving) or _check_data(member, serving) or _check_identity(member, members)
     found = found or _check_hash(member, members, serving)
     if found is None and isinstance(cluster, Ids) and member not in serving:
@@ -48,6 +50,21 @@ def find_problem(member: Evidence, members: Sequence[Evidence], serving: Sequenc
         found = _check_membership(member, serving, cluster)
     found = found or _check_process(member, members, cluster if isinstance(cluster, Ids) else None)
     return Problem(found[0], member, found[1]) if found else None
+
+
+def is_newcomer(member: Evidence, members: Sequence[Evidence]) -> bool:
+    """Return whether a machine rightly has no data: it is set up to join, and its cluster has never heard from it.
+
+    Its start can neither form an empty cluster, nor give a vote to a member that has forgotten its writes.
+    """
+    is_joining = isinstance(member.settings, Settings) and member.settings.joins
+    if not is_joining or member.database != "none" or member.elsewhere:
+        return False
+    lists = [other.ids for other in members if other.is_running and isinstance(other.ids, Ids)]
+    return bool(lists) and all(
+        (entry := member.find_at(ids)) and entry in ids.voters and not entry.name and entry.id in ids.unstarted
+        for ids in lists
+    )
 
 
 def _check_place(member: Evidence, serving: Sequence[Evidence]) -> tuple[str, str] | None:
@@ -174,7 +191,7 @@ def _describe_partition(member: Evidence, members: Sequence[Evidence]) -> str | 
     if not (member.is_running and cut_off):
         return None
     found = f"etcd runs on {', '.join(cut_off)}, but {member.name} gets no connection to its peer URL"
-    return "; ".join((found, *member.refusals))
+    return "; ".join((found, *member.refusals, *([member.state] if member.has_logged else ())))
 
 
 def _check_unexamined(member: Evidence, cluster: Ids | None) -> tuple[str, str]:

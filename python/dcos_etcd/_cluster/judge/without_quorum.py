@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.copies import Gap
 from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Unknown, list_unexamined
-from dcos_etcd._cluster.judge.problems import Problem
+from dcos_etcd._cluster.judge.problems import Problem, is_newcomer
 from dcos_etcd._cluster.judge.verdict import Action, Step, Verdict
 
 if TYPE_CHECKING:
@@ -65,6 +65,10 @@ def _revive(verdict: Verdict, best: Evidence, problem: Problem) -> list[Step]:
     if can_elect(fit := [member for member in intact if member not in moved]):
         return _start_majority(verdict, fit, quorum, problem)
     rebuild = _rebuild(verdict, (), problem)
+    newcomers = [member for member in members if is_newcomer(member, members)]
+    running = [member for member in fit if member.is_running]
+    if running and newcomers and can_elect([*running, *newcomers]):
+        return [Step("start", verdict.problem_of(new) or problem, new, fallback=rebuild[0]) for new in newcomers]
     unstarted = [member for member in members if not (member.name or member.is_gone or member.is_examined)]
     if intact and can_elect([*intact, *unstarted]):
         return [Step("bring-back", problem, unknown=(*moved, *unstarted), fallback=rebuild[0])]

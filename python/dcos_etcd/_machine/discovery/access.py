@@ -83,6 +83,7 @@ def describe_peer(machine: Machine, settings: Settings) -> PeerSetup:
             dict.fromkeys(filter(None, (_find_file(machine, settings, settings[one]) for one in names)))
         ),
         forces_new_cluster=settings.is_on("force-new-cluster"),
+        joins=settings["initial-cluster-state"] == "existing",
         serves_v2=settings.is_on("enable-v2"),
         is_strict=not settings["strict-reconfig-check"] or settings.is_on("strict-reconfig-check"),
         listen_urls=tuple(url for url in listening if settings.launch.host_network and UNKNOWN not in url),

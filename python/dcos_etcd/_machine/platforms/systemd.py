@@ -13,7 +13,7 @@ from dcos_etcd._machine.platforms.base import Platform, ServiceState, Ssh, build
 from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd._machine.platforms.wording import Wording
 from dcos_etcd._machine.service import MAX_RESTARTS, Service
-from dcos_etcd._machine.system import RUNNING, read_creation, show_unit, systemctl, unit_state
+from dcos_etcd._machine.system import RUNNING, read_birth, read_creation, show_unit, systemctl, unit_state
 from dcos_etcd.exceptions import DiscoveryError
 from dcos_etcd.models import Finding
 from dcos_etcd.models.advice import (
@@ -91,9 +91,14 @@ class Systemd(Platform):
         if setup.wal_dir is None:  # a separate WAL can be lost without a change to `member`
             with suppress(OSError):
                 created = read_creation(setup.data_dir / "member")
-        if server_log.has_begun_anew(self.unit(setup), member_id, since, created):
-            return f"the log of {self.unit(setup)} shows that the member {member_id} was created again"
-        return None
+        unit = self.unit(setup)
+        if not server_log.has_begun_anew(unit, member_id, since, created):
+            return None
+        # etcd changes the folder at each start, so only the time of its birth can show that it was copied back.
+        born = read_birth(setup.data_dir / "member") if created else None
+        if born and not server_log.has_created(unit, member_id, born):
+            return None
+        return f"the log of {unit} shows that the member {member_id} was created again"
 
     def read_controls(self, setup: MemberSetup, *, has_failed: bool = False) -> Controls:
         unit = self.unit(setup)

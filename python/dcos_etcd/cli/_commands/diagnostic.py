@@ -151,6 +151,7 @@ def diagnosis_json(diagnosis: Diagnosis) -> dict[str, Any]:
         "findings": [_finding_json(finding) for finding in diagnosis.findings],
         "healthy": diagnosis.healthy,
         "keys_compared": diagnosis.keys_compared,
+        "serving": list(diagnosis.serving),
     }
 
 
