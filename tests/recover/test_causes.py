@@ -448,7 +448,6 @@ def test_data_that_was_copied_back_is_not_called_lost(new_site):
     assert "started-empty" in [finding["id"] for finding in diagnose(member)]
 
     wait_for_clock(2)
-    member.run(f"systemctl stop etcd; rm -r {data}; tar -xPf /root/saved.tar; systemctl reset-failed etcd")
-    member.systemctl("start", "etcd")
+    member.run(f"systemctl stop etcd; rm -r {data}; tar -xPf /root/saved.tar; systemctl start etcd")
 
     assert "started-empty" not in [finding["id"] for finding in diagnose(member)]

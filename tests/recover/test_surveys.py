@@ -12,9 +12,10 @@ from dcos_etcd._cluster.examine import survey as surveying
 from dcos_etcd._cluster.examine.peers import Probe
 from dcos_etcd._cluster.fleet import surveys
 from dcos_etcd._cluster.recover import risks
+from dcos_etcd._cluster.replace import finding
 from dcos_etcd._machine.discovery.member import V2_WARNING
 from dcos_etcd.exceptions import RecoveryError
-from dcos_etcd.models import MemberSetup, PeerSetup
+from dcos_etcd.models import Member, MemberSetup, PeerSetup
 
 
 @pytest.fixture
@@ -74,3 +75,19 @@ def test_a_peer_url_that_would_stay_closed_is_refused(survey, monkeypatch):
     assert not is_refused("192.0.2.9:2380", "stopped"), "NAT"
     assert not is_refused("localhost:2380", "stopped", reach="silent"), "a proxy"
     assert not is_refused("192.0.2.2:2380", "running", advertised="m2.invalid")
+
+
+def test_members_whose_data_is_out_of_sight_are_counted_by_their_answers(survey, monkeypatch):
+    members = tuple(Member(id=name, name=name, peer_urls=(f"http://{name}:2380",)) for name in ("a1", "a2", "a3"))
+    found = {}
+    for member in members:
+        serving = replace(survey.status, answers=True, has_quorum=True, cluster_id="c", member_id=member.id)
+        setup = replace(survey.setup, name=member.name, peer_urls=member.peer_urls)
+        found[member.name] = replace(survey, setup=setup, status=survey.status if member.id == "a3" else serving)
+    monkeypatch.setattr(finding, "survey_hosts", lambda *_, **__: (found, {}))
+    monkeypatch.setattr(finding, "list_members", lambda *_: members)
+    request = finding.Request(name="a3", host="a3", hosts=[*found], unit=None, drop_writes=False, skip_peer_check=False)
+
+    scene = finding.Finder(Mock(), request).find()
+
+    assert (list(scene.others), scene.old) == (["a1", "a2"], members[2:])

@@ -69,11 +69,11 @@ def test_a_failed_member_does_not_lead_to_the_other_cluster(twin_site):
     assert "replace-member m1" in command
     assert "add --yes" in second.run(command)
 
-    first.run("rm $(systemctl show --value -p FragmentPath etcd); rm -f /lib/systemd/system/etcd.service")
+    first.run("rm $(systemctl show --value -p FragmentPath etcd)")
     first.systemctl("daemon-reload")
-    report = json.dumps(diagnose(second, "--all-members"))
-    assert "there is no unit etcd.service" in report
-    assert "m1-events" not in report
+    report = diagnose(second, "--all-members")
+    assert (report["healthy"], report["serving"]) == (False, ["m2", "m3"])
+    assert "m1-events" not in json.dumps(report)
 
 
 def test_each_cluster_is_recovered_without_touching_the_other(twin_site):

@@ -42,10 +42,8 @@ def advise_gathering(situation: Situation, step: Step, word_steps: Callable[[Ver
         return _advise_hidden(situation, hidden)
     if not situation.is_local:
         return _explain_failures(situation, step)
-    if situation.here in step.unknown and os.geteuid() == 0:
-        return join("Make its data directory readable: check the disk and the mount.", AGAIN)
     if situation.here in step.unknown:
-        return join("Run this diagnosis as root:", in_shell(Command(PROGRAM, "diagnostic", Need.MEMBERS)))
+        return _advise_unreadable()
     steps = join(_describe_timeouts(step))
     if command := _find_comparison(situation):
         steps += join(
@@ -60,6 +58,12 @@ def advise_gathering(situation: Situation, step: Step, word_steps: Callable[[Ver
         steps += join(f"The safe step depends on the data of {who}.", wording.examine(who))
     cases = [_advise_case(situation, case, word_steps) for case in step.cases]
     return join(steps, cases or _advise_looking(situation, step))
+
+
+def _advise_unreadable() -> Advice:
+    if os.geteuid() == 0:
+        return join("Make its data directory readable: check the disk and the mount.", AGAIN)
+    return join("Run this diagnosis as root:", in_shell(Command(PROGRAM, "diagnostic", Need.MEMBERS)))
 
 
 def _advise_hidden(situation: Situation, hidden: list[Evidence]) -> Advice:

@@ -173,7 +173,7 @@ class _Cluster:
 
         A machine that lacks the meant unit does that, and so does an agent of 0.5.0, which does not report its unit.
         """
-        shown = {found.controls.unit for found in self._found.values() if found.controls.kind == "systemd"}
+        shown = {found.controls.unit for found in self._found.values()}
         for found in self._found.values():
             controls = found.controls
             other_units = {source.partition(" ")[0] for source in controls.others}

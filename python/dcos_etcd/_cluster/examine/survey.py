@@ -234,9 +234,7 @@ class Survey:
         if self.evidence is not None:
             return replace(self.evidence, host=host)
         status, log = self.status, self.log
-        ids = sources.to_ids(
-            status.cluster_id or self.cluster_id, self.server_id, self.members, is_live=False
-        )
+        ids = sources.to_ids(status.cluster_id or self.cluster_id, self.server_id, self.members, is_live=False)
         if isinstance(ids, evidence.Ids):
             ids = sources.add_origin(replace(ids, unstarted=self.unstarted), self.origin)
         found: evidence.Log | Unknown = Unknown("its agent is too old to read the log")

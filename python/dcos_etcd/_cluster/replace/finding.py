@@ -174,12 +174,16 @@ class Finder:
         others = self._serving(without={one.id for one in old})
         self._check_quorum(members, others)
         _find_helper(others)
-        return Scene(host=host, target=target, others=others, members=members, old=tuple(old), namesakes=tuple(namesakes))
+        return Scene(
+            host=host, target=target, others=others, members=members, old=tuple(old), namesakes=tuple(namesakes)
+        )
 
     def _find_namesakes(self, named: list[Member], host: str) -> dict[str, str]:
         """Return the other machines whose entries fit the name although their settings don't, with the entries' ids."""
         others = {
-            other: survey for other, survey in self._surveys.items() if other != host and not self._is_named(other, survey)
+            other: survey
+            for other, survey in self._surveys.items()
+            if other != host and not self._is_named(other, survey)
         }
         return {other: member.id for other, survey in others.items() for member in named if survey.holds(member)}
 

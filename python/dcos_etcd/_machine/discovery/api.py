@@ -132,7 +132,8 @@ def _choose(members: list[MemberSetup]) -> MemberSetup:
         return members[0]
     # While the default endpoint answers, the commands use it without a discovery. So its member comes first.
     defaults = (*DEFAULT_ENDPOINTS, DEFAULTS["listen-client-urls"])
-    first = next((member for member in members if member.client_url in defaults), members[0])
+    alike = (member for member in members if member.kind == members[0].kind)
+    first = next((member for member in alike if member.client_url in defaults), members[0])
     candidates = [member for member in members if are_exclusive(member, first)]
     running = next((member for member in candidates if process.find_holder(member.data_dir)), None)
     chosen = running or candidates[0]
