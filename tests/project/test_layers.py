@@ -160,12 +160,17 @@ def test_python_files_import_no_higher_layer(imports) -> None:
     assert upward == [("dcos_etcd._commands.route", "dcos_etcd._cluster.fleet.tunnel")]
 
 
-def find_circle(imports: dict[str, set[str]]) -> list[str]:
-    """Returns files or folders that import each other. A folder imports all that its files import."""
+def find_circle(imports: dict[str, set[str]], excused: dict[str, set[str]]) -> list[str]:
+    """Returns files or folders that import each other.
+
+    A folder imports all that its files import, except for `excused`. For files, each import counts.
+    """
     graph = graphlib.TopologicalSorter()
     for module, used in imports.items():
         for other in used:
             graph.add(module, other)
+            if other in excused.get(module, ()):
+                continue
             parts, other_parts = module.split("."), other.split(".")
             for depth in range(1, min(len(parts), len(other_parts)) + 1):
                 if parts[:depth] != other_parts[:depth]:
@@ -179,15 +184,20 @@ def find_circle(imports: dict[str, set[str]]) -> list[str]:
 
 
 def test_find_circle_sees_folders_whose_files_form_none() -> None:
-    assert find_circle({"p.a.x": {"p.b.y"}, "p.b.z": {"p.a.w"}}) == ["p/a", "p/b"]
-    assert find_circle({"p.a.x": {"p.b.y"}, "p.b.z": {"p.b.y"}}) == []
+    assert find_circle({"p.a.x": {"p.b.y"}, "p.b.z": {"p.a.w"}}, {}) == ["p/a", "p/b"]
+    assert find_circle({"p.a.x": {"p.b.y"}, "p.b.z": {"p.b.y"}}, {}) == []
+
+
+def test_an_excused_import_hides_no_circle_of_files() -> None:
+    excused = {"p.a.x": {"p.b.y"}}
+
+    assert find_circle(excused | {"p.b.y": {"p.a.w"}}, excused) == []
+    assert find_circle(excused | {"p.b.y": {"p.a.x"}}, excused) == ["p.a.x", "p.b.y"]
 
 
 BACK_IMPORTS = {
     # Commands reach containers through agents, and agents examine their members with commands.
     "dcos_etcd._commands.route": {"dcos_etcd._cluster.fleet.tunnel"},
-    # A cluster of test servers and its members know each other.
-    "dcos_etcd._servers.member": {"dcos_etcd._servers.cluster"},
     # `drill` starts such a cluster, which gets its keys through these two commands.
     "dcos_etcd._servers.cluster": {"dcos_etcd._commands.put_back", "dcos_etcd._commands.restore"},
     # This file is a part of `_base`, but has a released name.
@@ -195,10 +205,14 @@ BACK_IMPORTS = {
     # A report prints itself, and this one can have Kubernetes objects as values.
     "dcos_etcd.models.comparison": {"dcos_etcd.kubernetes._values"},
 }
+"""Imports that may close a circle of folders, but none of files."""
 
 
 def test_python_files_and_folders_import_each_other_in_no_circle(imports) -> None:
-    assert find_circle({name: used - BACK_IMPORTS.get(name, set()) for name, used in imports.items()}) == []
+    # A cluster of test servers and its members know each other.
+    member, cluster = "dcos_etcd._servers.member", "dcos_etcd._servers.cluster"
+
+    assert find_circle(imports | {member: imports[member] - {cluster}}, BACK_IMPORTS) == []
 
 
 CLUSTER_PARTS = {

@@ -5,21 +5,25 @@ This needs no agent on the other members. It can show that they have the writes,
 
 from __future__ import annotations
 
+import sys
 import warnings
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from dcos_etcd._calls.tasks import run_quietly
+from dcos_etcd import _core
+from dcos_etcd._calls.arguments import ClusterAccess, encode_prefixes
+from dcos_etcd._calls.tasks import StartableTask, run_quietly
 from dcos_etcd._cluster.judge.evidence import NOT_ASKED, Unknown
 from dcos_etcd._commands import read
-from dcos_etcd._commands.compare import compare
 from dcos_etcd._commands.verify import verify
 from dcos_etcd.exceptions import EtcdError, SnapshotError, SnapshotWarning, UnsupportedStorageVersionError
-from dcos_etcd.models import Entry, HashKv
+from dcos_etcd.models import Entry, HashKv, KeyDifference
+from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from dcos_etcd.models import DataDirInspection, KeyDifference
+    from dcos_etcd._core_types import Data
+    from dcos_etcd.models import DataDirInspection
 
 _MAX_VERSIONS, _MAX_KEYS = 10_000, 200
 
@@ -63,14 +67,8 @@ def _is_held(snapshot: read.Snapshot, endpoints: Sequence[str], access: Mapping[
     changes = sorted(newest.values(), key=lambda entry: entry.mod_revision, reverse=True)[:_MAX_KEYS]
     if not changes:
         return True
-    different: dict[bytes, Entry | None] = {}
-
-    def note(difference: KeyDifference) -> None:
-        if difference.key in newest:
-            different[difference.key] = difference.b
-
     try:
-        compare(snapshot, endpoints=endpoints, prefix=[one.key for one in changes], on_difference=note, **access)
+        different = _find_different(snapshot, ClusterAccess(endpoints, **access), {one.key for one in changes})
     except (EtcdError, OSError):
         return False
     for change in changes:
@@ -79,3 +77,29 @@ def _is_held(snapshot: read.Snapshot, endpoints: Sequence[str], access: Mapping[
         if change.key in different and getattr(different[change.key], "mod_revision", 0) <= snapshot.revision:
             return False
     return False
+
+
+def _find_different(snapshot: read.Snapshot, cluster: ClusterAccess, keys: set[bytes]) -> dict[bytes, Entry | None]:
+    """Return the cluster's entry for each of the keys that differs.
+
+    The command `compare` starts agents for containers, so the code of an agent calls the core instead.
+    """
+    different: dict[bytes, Entry | None] = {}
+
+    def note(batch: list[Data[KeyDifference]]) -> None:
+        differences = (build_model(KeyDifference, fields) for fields in batch)
+        different.update((difference.key, difference.b) for difference in differences if difference.key in keys)
+
+    task = _core.compare_key_spaces(
+        snapshot._core,
+        cluster,
+        prefixes=encode_prefixes(keys),
+        revision_a=snapshot.revision,
+        revision_b=None,
+        with_values=False,
+        with_metadata=False,
+        ignore_rewritten=False,
+        max_differences=sys.maxsize,
+    )
+    StartableTask(task, lambda _: None, handlers={"found": note}).run()
+    return different
