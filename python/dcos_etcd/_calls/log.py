@@ -8,11 +8,11 @@ from __future__ import annotations
 import atexit
 import functools
 import sys
-import time
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._base import clock
 from dcos_etcd._calls.progress import clear_progress_line
 
 if TYPE_CHECKING:
@@ -87,13 +87,13 @@ def forward_records() -> None:
 def forwarding() -> Generator[Callable[[], None]]:
     """Yield the function to call at each event of a task. The last records follow at the end, also after an error."""
     _update_level()
-    updated = time.monotonic()
+    updated = clock.monotonic()
 
     def forward() -> None:
         nonlocal updated
-        if time.monotonic() - updated > _LEVEL_INTERVAL:
+        if clock.monotonic() - updated > _LEVEL_INTERVAL:
             _update_level()
-            updated = time.monotonic()
+            updated = clock.monotonic()
         forward_records()
 
     try:
@@ -137,9 +137,9 @@ def notice(topic: str, message: str) -> None:
 @contextmanager
 def timed(topic: str, phase: str) -> Generator[None]:
     """Log the time of a `with` block, as the macro `timed` of the core does."""
-    started, verb = time.monotonic(), "failed after"
+    started, verb = clock.monotonic(), "failed after"
     try:
         yield
         verb = "took"
     finally:
-        debug(topic + TIMING, f"{phase} {verb} {time.monotonic() - started:.3f} s")
+        debug(topic + TIMING, f"{phase} {verb} {clock.monotonic() - started:.3f} s")

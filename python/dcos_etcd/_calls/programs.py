@@ -1,12 +1,21 @@
-"""Runs another program, and ends it if the work is cancelled."""
+"""Runs another program, and ends it if the work is cancelled.
 
+The timeouts of `subprocess` never expire under a frozen clock, so nothing here uses them.
+"""
+
+import io
+import os
+import selectors
 import subprocess
+import time
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 from dcos_etcd._calls.waiting import wait_for
+
+_EXIT_INTERVAL = 0.002
+_PIPE_SIZE = 1 << 16
 
 
 def run_program(words: Sequence[str | Path], timeout: float, **options: Any) -> subprocess.CompletedProcess[Any]:  # noqa: ANN401
@@ -15,19 +24,39 @@ def run_program(words: Sequence[str | Path], timeout: float, **options: Any) -> 
     Raises:
         subprocess.TimeoutExpired: The program was killed after the timeout.
     """
-    outputs: list[Any] = []
 
     def collect(seconds: float) -> bool:
-        with suppress(subprocess.TimeoutExpired):
-            outputs.extend(process.communicate(timeout=seconds))
-        return bool(outputs)
+        for key, _ in pipes.select(seconds) if pipes.get_map() else ():
+            if not key.data.write(os.read(key.fd, _PIPE_SIZE)):
+                pipes.unregister(key.fd)
+        return not pipes.get_map() and _has_exited(process)
 
     options.setdefault("stdin", subprocess.DEVNULL)
     pipe = subprocess.PIPE
-    with subprocess.Popen(words, stdout=pipe, stderr=pipe, **options) as process:  # noqa: S603
+    with selectors.PollSelector() as pipes, subprocess.Popen(words, stdout=pipe, stderr=pipe, **options) as process:  # noqa: S603
         try:
+            outputs = {stream: io.BytesIO() for stream in (process.stdout, process.stderr) if stream}
+            for stream, output in outputs.items():
+                pipes.register(stream, selectors.EVENT_READ, output)
             if not wait_for(collect, timeout):
                 raise subprocess.TimeoutExpired(words, timeout)
         finally:
             process.kill()
-    return subprocess.CompletedProcess(words, process.returncode, *outputs)
+    return subprocess.CompletedProcess(words, process.returncode, *(_decode(*pair) for pair in outputs.items()))
+
+
+def wait_for_exit(process: subprocess.Popen[Any], timeout: float) -> bool:
+    """Return whether a process has ended within the timeout."""
+    return wait_for(lambda _: _has_exited(process), timeout)
+
+
+def _has_exited(process: subprocess.Popen[Any]) -> bool:
+    if process.poll() is None:
+        time.sleep(_EXIT_INTERVAL)
+    return process.poll() is not None
+
+
+def _decode(stream: IO[Any], output: io.BytesIO) -> str | bytes:
+    """Return text if the options of `Popen` have asked for it."""
+    data = output.getvalue()
+    return data.decode(stream.encoding, stream.errors or "strict") if isinstance(stream, io.TextIOWrapper) else data

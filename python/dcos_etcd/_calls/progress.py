@@ -7,12 +7,12 @@ import inspect
 import os
 import shutil
 import sys
-import time
 from collections.abc import Callable, Generator
 from contextlib import contextmanager, suppress
 from importlib import import_module
 from typing import Any, Literal
 
+from dcos_etcd._base import clock
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._calls.arguments import ProgressArgument
 from dcos_etcd.exceptions import InvalidArgumentError
@@ -110,7 +110,7 @@ def _line_callback(show_text: Callable[[str], object]) -> CoreCallback:
     start_times: dict[str, float] = {}
 
     def show_progress(stage: Stage, done_bytes: int, total_bytes: int | None) -> None:
-        now = time.monotonic()
+        now = clock.monotonic()
         elapsed_seconds = now - start_times.setdefault(stage, now)
         if now - min(start_times.values()) < _DELAY_SECONDS:
             return

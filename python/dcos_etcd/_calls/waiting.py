@@ -10,6 +10,8 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base import clock
+
 if TYPE_CHECKING:
     from concurrent import futures
 
@@ -62,11 +64,11 @@ def wait_for(poll: Callable[[float], object], timeout: float = math.inf) -> bool
     Raises:
         CancelledError: The caller of this thread has asked the work to stop.
     """
-    deadline, caller = time.monotonic() + timeout, CALLER.get()
-    while not poll(max(0, min(POLL_INTERVAL, deadline - time.monotonic()))):
+    deadline, caller = clock.monotonic() + timeout, CALLER.get()
+    while not poll(max(0, min(POLL_INTERVAL, deadline - clock.monotonic()))):
         if caller:
             caller.check()
-        if time.monotonic() >= deadline:
+        if clock.monotonic() >= deadline:
             return False
     return True
 

@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from dcos_etcd._base import clock
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._machine import server_log, system
@@ -63,8 +64,8 @@ def wait_for_etcd(manifest: Path, *, is_started: bool) -> bool:
         # An etcd that crashes at once leaves only its log.
         return age < _POD_TIME and not server_log.list_pod_logs(time.time() - age)
 
-    deadline, was_pending = time.monotonic() + _POD_TIME, is_pending()
-    while is_pending() and time.monotonic() < deadline:
+    deadline, was_pending = clock.monotonic() + _POD_TIME, is_pending()
+    while is_pending() and clock.monotonic() < deadline:
         pause(0.2)
     return was_pending
 
@@ -104,9 +105,9 @@ def _check_runtime(path: str) -> Finding | None:
 
 def _check_kubelet(config: dict[str, Any]) -> Finding | None:
     host, port = str(config.get("healthzBindAddress") or "127.0.0.1"), config.get("healthzPort", _HEALTH_PORT)
-    deadline = time.monotonic() + _START_TIME
+    deadline = clock.monotonic() + _START_TIME
     # A kubelet that ends at each start is active for a moment, so only its port shows that it works.
-    while (state := system.unit_state(Path("/"), UNIT)) == "active" and time.monotonic() < deadline:
+    while (state := system.unit_state(Path("/"), UNIT)) == "active" and clock.monotonic() < deadline:
         if not isinstance(port, int) or not port or not system.is_refused((host, port)):
             return None
         pause(0.2)

@@ -11,9 +11,9 @@ from __future__ import annotations
 
 import fcntl
 import os
-import time
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base import clock
 from dcos_etcd._machine.hosting import locate
 from dcos_etcd._machine.journal import STATE_DIR
 from dcos_etcd.exceptions import RecoveryError
@@ -81,9 +81,9 @@ def is_held() -> bool:
 
 
 def _acquire(descriptor: int, kind: int, pause: Callable[[], None]) -> None:
-    deadline = time.monotonic() + 2 * SILENCE
+    deadline = clock.monotonic() + 2 * SILENCE
     touches: set[int] = set()
-    while len(touches) <= _TOUCHES_OF_THE_LIVING and time.monotonic() < deadline:
+    while len(touches) <= _TOUCHES_OF_THE_LIVING and clock.monotonic() < deadline:
         try:
             fcntl.flock(descriptor, kind | fcntl.LOCK_NB)
         except BlockingIOError:  # noqa: PERF203

@@ -5,9 +5,9 @@ A blocking start would hang, because a member is not ready before most members r
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING, Protocol
 
+from dcos_etcd._base import clock
 from dcos_etcd.exceptions import RecoveryError
 
 if TYPE_CHECKING:
@@ -63,16 +63,16 @@ class Service(Protocol):
 
 def halt(service: Service, data_dir: Path, pause: Callable[[], None], timeout: float) -> None:
     """Stop etcd, and wait until the manager confirms it and no process has the database open."""
-    deadline, next_request = time.monotonic() + timeout, 0.0
+    deadline, next_request = clock.monotonic() + timeout, 0.0
     while True:
-        if time.monotonic() >= next_request:
+        if clock.monotonic() >= next_request:
             service.stop()
-            next_request = time.monotonic() + _STOP_REPEAT
+            next_request = clock.monotonic() + _STOP_REPEAT
         # A lock would not be enough: a second etcd waits for it, and then mixes the old database with the new WAL.
         users = service.list_users()
         if not users and not service.is_started():
             return
-        if time.monotonic() > deadline:
+        if clock.monotonic() > deadline:
             holder = f"{', '.join(users)} still uses {data_dir}" if users else "it is still being started"
             raise RecoveryError(f"etcd has not stopped within {timeout:g} s: {holder}")
         pause()

@@ -8,7 +8,6 @@ import json
 import shutil
 import signal
 import tempfile
-import time
 import urllib.error
 import urllib.request
 from functools import partial
@@ -16,6 +15,7 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from dcos_etcd._base import clock
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import Duration, to_seconds
 from dcos_etcd._calls.signatures import check_arguments
@@ -232,7 +232,7 @@ class Cluster:
 
     def _wait_for(self, started: list[Member], timeout: float) -> None:
         __tracebackhide__ = True
-        deadline = time.monotonic() + timeout
+        deadline = clock.monotonic() + timeout
         while True:
             # Every started member is checked in each round. If one member has exited, the cluster can lack a majority,
             # and the remaining members never become ready. Members that were ready can lose their leader again when
@@ -243,7 +243,7 @@ class Cluster:
             if late is None:
                 return
             self._check_open()
-            if time.monotonic() > deadline:
+            if clock.monotonic() > deadline:
                 raise NotReadyError(f"{late.name} was not ready within {timeout:g} s\n{late.log_tail()}")
             pause(POLL_INTERVAL)
 
@@ -438,10 +438,10 @@ class Cluster:
             NotReadyError: No member is running, or there was no leader in time.
         """
         self._check_running()
-        deadline = time.monotonic() + START_TIMEOUT
+        deadline = clock.monotonic() + START_TIMEOUT
         # Two members can be leaders for a moment, because an old leader notices late that there is a new one.
         while len(leaders := [member for member in self.members if member._is_leader()]) != 1:
-            if time.monotonic() > deadline:
+            if clock.monotonic() > deadline:
                 raise NotReadyError(f"the cluster had no leader within {START_TIMEOUT:g} s")
             pause(POLL_INTERVAL)
         return leaders[0]
@@ -480,10 +480,10 @@ class Cluster:
 
     def _wait_listed(self, new: Member) -> None:
         """Wait until the running members list a new member. It exits at its start if it gets an old member list."""
-        deadline = time.monotonic() + START_TIMEOUT
+        deadline = clock.monotonic() + START_TIMEOUT
         for member in self.members:
             while member.running and new.peer_url not in member._listed_peers():
-                if time.monotonic() > deadline:
+                if clock.monotonic() > deadline:
                     raise NotReadyError(f"{member.name} did not list {new.name} within {START_TIMEOUT:g} s")
                 pause(POLL_INTERVAL)
 

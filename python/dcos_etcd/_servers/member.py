@@ -7,15 +7,14 @@ import re
 import shlex
 import signal
 import subprocess
-from contextlib import suppress
 from dataclasses import dataclass, field
 from http.client import HTTPException
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from dcos_etcd._calls.arguments import Duration, to_seconds
+from dcos_etcd._calls.programs import wait_for_exit
 from dcos_etcd._calls.signatures import check_arguments
-from dcos_etcd._calls.waiting import wait_for
 from dcos_etcd._servers.processes import spawn_process
 
 if TYPE_CHECKING:
@@ -186,13 +185,8 @@ class Member:
         if (process := self._process) is None:
             return
 
-        def has_exited(seconds: float) -> bool:
-            with suppress(subprocess.TimeoutExpired):
-                process.wait(seconds)
-            return process.returncode is not None
-
         process.send_signal(signal_number)
-        if signal_number == signal.SIGKILL or not wait_for(has_exited, STOP_TIMEOUT):
+        if signal_number == signal.SIGKILL or not wait_for_exit(process, STOP_TIMEOUT):
             process.kill()
             # A cancellation must not end this wait, because the clean-up after a cancellation relies on it.
             process.wait()

@@ -39,7 +39,8 @@ def _converter(expected_type: Any) -> Callable[[Any], Any]:  # noqa: ANN401, PLR
         return lambda data: model(**{name: convert(data[name]) for name, convert in fields.items() if name in data})
     if hasattr(expected_type, "_fields"):
         return lambda values: expected_type(*values)
-    if expected_type is datetime:
+    # freezegun replaces the name `datetime` with a subclass, but not the annotations that were already evaluated.
+    if not arguments and isinstance(expected_type, type) and issubclass(expected_type, datetime):
         return _parse_time
     return _to_path if expected_type is Path else lambda value: value
 

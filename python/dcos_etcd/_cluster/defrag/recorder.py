@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base import clock
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._commands.repository import list_backups
@@ -25,7 +25,7 @@ _PAUSE = 1.0
 
 def wait_for_recorder(cluster: Cluster, member: DefragMember, repository: StrPath, revision: int) -> str | None:
     """Wait until the repository has a revision. Return a warning if no recorder runs."""
-    deadline = time.monotonic() + cluster.timeout
+    deadline = clock.monotonic() + cluster.timeout
     while True:
         listing = list_backups(repository)
         until = listing.changes_saved_until
@@ -39,7 +39,7 @@ def wait_for_recorder(cluster: Cluster, member: DefragMember, repository: StrPat
         progress = f"only revision {saved} of {revision}" if saved else "nothing of this cluster's timeline"
         if datetime.now(timezone.utc) - until > _MAX_SILENCE:
             return f"the recorder of {repository} has stopped, and will have a gap: it has saved {progress}"
-        if time.monotonic() > deadline:
+        if clock.monotonic() > deadline:
             raise DefragError(
                 f"the recorder of {repository} has saved {progress}, and a compaction would "
                 f"leave a gap; repair the recorder, or accept the gap with {option('repository', '')}"

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base import clock
 from dcos_etcd._base.output.commands import Command, Need
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import option
@@ -85,9 +85,9 @@ class Run:
 
         A defragmentation takes etcd's locks first, and then waits for the snapshot, so all requests would hang.
         """
-        deadline, has_waited = time.monotonic() + self._cluster.timeout, False
+        deadline, has_waited = clock.monotonic() + self._cluster.timeout, False
         while self._cluster.read_space(member.endpoint, member.id).sends_snapshot:
-            if time.monotonic() > deadline:
+            if clock.monotonic() > deadline:
                 raise DefragError(
                     f"{member.name} is still sending a snapshot, and would not answer until that ends; let the backup "
                     f"finish, or wait longer ({option('timeout')})"
@@ -116,14 +116,14 @@ class Run:
 
     def _wait_for_health(self) -> dict[str, Status]:
         """Wait until each voter answers a linearizable read, for which it must have applied all earlier writes."""
-        deadline = time.monotonic() + min(_SETTLE_TIME, self._cluster.timeout)
+        deadline = clock.monotonic() + min(_SETTLE_TIME, self._cluster.timeout)
         while True:
             self._caller.check()
             states = {member.id: self._cluster.read_status(member.endpoint) for member in self._voters}
             failing = [member for member in self._voters if not states[member.id].has_quorum]
             if not failing:
                 return states
-            if time.monotonic() > deadline:
+            if clock.monotonic() > deadline:
                 raise DefragError(f'{failing[0].name} does not serve: {states[failing[0].id].error}. Run "{DIAGNOSE}"')
             pause(_PAUSE)
 

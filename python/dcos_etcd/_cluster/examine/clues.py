@@ -35,9 +35,9 @@ def check_sync(setup: MemberSetup) -> Finding | None:
         with tempfile.TemporaryFile(dir=setup.data_dir, buffering=0) as file:
             while len(times) < _SYNCS and min(times, default=_SLOW_SYNC) >= _SLOW_SYNC:
                 file.write(bytes(512))
-                started = time.monotonic()
+                started = time.monotonic()  # noqa: TID251 - no wait depends on it
                 os.fdatasync(file.fileno())
-                times.append(time.monotonic() - started)
+                times.append(time.monotonic() - started)  # noqa: TID251
     except OSError:
         return None
     if min(times) < _SLOW_SYNC:

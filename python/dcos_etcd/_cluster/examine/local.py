@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd import _core
+from dcos_etcd._base import clock
 from dcos_etcd._base.output.commands import DIAGNOSE, USER_FLAGS, UserFlags, using
 from dcos_etcd._calls.arguments import ClusterAccess, to_seconds
 from dcos_etcd._calls.tasks import run_raw
@@ -230,10 +230,10 @@ class Examiner:
             return None
         limits = {name: max(to_seconds(name, self._connection[name]), _PATIENCE) for name in _TIMEOUTS}
         access = ClusterAccess([own.endpoint or self._setup.client_url], self._setup.tls, None, *limits.values())
-        holder, deadline = find_holder(self._setup.data_dir), time.monotonic() + _PATIENCE
+        holder, deadline = find_holder(self._setup.data_dir), clock.monotonic() + _PATIENCE
         if not run_raw(_core.request_status(access=access))["answers"]:
             # An etcd that ends closes its ports some seconds before it releases its data.
-            while holder and holder == find_holder(self._setup.data_dir) and time.monotonic() < deadline:
+            while holder and holder == find_holder(self._setup.data_dir) and clock.monotonic() < deadline:
                 pause(0.2)
             self.member.data = None
             return answers
@@ -254,9 +254,9 @@ class Examiner:
         is_apart = own.answer == "no-quorum" and own.process == "running" and not own.unreached
         if not is_apart or not any(member.answer == "serves" and copies.are_together(own, member) for member in others):
             return False
-        deadline = time.monotonic() + _JOIN_TIME
+        deadline = clock.monotonic() + _JOIN_TIME
         while self._find_own(self.ask()).answer == "no-quorum":
-            if time.monotonic() > deadline:
+            if clock.monotonic() > deadline:
                 return False
             pause(0.5)
         return True

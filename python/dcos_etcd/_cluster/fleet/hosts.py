@@ -9,16 +9,17 @@ import socket
 import subprocess
 import tempfile
 import threading
-import time
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from typing import IO, TYPE_CHECKING, Literal, ParamSpec, TypeAlias, TypeVar
 
 from dcos_etcd import _core
+from dcos_etcd._base import clock
 from dcos_etcd._base.output.commands import PROGRAM, Command, UserFlags, hosts_flag, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls import log
-from dcos_etcd._calls.waiting import CALLER, CancelledError, pause, wait_for
+from dcos_etcd._calls.programs import wait_for_exit
+from dcos_etcd._calls.waiting import CALLER, CancelledError, pause
 from dcos_etcd._cluster.fleet import session
 from dcos_etcd._cluster.fleet.runtime import Runtime
 from dcos_etcd._cluster.fleet.target import refuse_hosts
@@ -200,7 +201,7 @@ class Host:
         self._resources.close()
 
     def _reconnect(self, reason: str) -> None:
-        deadline = time.monotonic() + min(_RECONNECT_TIME, self._access.timeout)
+        deadline = clock.monotonic() + min(_RECONNECT_TIME, self._access.timeout)
         self.close()
         while True:
             try:
@@ -208,7 +209,7 @@ class Host:
             except TakenOverError:
                 raise
             except (RecoveryError, ChannelLostError) as error:
-                if time.monotonic() > deadline:
+                if clock.monotonic() > deadline:
                     self.is_lost = True
                     raise RecoveryError(f"the connection was lost ({reason}), and a new one failed: {error}") from None
             pause(0.5)
@@ -274,7 +275,7 @@ class Host:
         return process, errors
 
     def _explain(self, error: ChannelLostError, process: subprocess.Popen[bytes], errors: IO[bytes]) -> str:
-        _wait_for_exit(process)
+        wait_for_exit(process, _EXIT_TIME)
         size = os.fstat(errors.fileno()).st_size
         lines = os.pread(errors.fileno(), 600, max(size - 600, 0)).decode(errors="replace").splitlines()
         said = " ".join([line.strip() for line in lines if line.strip()][-2:])
@@ -296,19 +297,10 @@ def _end(process: subprocess.Popen[bytes]) -> None:
     for pipe in filter(None, (process.stdin, process.stdout)):
         pipe.close()
     with suppress(CancelledError):
-        _wait_for_exit(process)
+        wait_for_exit(process, _EXIT_TIME)
     with suppress(PermissionError):  # such as sudo
         process.kill()
         process.wait()
-
-
-def _wait_for_exit(process: subprocess.Popen[bytes]) -> None:
-    def has_ended(seconds: float) -> bool:
-        with suppress(subprocess.TimeoutExpired):
-            process.wait(seconds)
-        return process.returncode is not None
-
-    wait_for(has_ended, _EXIT_TIME)
 
 
 class Fleet:

@@ -9,13 +9,13 @@ from __future__ import annotations
 import json
 import re
 import secrets
-import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import cached_property, partial
 from itertools import takewhile
 from typing import Any, NoReturn
 
+from dcos_etcd._base import clock
 from dcos_etcd._base.output.commands import Command, flag
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.waiting import pause
@@ -141,12 +141,12 @@ class Kubectl(Runtime):
 
     def _watch(self, host: str, is_done: Callable[[Pod], object], seconds: float) -> Pod | None:
         """Return the pod as soon as it exists and meets a condition, or `None` after these seconds."""
-        deadline = time.monotonic() + seconds
+        deadline = clock.monotonic() + seconds
         while True:
             text = self._run("get", "pod", *self._scope, "--ignore-not-found", "--output=json", "--", host)
             if text.strip() and is_done(pod := Pod(json.loads(text))):
                 return pod
-            if time.monotonic() > deadline:
+            if clock.monotonic() > deadline:
                 return None
             pause(_POLL_INTERVAL)
 

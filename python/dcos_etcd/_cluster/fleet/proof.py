@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import math
-import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base import clock
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._cluster.examine.survey import Status
@@ -62,7 +62,7 @@ def wait_for_quorum(
     the read, so without `needs_user` a refusal counts as an answer.
     """
     found, waiting = Readiness(), dict.fromkeys(hosts, "")
-    deadline, end_of_patience = time.monotonic() + fleet.access.timeout, math.inf
+    deadline, end_of_patience = clock.monotonic() + fleet.access.timeout, math.inf
     while waiting:
         answers, failures = fleet.attempt(waiting, lambda host: host.call(calls.probe))
         for host, answer in answers.items():
@@ -81,11 +81,11 @@ def wait_for_quorum(
         found.failures |= failures
         waiting = {host: text for host, text in waiting.items() if host not in (*found.ready, *failures)}
         is_hopeless = not found.may_have_led and len(waiting) < quorum
-        if is_hopeless or time.monotonic() > deadline:
+        if is_hopeless or clock.monotonic() > deadline:
             break
         if found.ready:
-            end_of_patience = min(end_of_patience, time.monotonic() + patience)
-        if time.monotonic() > end_of_patience:
+            end_of_patience = min(end_of_patience, clock.monotonic() + patience)
+        if clock.monotonic() > end_of_patience:
             found.late = list(waiting)
             break
         if waiting:

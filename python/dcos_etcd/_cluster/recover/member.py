@@ -13,6 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
+from dcos_etcd._base import clock
 from dcos_etcd._cluster.examine import peers
 from dcos_etcd._cluster.examine.survey import LATE_WRITES, to_log
 from dcos_etcd._commands import read
@@ -180,9 +181,9 @@ class LocalMember:
 
     def stop_dependents(self, pause: Callable[[], None], timeout: float) -> None:
         """Stop the dependents while they can still write to etcd, and wait for them."""
-        names, deadline = self.service.dependents(), time.monotonic() + min(timeout, _DEPENDENTS_TIME)
+        names, deadline = self.service.dependents(), clock.monotonic() + min(timeout, _DEPENDENTS_TIME)
         self.service.stop_dependents(names)
-        while self.service.are_stopping(names) and time.monotonic() < deadline:
+        while self.service.are_stopping(names) and clock.monotonic() < deadline:
             pause()
 
     def stop(self, pause: Callable[[], None], timeout: float) -> None:
@@ -231,9 +232,9 @@ class LocalMember:
 
     def wait_for_peer_port(self, pause: Callable[[], None]) -> None:
         """Wait until etcd answers the other members, for which it needs no quorum."""
-        setup, deadline = self.journal.setup, time.monotonic() + _PEER_TIME
+        setup, deadline = self.journal.setup, clock.monotonic() + _PEER_TIME
         urls = next(one.peer_urls for one in self.journal.recovery.members if one.name == setup.name)
-        while time.monotonic() < deadline and self.service.is_started():
+        while clock.monotonic() < deadline and self.service.is_started():
             if peers.probe(setup.peer, urls, timeout=1).reach not in ("closed", "silent"):
                 return
             pause()

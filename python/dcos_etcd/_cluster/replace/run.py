@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import tempfile
-import time
 from dataclasses import replace
 from typing import IO, TYPE_CHECKING, Literal, ParamSpec, TypeVar
 
+from dcos_etcd._base import clock
 from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, UserFlags, hosts_flag, using
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._cluster.examine.survey import Status
@@ -142,7 +142,7 @@ class _Run:
 
     def _repeat(self, step: Callable[[str], R]) -> R:
         """Try a step on one serving member after the other, until it succeeds or the time is up."""
-        deadline, next_check = time.monotonic() + self._fleet.access.timeout, time.monotonic() + _CHECK_INTERVAL
+        deadline, next_check = clock.monotonic() + self._fleet.access.timeout, clock.monotonic() + _CHECK_INTERVAL
         outage = None
         while True:
             for host in self._scene.helpers:
@@ -153,13 +153,13 @@ class _Run:
                 else:
                     self._set_note(has_quorum=True)
                     return result
-                if time.monotonic() > next_check:
+                if clock.monotonic() > next_check:
                     known, outage = outage, self._find_outage()
-                    next_check = time.monotonic() + _CHECK_INTERVAL
+                    next_check = clock.monotonic() + _CHECK_INTERVAL
                     if outage and not known:
                         way_on = f'If they don\'t come back, stop this command, and run "{DIAGNOSE}"'
                         self._report(self._step, f"{outage}. This waits for them until its timeout. {way_on}")
-                if time.monotonic() > deadline:
+                if clock.monotonic() > deadline:
                     raise RecoveryError(self._find_outage() or failure)
                 pause(_PAUSE)
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import errno
-import time
 from dataclasses import replace
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._base import clock
 from dcos_etcd._base.notes import add_note
 from dcos_etcd._calls.arguments import check_integer, core_path, read_identities
 from dcos_etcd._calls.steps import run_blocking
@@ -99,9 +99,9 @@ async def run_drill(drill: Drill) -> DrillResult:
     drill.identity = read_identities(drill.identity)
     if drill.skip_hash_check:
         drill.warnings.append("the test did not require a SHA-256, so the data may differ from what etcd had")
-    started = time.monotonic()
+    started = clock.monotonic()
     revision, failure = await judge(drill, source)
-    seconds = round(time.monotonic() - started, 3)
+    seconds = round(clock.monotonic() - started, 3)
     if repository is not None:
         core_task = _core.add_drill_result(
             core_path(repository),

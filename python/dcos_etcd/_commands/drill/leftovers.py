@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-import time
 from contextlib import suppress
 from pathlib import Path
+
+from dcos_etcd._base import clock
 
 DIRECTORY_PREFIX = "dcos-etcd-drill-"
 
@@ -21,5 +22,5 @@ def delete_leftovers() -> None:
     for directory in Path(tempfile.gettempdir()).glob(f"{DIRECTORY_PREFIX}*"):
         with suppress(OSError):
             found = directory.lstat()
-            if found.st_uid == os.getuid() and time.time() - found.st_mtime > _MAX_TEST_SECONDS:
+            if found.st_uid == os.getuid() and clock.unix_time() - found.st_mtime > _MAX_TEST_SECONDS:
                 shutil.rmtree(directory)

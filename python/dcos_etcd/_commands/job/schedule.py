@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 
+from dcos_etcd._base import clock
 from dcos_etcd._base.output.formats import format_age
 from dcos_etcd._base.output.options import either, option
 from dcos_etcd._calls import log
@@ -64,7 +64,7 @@ async def _serve(back_up: BackupFactory, upkeep: Upkeep, interval: float, run: R
     retry, is_first = _FIRST_RETRY, True
     with upkeep.serve_metrics(interval):
         while True:
-            due = time.monotonic() + interval
+            due = clock.monotonic() + interval
             try:
                 backup = await run(back_up())
             except (EtcdError, OSError) as error:
@@ -73,13 +73,13 @@ async def _serve(back_up: BackupFactory, upkeep: Upkeep, interval: float, run: R
                 await upkeep.finish(run, describe_failure("backup", error))
                 # Each early attempt would store the corrupt database once more.
                 if not isinstance(error, CorruptSnapshotError):
-                    due, retry = min(due, time.monotonic() + retry), min(2 * retry, _LAST_RETRY)
+                    due, retry = min(due, clock.monotonic() + retry), min(2 * retry, _LAST_RETRY)
             else:
                 await upkeep.finish(run, backup)
                 retry = _FIRST_RETRY
             is_first = False
-            log.info("job", f"next backup in {format_age(timedelta(seconds=round(due - time.monotonic())))}")
-            while due - time.monotonic() > REFRESH_SECONDS:
+            log.info("job", f"next backup in {format_age(timedelta(seconds=round(due - clock.monotonic())))}")
+            while due - clock.monotonic() > REFRESH_SECONDS:
                 await run(Pause(REFRESH_SECONDS))
                 await upkeep.refresh(run)
-            await run(Pause(max(0.0, due - time.monotonic())))
+            await run(Pause(max(0.0, due - clock.monotonic())))

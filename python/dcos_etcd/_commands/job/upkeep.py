@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._base import clock
 from dcos_etcd._base.bugs import describe_bug
 from dcos_etcd._base.paths import clean_local_path, clean_repository_path
 from dcos_etcd._calls import log
@@ -41,7 +41,7 @@ class Upkeep:
         settings.check()
         self._path, self._settings = clean_repository_path(path), settings
         self._last: JobReport | None = None
-        self._checked_at = time.monotonic()
+        self._checked_at = clock.monotonic()
         self._metrics = ""
         self._is_connected = True
 
@@ -85,7 +85,7 @@ class Upkeep:
         """Return why the service is not healthy. They are fixed names, because a message can quote a key."""
         if (last := self._last) is None:
             return ["no-result-yet"]
-        is_stuck = time.monotonic() - self._checked_at > max_silence
+        is_stuck = clock.monotonic() - self._checked_at > max_silence
         alerts = [] if last.check is None else [alarm.id for alarm in last.check.alarms]
         states = ["job-stuck"] * is_stuck + ["not-connected"] * (not self._is_connected)
         return [*(f"{failed.step}-failed" for failed in last.failed_steps), *alerts, *states]
@@ -113,7 +113,7 @@ class Upkeep:
                 await run(
                     BlockingTask(partial(write_textfile, clean_local_path("textfile", settings.textfile), metrics))
                 )
-        self._metrics, self._checked_at = format_metrics(self._path, check, len(failures)), time.monotonic()
+        self._metrics, self._checked_at = format_metrics(self._path, check, len(failures)), clock.monotonic()
         self._last = replace(report, check=check, failed_steps=tuple(failures))
         return self._last
 

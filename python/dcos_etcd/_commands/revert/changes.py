@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._base import clock
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._commands.revert.request import Request, run_core
 
@@ -76,14 +76,14 @@ class Changes:
     def can_grow(self, caller: Caller) -> bool:
         """Return whether a recorder can still add changes to the window."""
         _, until, _, last = self.window
-        is_open = last is None and (until is None or until >= int(time.time()))
+        is_open = last is None and (until is None or until >= int(clock.unix_time()))
         return is_open and self._is_recorded(0, caller) is not None
 
     def wait_for(self, revision: int, caller: Caller) -> bool:
         """Give the recorder time to save the cluster's revision. Return false if it stays behind."""
-        deadline = time.monotonic() + _RECORDER_WAIT
+        deadline = clock.monotonic() + _RECORDER_WAIT
         while not self._is_recorded(revision, caller):
-            if time.monotonic() > deadline:
+            if clock.monotonic() > deadline:
                 return False
             pause(_RECORDER_PAUSE)
         return True

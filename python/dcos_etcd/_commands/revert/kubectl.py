@@ -15,7 +15,6 @@ import socket
 import sys
 import tempfile
 import threading
-import time
 from collections import defaultdict
 from contextlib import ExitStack, contextmanager, suppress
 from http import HTTPStatus
@@ -25,6 +24,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 from dcos_etcd import _core
+from dcos_etcd._base import clock
 from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.waiting import CancelledError, pause
@@ -263,8 +263,8 @@ def _start(command: list[str], path: str, log: Path, check: Callable[[], None], 
     watcher.start()
     stack.callback(watcher.join)
     stack.callback(has_ended.set)
-    deadline = time.monotonic() + _START_TIMEOUT
-    while process.poll() is None and time.monotonic() < deadline:
+    deadline = clock.monotonic() + _START_TIMEOUT
+    while process.poll() is None and clock.monotonic() < deadline:
         with socket.socket(socket.AF_UNIX) as probe:
             if probe.connect_ex(path) == 0:
                 is_listening.set()

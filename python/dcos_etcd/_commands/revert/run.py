@@ -6,12 +6,12 @@ Each write follows a fresh reading, and names the version that it has read. So a
 from __future__ import annotations
 
 import math
-import time
 from concurrent import futures  # `ThreadPoolExecutor` itself can't be imported in an atexit handler
 from dataclasses import replace
 from itertools import groupby
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base import clock
 from dcos_etcd._base.output.formats import format_large_count
 from dcos_etcd._calls.waiting import open_pool, pause
 from dcos_etcd._commands.revert import links, volumes, ways
@@ -186,7 +186,7 @@ class Run:
     def _write(self, case: Case, step: RevertStep, live: Object) -> bool:
         """Return whether the write has failed for a reason that can pass."""
         # Until the API server has learned of a restored schema, it would drop the fields that come back.
-        is_early = case.resource.definition is not None and time.monotonic() < self._rules_changed_at + _SETTLE_SECONDS
+        is_early = case.resource.definition is not None and clock.monotonic() < self._rules_changed_at + _SETTLE_SECONDS
         validation = "Strict" if is_early else "Warn"
         try:
             if step.action == "create":
@@ -199,9 +199,9 @@ class Run:
         except RefusedError as error:
             self._failures[case] = ways.explain_refusal(self._scene, case, step, error)
             # The API server learns of a changed rule a moment later.
-            return error.is_passing or is_early or time.monotonic() < self._rules_changed_at + _SETTLE_SECONDS
+            return error.is_passing or is_early or clock.monotonic() < self._rules_changed_at + _SETTLE_SECONDS
         if _is_rule(case):
-            self._rules_changed_at = time.monotonic()
+            self._rules_changed_at = clock.monotonic()
         self._note(case, step)
         return False
 
@@ -240,7 +240,7 @@ class Run:
         )
 
     def _wait_for_volumes(self, claims: list[Case]) -> None:
-        deadline = time.monotonic() + self._scene.request.timeout
+        deadline = clock.monotonic() + self._scene.request.timeout
         while claims:
             found, claims = list(self._scene.survey(claims)), []
             for case, _, live in found:
@@ -250,7 +250,7 @@ class Run:
                         self._failures[case], may_come = volumes.explain_unbound(self._api, case.read(case.old))
                     except RefusedError as error:
                         self._failures[case], may_come = f"it is not bound, and its volume can't be read: {error}", True
-                    claims += [case] * (may_come and time.monotonic() < deadline)
+                    claims += [case] * (may_come and clock.monotonic() < deadline)
             pause(_PAUSE * bool(claims))
 
     def _wait_for_dependents(self) -> None:
@@ -262,7 +262,7 @@ class Run:
             if case.resource.name == NAMESPACES and case.is_deleted and step.action in ("rescue", "unchanged")
         }
         cases = [*workloads, *filter(is_expected, self._scene.book.dependents)]
-        deadline = time.monotonic() + self._scene.request.timeout
+        deadline = clock.monotonic() + self._scene.request.timeout
         while cases:
             found, cases = list(observe(self._api, self._scene.request.kubectl, cases, rescued)), []
             for case, (state, detail, may_come) in found:
@@ -271,16 +271,16 @@ class Run:
                 else:
                     self._ledger.enter(case.step("blocked" if detail else "skip", detail or case.reason or ""), state)
                 # After a failure, its controller may lack something.
-                cases += [case] * (may_come and not self._failures and time.monotonic() < deadline)
+                cases += [case] * (may_come and not self._failures and clock.monotonic() < deadline)
             pause(_PAUSE * bool(cases))
 
     def _wait_for_leftovers(self) -> None:
         cases = [case for case in self._cases if case not in self._failures and not self._idle.get(case)]
-        deadline = time.monotonic() + self._scene.request.timeout
+        deadline = clock.monotonic() + self._scene.request.timeout
         while cases:
             sights = {case: find_leftovers(self._api, self._scene.request.kubectl, case) for case in cases}
             self._idle.update((case, sight.detail) for case, sight in sights.items())
-            cases = [case for case, sight in sights.items() if sight.may_come and time.monotonic() < deadline]
+            cases = [case for case, sight in sights.items() if sight.may_come and clock.monotonic() < deadline]
             if cases:
                 pause(_PAUSE)
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
+from dcos_etcd._base import clock
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._machine import hosting, server_log, system
 from dcos_etcd._machine.platforms.base import Condition, Platform, ServiceState, Ssh, build_controls
@@ -122,10 +123,10 @@ class Hosted(Platform):
         With a password, Bitnami's script first runs etcd on loopback and stops it again, at every start. So the lock
         on the data does not show that the script has ended.
         """
-        deadline, has_waited = time.monotonic() + _SCRIPT_TIME, False
+        deadline, has_waited = clock.monotonic() + _SCRIPT_TIME, False
         with suppress(OSError):
             while hosting.current().control("state").text == "running" and self._refuses(setup):
-                if time.monotonic() > deadline:
+                if clock.monotonic() > deadline:
                     break
                 has_waited = True
                 pause(0.5)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
+from dcos_etcd._base import clock
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.paths import sync_dir
 from dcos_etcd._calls.waiting import pause
@@ -254,7 +255,7 @@ class StaticPod:
     def _end(self, pid: int, grace: float) -> bool:
         """Send SIGTERM, or SIGKILL if that was done long enough ago. Return whether the process was killed."""
         is_new = pid not in self._signalled
-        is_late = time.monotonic() > self._signalled.setdefault(pid, time.monotonic()) + grace
+        is_late = clock.monotonic() > self._signalled.setdefault(pid, clock.monotonic()) + grace
         if is_new or is_late:
             with suppress(OSError):
                 os.kill(pid, signal.SIGKILL if is_late else signal.SIGTERM)

@@ -1,10 +1,10 @@
 """The hidden command `dcos-etcdctl agent`, which `recover` runs on each member."""
 
 import argparse
-import time
 from contextlib import suppress
 from pathlib import Path
 
+from dcos_etcd._base import clock
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd.cli._output import DONE
 from dcos_etcd.cli._parsing.spec import Spec
@@ -28,13 +28,13 @@ def _run(flags: argparse.Namespace) -> int:
 
 def _wait_until_idle() -> None:
     """An ephemeral container can't be removed from its pod, so it must end by itself."""
-    last_use = time.monotonic()
-    while time.monotonic() - last_use < _IDLE_TIME:
+    last_use = clock.monotonic()
+    while clock.monotonic() - last_use < _IDLE_TIME:
         pause(1)
         for path in Path("/proc").glob("[0-9]*/cmdline"):
             with suppress(OSError):
                 if path.read_bytes().endswith(b"\0agent\0"):
-                    last_use = time.monotonic()
+                    last_use = clock.monotonic()
 
 
 SPEC = Spec(_add_args, _run, has_repository=False)

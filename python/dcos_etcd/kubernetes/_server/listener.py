@@ -8,7 +8,6 @@ import select
 import socket
 import socketserver
 import threading
-import time
 from collections.abc import Callable, Generator, Iterable
 from contextlib import contextmanager, suppress
 from http import HTTPStatus
@@ -16,6 +15,7 @@ from http.server import BaseHTTPRequestHandler
 from typing import Any, cast
 from urllib.parse import parse_qsl, unquote
 
+from dcos_etcd._base import clock
 from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._calls import log
 from dcos_etcd.exceptions import EtcdError
@@ -254,9 +254,9 @@ class _Connection(BaseHTTPRequestHandler):
 
     def _linger(self) -> None:
         """Discard the rest of a request. A socket with unread data is reset, and the client could lose the reply."""
-        deadline = time.monotonic() + _LINGER_SECONDS
+        deadline = clock.monotonic() + _LINGER_SECONDS
         with suppress(OSError):
             self.connection.shutdown(socket.SHUT_WR)
             self.connection.settimeout(_LINGER_SECONDS)
-            while self.connection.recv(_CHUNK) and time.monotonic() < deadline:
+            while self.connection.recv(_CHUNK) and clock.monotonic() < deadline:
                 pass
