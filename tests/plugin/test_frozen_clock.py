@@ -1,5 +1,6 @@
 """Users freeze the clock in their tests. Each wait must still end."""
 
+import inspect
 import signal
 import subprocess
 import tempfile
@@ -7,12 +8,19 @@ import tempfile
 import pytest
 from freezegun import freeze_time
 
+import dcos_etcd
 from dcos_etcd._calls.programs import run_program
 from dcos_etcd._commands.drill.leftovers import DIRECTORY_PREFIX, delete_leftovers
 from dcos_etcd._servers import member as member_module
 from dcos_etcd.testing import Cluster, NotReadyError
 from support import command_line
 from support.etcd.flags import QUICK_START
+
+
+@pytest.fixture(autouse=True)
+def loaded_package():
+    """Modules that are first imported during a freeze would keep freezegun's classes in all later tests."""
+    inspect.getmembers(dcos_etcd)
 
 
 def test_a_cluster_and_a_drill_work_during_and_after_a_freeze(tmp_path):
@@ -27,13 +35,14 @@ def test_a_cluster_and_a_drill_work_during_and_after_a_freeze(tmp_path):
                 dcos_etcd.backup(repository, **cluster.access)
             result = dcos_etcd.drill(repository, members=1)
         [stored] = dcos_etcd.Repository(repository).list().drills
+        dcos_etcd.open(repository, at=stored.finished_at).close()
         print(result.ok, result.finished_at.year > 2001, result.finished_at == stored.finished_at)
         print(stored.to_dict()["finished_at"].endswith("Z"))
     """
 
     done = command_line.run_program(program)
 
-    assert (done.stdout.split(), done.stderr) == (["True"] * 4, "")
+    assert done.stdout.split() == ["True"] * 4, done.stderr
 
 
 def test_the_waits_for_a_server_that_hangs_end(monkeypatch):

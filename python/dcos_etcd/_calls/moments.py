@@ -78,7 +78,8 @@ def choose_moment(at: Time, revision: Revision, suffix: str = "") -> Moment:
     if at is None or is_newest(at):
         is_latest = number is None and (at is not None or revision is not None)
         return Moment(_core.LATEST if is_latest else None, number)
-    if isinstance(at, TypedTime):
+    # If the class was defined under freezegun, `isinstance` is true for every `datetime`.
+    if type(at) is TypedTime:
         return Moment(max(0, int(at.timestamp())), number, (at.note,) if at.note else (), at.is_relative)
     if not isinstance(at, date):
         raise InvalidArgumentError(
