@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 from dcos_etcd._cluster.examine.survey import LATE_WRITES
 from dcos_etcd._cluster.fleet.hosts import TakenOverError, announce, describe_failures
+from dcos_etcd._cluster.fleet.membership import host_of
 from dcos_etcd._cluster.fleet.proof import Proof, prove_hash, wait_for_quorum
 from dcos_etcd._cluster.fleet.surveys import survey_hosts
 from dcos_etcd._cluster.recover import calls
@@ -108,7 +109,9 @@ def warn_about_left_out(recovery: Recovery, surveys: Mapping[str, Survey]) -> li
         f"the new cluster is without {', '.join(recovery.left_out)}. etcd must never start there with its old data: it "
         "would serve outdated keys, or form a second cluster. Keep it off until its data is moved away"
     )
-    for step in {find_platform(survey.setup).wording.forget_machine("ADDRESS") for survey in surveys.values()} - {""}:
+    hosts = {member.name or member.id: host_of(member) for survey in surveys.values() for member in survey.members}
+    lost = [hosts.get(name) or name for name in recovery.left_out]
+    for step in {find_platform(survey.setup).wording.forget_machine(*lost) for survey in surveys.values()} - {""}:
         warning += f". {step}"
     return [warning] if recovery.left_out else []
 

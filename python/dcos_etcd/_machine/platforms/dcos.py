@@ -42,8 +42,11 @@ _STOP_COMMAND = f"systemctl stop {UNIT}"
 class _Wording(SystemdWording):
     v2_warning = docker_network.WARNING
 
-    def forget_machine(self, address: str) -> str:
-        command = Command("dcos-shell", "etcd_discovery.py", "leave-cluster", "--node-ip", address)
+    def forget_machine(self, *machines: str) -> str:
+        # The member of a master has the name etcd-IP.
+        addresses = (machine.removeprefix("etcd-") if "." in machine else "ADDRESS" for machine in machines)
+        leave = ("dcos-shell", "etcd_discovery.py", "leave-cluster", "--node-ip")
+        command = " && ".join(str(Command(*leave, address)) for address in addresses)
         return (
             "DC/OS still lists the old master. Before a new master joins, take each lost one out of ZooKeeper's list: "
             f'run "{command}" on a master'

@@ -93,8 +93,8 @@ class Wording:
         """Return what to do about services that have stopped with etcd, and are still down."""
         return "start them"
 
-    def forget_machine(self, address: str) -> str:
-        """Return what must be done outside of etcd for a machine that is gone, or an empty text."""
+    def forget_machine(self, *machines: str) -> str:
+        """Return what must be done outside of etcd for lost machines, given by address or member name, if anything."""
         return ""
 
     # Steps that an operator takes by hand
