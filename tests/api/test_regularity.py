@@ -404,7 +404,7 @@ OTHER_NAMES = {
     "all": "all_backups",
     "all_members": "diagnose_all_members",
     "all_namespaces": "namespace",
-    **dict.fromkeys(("cacert", "cert", "key"), "client_tls"),
+    **dict.fromkeys(("cacert", "cert", "key", "server_name"), "client_tls"),
     "expect": "expected_members",
     "history": "Snapshot.history",
     "html": "Diagnosis.to_html",

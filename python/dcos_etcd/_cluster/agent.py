@@ -61,6 +61,7 @@ from dcos_etcd._machine.discovery.api import discover_member
 from dcos_etcd._machine.discovery.hosted import (
     describe_hosted,
     find_login,
+    find_public_url,
     find_state_dir,
     list_client_flags,
     list_risks,
@@ -231,6 +232,7 @@ class Agent:
             login=login,
             needs_network=needs_network,
             client_flags=tuple(list_client_flags(container, setup)),
+            public_url=find_public_url(container),
             risks=tuple(list_risks(container, setup)),
         )
 

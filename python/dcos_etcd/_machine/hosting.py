@@ -6,6 +6,7 @@ starts it when the agent asks.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -74,6 +75,12 @@ class Container:
     certificates: Certificates | None = None
     launcher: tuple[str, ...] = ()
     files: tuple[tuple[str, str], ...] = ()
+
+    def hides(self, path: str | os.PathLike[str] | None) -> bool:
+        """Return whether the agent lacks a file that etcd may have, because it is on no volume."""
+        if not path or os.access(path, os.R_OK):
+            return False
+        return not any(Path(path).is_relative_to(mount.seen_at) for mount in self.mounts)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

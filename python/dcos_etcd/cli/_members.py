@@ -50,6 +50,7 @@ def add_member_flags(parser: argparse.ArgumentParser) -> None:
         "--cert", metavar="FILE", help="for containers: client certificate of root (default: from the container)"
     )
     add_secret("--key", metavar="FILE", help="for containers: private key of --cert")
+    add_secret("--server-name", metavar="NAME", help="for containers, with --cacert: host name in etcd's certificate")
     shared.add_container_flags(parser)
 
 
@@ -59,7 +60,7 @@ def read_access(flags: argparse.Namespace) -> dict[str, Any]:
     if containers := shared.read_container_flags(flags):
         access |= containers | {"client_tls": shared.read_client_files(flags)}
     elif not hasattr(flags, "endpoints"):
-        given = (name for name in ("cacert", "cert", "key") if hasattr(flags, name))
+        given = (name for name in ("cacert", "cert", "key", "server-name") if hasattr(flags, name.replace("-", "_")))
         print_warnings(f"--{name} is ignored: the members have their own certificates" for name in given)
     return access | {"hosts": ",".join(flags.hosts) if flags.hosts else None, "user": read_user(flags, os.environ)}
 

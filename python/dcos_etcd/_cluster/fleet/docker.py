@@ -130,6 +130,12 @@ class Docker(Runtime):
     def _enter(self, host: str, *flags: str) -> tuple[str, ...]:
         return (self.program, "exec", *flags, host)
 
+    def _mount_for_etcdctl(self, host: str, paths: Iterable[str], /, *flags: str) -> tuple[str, ...]:
+        shared = ("--user=0:0", f"--network=container:{host}", f"--volumes-from={host}")
+        files = (f"--volume={path}:{path}:ro" for path in dict.fromkeys(paths))
+        image = self._found[host]["Config"]["Image"]
+        return (self.program, "run", "--rm", *flags, *shared, *files, "--entrypoint=etcdctl", image)
+
     def _list_risks(self, host: str) -> Iterator[RecoveryRisk]:
         if self._is_podman(self._found[host]):
             yield describe_untested("Podman")

@@ -8,6 +8,7 @@ import subprocess
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from dataclasses import replace
+from pathlib import Path
 from typing import Any, Literal
 
 from dcos_etcd import _core
@@ -81,6 +82,10 @@ class Runtime(ABC):
     def _enter(self, host: str, *flags: str) -> tuple[str, ...]:
         """Return the words that run a program of etcd's own image in its running container."""
 
+    def _mount_for_etcdctl(self, _host: str, _paths: Iterable[str], /, *_flags: str) -> tuple[str, ...]:
+        """Return the words that run etcdctl next to a member with files of this machine, if that is possible."""
+        return ()
+
     @abstractmethod
     def _list_risks(self, host: str) -> Iterable[RecoveryRisk]: ...
 
@@ -125,6 +130,7 @@ class Runtime(ABC):
     def flags(self) -> list[str]:
         """Return the flags that choose this transport."""
         given = {"image": self._given_image} | {name: getattr(self._tls, name, None) for name in TLS_FILES}
+        given["server-name"] = self._tls.server_name if self._tls else None
         words = (word for name, value in given.items() if value for word in (f"--{name}", os.fspath(value)))
         return [*self._choice(), *words]
 
@@ -137,16 +143,22 @@ class Runtime(ABC):
     def to_user_flags(self, user: tuple[str, str] | None, host: str) -> UserFlags:
         """Return the flags with which commands reach etcd from the operator's shell."""
         flags = (*self.flags(), *([f"--user={user[0]}"] if user else []))
-        if self._tls and self._tls.cert:
-            # The container lacks this certificate, so the operator needs etcdctl, and a URL that leads to etcd.
-            files = {name: os.fspath(path) for name in TLS_FILES if (path := getattr(self._tls, name))}
-            return UserFlags(
-                members=flags, tunnel=flags, endpoints="URL", login=files | ({"user": user[0]} if user else {})
-            )
-        client = (*self._enter(host), "etcdctl")
-        if login := user or self.login:  # etcdctl asks for the password
-            client = (*self._enter(host, "-it"), "etcdctl", f"--user={login[0]}")
-        return UserFlags(members=flags, tunnel=flags, etcdctl=(*client, *self._greetings[host].client_flags))
+        greeting, login = self._greetings[host], user or self.login
+        own = dict(flag.removeprefix("--").split("=", 1) for flag in greeting.client_flags)
+        files = {name: os.fspath(path) for name in TLS_FILES if (path := getattr(self._tls, name, None))}
+        terminal = ["-it"] if login else []  # etcdctl asks for the password
+        named = {"user": login[0]} if login else {}
+        # The container's own certificate may not be that of root.
+        needs_files = "cert" in files or not files.keys() <= own.keys()
+        if not needs_files or own.get("endpoints", "").startswith("http:"):
+            client, paths = (*self._enter(host, *terminal), "etcdctl"), {}
+        else:
+            paths = {name: str(Path(path).expanduser().absolute()) for name, path in files.items()}
+            client = self._mount_for_etcdctl(host, paths.values(), *terminal)
+        if not client:
+            return UserFlags(members=flags, tunnel=flags, endpoints=greeting.public_url or "URL", login=files | named)
+        arguments = (f"--{name}={value}" for name, value in (named | own | paths).items())
+        return UserFlags(members=flags, tunnel=flags, etcdctl=(*client, *arguments))
 
     def place(self, finding: Finding, user: tuple[str, str] | None, main_host: str) -> Finding:
         """Return a finding whose commands run in the operator's shell, since nobody can log in to a container."""

@@ -18,6 +18,7 @@ class Hosted:
         login: A user of etcd in the container's variables.
         needs_network: True if etcd can be reached only from its own network.
         client_flags: The flags for an etcdctl in the container.
+        public_url: The client URL for an etcdctl outside of it. `None` from an agent of 0.5.0 or older.
         risks: What its start script can do to a repair.
     """
 
@@ -25,6 +26,7 @@ class Hosted:
     login: tuple[str, str] | None
     needs_network: bool = False
     client_flags: tuple[str, ...] = ()
+    public_url: str | None = None
     risks: tuple[RecoveryRisk, ...] = ()
 
 

@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import dropwhile
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from dcos_etcd._machine.data_dir import nearest_dir
 from dcos_etcd._machine.discovery import bitnami
@@ -19,7 +20,7 @@ from dcos_etcd._machine.discovery.pods import expand
 from dcos_etcd._machine.discovery.settings import PEER_URLS, Settings, read_settings
 from dcos_etcd._machine.discovery.wrappers import find_etcd, is_etcd
 from dcos_etcd._machine.hosting import LOOPBACK_OBSTACLE, TLS_FILES, Container, Mount
-from dcos_etcd._machine.system import is_loopback, url_hosts
+from dcos_etcd._machine.system import is_local, is_loopback, url_hosts
 from dcos_etcd.exceptions import DiscoveryError
 from dcos_etcd.models import MemberSetup, RecoveryRisk
 
@@ -55,6 +56,9 @@ def describe_hosted(container: Container) -> MemberSetup:
     setup = describe(_MACHINE, settings, container.kind, container.label)
     if setup.peer and not container.shares_network:
         setup = replace(setup, peer=replace(setup.peer, listen_urls=()))
+    if setup.peer and any(container.hides(getattr(setup.peer.tls, name, None)) for name in TLS_FILES):
+        # Such certificates can't be checked, but they are not missing.
+        setup = replace(setup, peer=replace(setup.peer, cert=None, tls=None, checks_clients=False))
     volume = _find_volume(container, setup.data_dir)
     if volume is None or not volume.is_lasting:
         reason = (
@@ -97,10 +101,25 @@ def list_risks(container: Container, setup: MemberSetup) -> Iterator[RecoveryRis
 
 def list_client_flags(container: Container, setup: MemberSetup) -> Iterator[str]:
     """Yield the flags with which etcdctl reaches etcd from within etcd's own container."""
-    yield f"--endpoints={setup.client_url}"
+    url, given = urlsplit(setup.client_url), container.certificates
+    # etcdctl has no --server-name, so the URL needs the name that is in etcd's certificate.
+    host = (given and given.server_name) or (setup.tls and setup.tls.server_name)
+    if host and url.scheme == "https":
+        yield f"--endpoints=https://{f'[{host}]' if ':' in host else host}:{url.port}"
+    else:
+        yield f"--endpoints={setup.client_url}"
     for name in TLS_FILES:
         if (path := getattr(setup.tls, name, None)) and (volume := _find_volume(container, Path(path))):
             yield f"--{name}={volume.path / Path(path).relative_to(volume.seen_at)}"
+
+
+def find_public_url(container: Container) -> str | None:
+    """Return the client URL that the member advertises, if it is known and can lead to it from another machine."""
+    start = _to_launch(container)
+    launch = _find_command(start)
+    settings = _read_settings(container, launch or _guess_command(start), is_guess=launch is None)
+    known = (url for url in settings.urls("advertise-client-urls") if UNKNOWN not in url)
+    return next((url for url in known if not all(map(is_local, url_hosts([url])))), None)
 
 
 def _to_launch(container: Container) -> Launch:

@@ -22,6 +22,7 @@ from dcos_etcd._machine.platforms.base import Condition, Platform, ServiceState,
 from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd._machine.platforms.wording import Successor, Wording
 from dcos_etcd._machine.service import MAX_RESTARTS, Service
+from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Finding, MemberSetup, Tls
 from dcos_etcd.models.advice import (
     Advice,
@@ -77,12 +78,7 @@ class Hosted(Platform):
     default_dirs = ()
 
     def connect(self, setup: MemberSetup) -> MemberSetup:
-        url, tls = urlsplit(setup.client_url), setup.tls
-        if url.scheme == "https" and (given := hosting.current().container.certificates):
-            own = tls or Tls()
-            cert, key = (_to_file(given.cert), _to_file(given.key or "")) if given.cert else (own.cert, own.key)
-            cacert = _to_file(given.cacert) if given.cacert else own.cacert
-            tls = Tls(cacert=cacert, cert=cert, key=key, server_name=given.server_name or own.server_name)
+        url, tls = urlsplit(setup.client_url), _choose_tls(setup)
         if self.shares_network():
             nowhere = f"{'unixs' if url.scheme == 'https' else 'unix'}://{_NOWHERE}"
             return replace(setup, client_url=nowhere if _is_taken(setup) else setup.client_url, tls=tls)
@@ -153,6 +149,25 @@ class Hosted(Platform):
 
     def service(self, setup: MemberSetup) -> Service:
         return _Container(setup)
+
+
+def _choose_tls(setup: MemberSetup) -> Tls | None:
+    """Return the operator's certificates, and the container's for those that were not given."""
+    container, tls, is_secure = hosting.current().container, setup.tls, setup.client_url.startswith("https:")
+    if is_secure and (given := container.certificates):
+        own = tls or Tls()
+        cert, key = (_to_file(given.cert), _to_file(given.key or "")) if given.cert else (own.cert, own.key)
+        cacert = _to_file(given.cacert) if given.cacert else own.cacert
+        tls = Tls(cacert=cacert, cert=cert, key=key, server_name=given.server_name or own.server_name)
+    paths = {name: path for name in hosting.TLS_FILES if (path := getattr(tls, name, None))}
+    hidden = [str(path) for path in paths.values() if container.hides(path)]
+    if hidden and is_secure:
+        raise RecoveryError(
+            f"the agent sees only the volumes of {container.label}, and these files are on none: {', '.join(hidden)}; "
+            f"pass copies on your machine with {', '.join(f'--{name}' for name in paths)}, and add --server-name if "
+            f"etcd's certificate is not for {urlsplit(setup.client_url).hostname}"
+        )
+    return None if hidden else tls
 
 
 def _is_taken(setup: MemberSetup) -> bool:

@@ -404,7 +404,7 @@ def read_container_flags(flags: argparse.Namespace) -> dict[str, Any]:
 def read_client_files(flags: argparse.Namespace) -> Tls | None:
     """Return the certificates for containers. `ETCDCTL_CERT` is usually meant for the etcd of this machine."""
     files = {name: getattr(flags, name) for name in ("cacert", "cert", "key") if hasattr(flags, name)}
-    return Tls(**files) if files else None
+    return Tls(**files, server_name=getattr(flags, "server_name", None)) if files else None
 
 
 def route_connection(flags: argparse.Namespace, connection: dict[str, Any]) -> dict[str, Any] | None:
