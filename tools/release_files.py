@@ -168,6 +168,36 @@ def write_marks(release: Release, repository: str) -> None:
     back_up()
 
 
+def write_holds(release: Release, repository: str) -> None:
+    """Writes five backups. Between them, a recipient is dropped, and keys are deleted, restored and all replaced."""
+    recipient = subprocess.check_output(["age-keygen", "-y", "identity.txt"], text=True).strip()
+
+    def back_up(*flags: str) -> str:
+        time.sleep(2)  # the names have whole seconds
+        return str(json.loads(release.run("backup", repository, "--json", *release.flags, *flags))["path"])
+
+    def put(prefix: str, count: int) -> None:
+        for number in range(count):
+            release.cluster.put(f"{prefix}{number}", "value")
+
+    put("/app/", 30)
+    back_up(f"--recipient={recipient}")
+    put("/namespace/", 15)
+    back_up()
+    release.etcdctl("del", "/namespace/", "--prefix")
+    revision = release.note_keys()
+    put("/app/", 5)
+    thinned = back_up()
+    release.cluster.remove_data()
+    flags = [flag for flag in release.cluster.members[0].restore_flags if "-token" not in flag]
+    release.run("restore", thinned, f"--revision={revision}", "--bump-revision=1000000000", "--mark-compacted", *flags)
+    release.cluster.start()
+    back_up()
+    release.etcdctl("del", "/", "--prefix")
+    put("/other/", 30)
+    back_up()
+
+
 def main(program: str, etcd_dir: str, directory: str) -> None:
     """Writes all files."""
     binaries = EtcdBinaries.find(directories=[Path(etcd_dir).absolute()])
@@ -195,6 +225,8 @@ def main(program: str, etcd_dir: str, directory: str) -> None:
         record_histories(Release(program, cluster), "histories/")
     with Cluster(2, binaries=binaries) as cluster:
         write_marks(Release(program, cluster), "marks/")
+    with Cluster(1, binaries=binaries) as cluster:
+        write_holds(Release(program, cluster), "holds/")
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@ import dataclasses
 import hashlib
 import inspect
 import json
+import re
 import shutil
 from pathlib import Path
 
@@ -21,13 +22,23 @@ from support.etcd.gateway import connect
 from support.stores.corruption import flip_bit
 
 RELEASES = Path(__file__).parent / "releases"
-FORMATS = {"c5b336fce0": 1, "205dcd449a": 2, "6e4d08471a": 2, "7ecba264bf": 2, "a3f9dc1c87": 2, "180fde7af4": 2}
+FORMATS = {
+    "c5b336fce0": 1,
+    "205dcd449a": 2,
+    "6e4d08471a": 2,
+    "7ecba264bf": 2,
+    "a3f9dc1c87": 2,
+    "180fde7af4": 2,
+    "43b5fe8a17": 2,
+}
 """The archive format of each release."""
 
 ARCHIVES = sorted(RELEASES.glob("*/etcd.tar.*"))
 REPOSITORIES = sorted(RELEASES.glob("*/*repository"))
 HISTORIES = sorted(RELEASES.glob("*/histories"))
 MARKS = sorted(RELEASES.glob("*/marks"))
+HOLDS = sorted(RELEASES.glob("*/holds"))
+HASHED = [path for path in REPOSITORIES if (path / "hashes").exists()]
 JOURNALS = sorted(RELEASES.glob("*/journal-*.json"))
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*copied to a temporary file:dcos_etcd.SnapshotWarning")
@@ -64,11 +75,18 @@ def serve(path, **options):
 def test_each_release_has_small_files():
     assert {path.parent.name for path in ARCHIVES} == set(FORMATS)
     assert {path.name for path in REPOSITORIES} == {"repository", "encrypted-repository"}
-    assert {path.parent.name for path in JOURNALS} == {"6e4d08471a", "7ecba264bf", "a3f9dc1c87", "180fde7af4"}
-    assert {path.parent.name for path in HISTORIES} == {"a3f9dc1c87", "180fde7af4"}
-    assert {path.parent.name for path in MARKS} == {"180fde7af4"}
+    assert {path.parent.name for path in JOURNALS} == {
+        "6e4d08471a",
+        "7ecba264bf",
+        "a3f9dc1c87",
+        "180fde7af4",
+        "43b5fe8a17",
+    }
+    assert {path.parent.name for path in HISTORIES} == {"a3f9dc1c87", "180fde7af4", "43b5fe8a17"}
+    assert {path.parent.name for path in MARKS} == {"180fde7af4", "43b5fe8a17"}
+    assert {path.parent.name for path in HOLDS} == {path.parent.name for path in HASHED} == {"43b5fe8a17"}
     for release in RELEASES.iterdir():
-        assert sum(path.stat().st_size for path in release.rglob("*") if path.is_file()) <= 160_000, release.name
+        assert sum(path.stat().st_size for path in release.rglob("*") if path.is_file()) <= 220_000, release.name
 
 
 @pytest.mark.parametrize("path", ARCHIVES, ids=name_of)
@@ -171,6 +189,50 @@ def test_stored_hashes_are_checked_without_the_key(path, tmp_path):
     results = repository.verify(all_backups=True).backups
 
     assert [(result.checked, result.corrupt) for result in results] == [("hash", True)] * 2 + [("hash", False)] * 2
+
+
+@pytest.mark.parametrize("path", HASHED, ids=name_of)
+def test_hashes_of_change_files_are_checked_without_the_key(path, tmp_path):
+    repository = dcos_etcd.Repository(shutil.copytree(path, tmp_path / "copy"))
+    file = max(tmp_path.glob("copy/changes/*.age"))
+    file.write_bytes(file.read_bytes()[:-16] + bytes(16))
+
+    [failure] = repository.verify(all_backups=True).failures
+
+    assert file.name in failure
+
+
+@pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+@pytest.mark.parametrize("path", HOLDS, ids=name_of)
+def test_holds_and_a_loss_keep_their_effect(path, tmp_path):
+    repository = dcos_etcd.Repository(shutil.copytree(path, tmp_path / "copy"))
+
+    repository.prune(keep_last=1)
+
+    holds = [backup.held for backup in repository.list()]
+    assert holds == ["recipient-dropped", "keys-deleted", "before-restore", "before-reset", None]
+    assert "cluster-reset" in [alarm.id for alarm in repository.check().alarms]
+
+
+@pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+@pytest.mark.parametrize("path", HOLDS, ids=name_of)
+@pytest.mark.parametrize(("is_replaced", "hold"), [(False, None), (True, "before-reset")])
+def test_a_key_sample_shows_whether_the_keys_were_replaced(path, is_replaced, hold, tmp_path):
+    """The backup is encrypted, and neither the revision nor the number of keys falls."""
+    saved, repository = dcos_etcd.Repository(path).list().snapshots[0], dcos_etcd.Repository(tmp_path)
+    (tmp_path / "snapshots").mkdir()
+    for file in (saved.path, saved.path.with_name(f"{saved.name}.json")):
+        shutil.copy(file, tmp_path / "snapshots")
+    cluster, identity = Cluster(1, extra_args=QUICK_START), path.with_name("identity.txt")
+    if not is_replaced:
+        dcos_etcd.restore(saved, identity=identity, **cluster.members[0].restore_arguments)
+
+    with cluster:
+        for number in range(40):
+            cluster.put(f"/other/{number}", "value")
+        repository.backup(recipients=re.findall(r"age1\w+", identity.read_text()), **cluster.access)
+
+    assert [backup.held for backup in repository.list() if backup.name == saved.name] == [hold]
 
 
 @pytest.mark.parametrize("path", JOURNALS, ids=name_of)

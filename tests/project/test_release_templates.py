@@ -53,7 +53,8 @@ def read_manifest(text):
     *_, document = yaml.safe_load_all(text)
     if "services" in document:
         service = document["services"]["backup"]
-        yield service["entrypoint"] + service["command"], service["environment"]
+        words = shlex.split(command) if isinstance(command := service["command"], str) else command
+        yield service.get("entrypoint", ENTRYPOINT) + words, service["environment"]
         yield service["healthcheck"]["test"][1:], service["environment"]
         return
     pod = document["spec"].get("jobTemplate", document)["spec"]["template"]["spec"]
@@ -66,6 +67,7 @@ def run(command, variables, volume, cluster):
     """Runs a command with the directories and the cluster of this test. A service is stopped after one backup."""
 
     def localize(text):
+        text = text.replace("127.0.0.1:9479", "127.0.0.1:0")
         return re.sub(r"(/var)?/backups(/etcd)?|/var/lib/node_exporter", str(volume), text)
 
     access = {"ETCDCTL_ENDPOINTS": cluster.endpoints[0]}
