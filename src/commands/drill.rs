@@ -186,7 +186,8 @@ fn choose(timeline: &Timeline, repository: &Location, selection: Selection, rand
         return Err(Error::io("testing", &stored.location.to_path())(source));
     }
     let plan = Plan { backup, revision: None, changes: None, warnings: Vec::new() };
-    let warnings = Vec::from_iter(timeline.warn_about_reset(&plan, "pass"));
+    let warnings =
+        timeline.warn_about_reset(&plan, "pass").into_iter().chain(timeline.warn_about_sharing(backup)).collect();
     Ok(DrillPlan { backup: Some(stored.name.clone()), warnings, ..DrillPlan::of(&stored.location) })
 }
 

@@ -76,6 +76,7 @@ pub(super) fn survey<'a>(
 fn describe(timeline: &Timeline) -> Listing {
     // The files of older backups are checked only if a range begins with them.
     let rivals = timeline.newest_good().and_then(|newest| timeline.warn_about_rivals(newest));
+    let rivals = rivals.or_else(|| timeline.sharing_warning());
     let hint = timeline.hint().map(|hint| format!("there is no backup at this path. {hint}"));
     let mut snapshots = timeline.all_backups();
     for (held, reason) in timeline.holds() {

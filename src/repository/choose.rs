@@ -80,6 +80,8 @@ pub struct Chosen<T> {
     pub warnings: Vec<String>,
     /// The one of the `warnings` of [`Policy::Cluster`] which says that the cluster had lost its data before.
     pub reset_warning: Option<String>,
+    /// The one of the `warnings` which says that a second cluster has written to the repository.
+    pub sharing_warning: Option<String>,
     /// For a member with peers, the time that selects its history. For a cluster, the time of its data.
     pub time: Option<u64>,
     /// See [`Timeline::data_time`]. Only a member that is restored from a repository gets it.
@@ -104,7 +106,7 @@ pub fn choose<'a, T>(
     }
     let file = salvage(location, options, identities, progress)?;
     let (_, value) = consume(Source::File { file, revision: selection.revision }, None)?;
-    Ok(Chosen { value, warnings: Vec::new(), reset_warning: None, time: None, data_time: None })
+    Ok(Chosen { value, warnings: Vec::new(), reset_warning: None, sharing_warning: None, time: None, data_time: None })
 }
 
 fn search<'a, T>(
@@ -136,7 +138,8 @@ fn search<'a, T>(
                 warnings.extend(search.warnings(&looked, revision, verb).into_iter().chain(unlisted));
                 let is_cluster = matches!(request.policy, Policy::Cluster);
                 let reset_warning = is_cluster.then(|| explain_reset(&mut search, request, progress)).flatten();
-                return Ok(Chosen { value, warnings, reset_warning, time, data_time });
+                let sharing_warning = search.sharing_warning;
+                return Ok(Chosen { value, warnings, reset_warning, sharing_warning, time, data_time });
             }
             Err(error) => search.reject(error)?,
         }

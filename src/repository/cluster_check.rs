@@ -80,8 +80,14 @@ impl Admission {
     /// # Errors
     /// [`Error::InvalidArgument`] if the newest backup is of another cluster, and this was not allowed.
     pub fn check_cluster(&self, new: &ClusterIdentity, review: Option<&Review>) -> Result<Option<String>> {
-        let is_admitted = self.allow_other_cluster || review.is_some_and(|review| review.is_same_cluster);
-        self.past.as_ref().filter(|_| !is_admitted).map_or(Ok(None), |past| past.check_members(new))
+        let Some(past) = self.past.as_ref().filter(|_| !self.allow_other_cluster) else { return Ok(None) };
+        match review {
+            Some(review) if review.is_known_id => Ok(None),
+            Some(review) if review.is_same_cluster => Ok(past.warn_about_copy(new)),
+            // That warning calls a new id normal, and a loss has its own.
+            Some(review) if review.follows_loss => past.check_members(new).map(|_| None),
+            _ => past.check_members(new),
+        }
     }
 }
 
@@ -156,6 +162,18 @@ impl Past {
         manifests.map(|manifest| {
             manifest.map(|read| ClusterIdentity { cluster_id: read.cluster_id.clone(), members: read.members.clone() })
         })
+    }
+
+    /// Returns a warning if only its keys admit a cluster, because it has no member of the newest backup.
+    fn warn_about_copy(&self, new: &ClusterIdentity) -> Option<String> {
+        let old = self.clusters().flatten().next().filter(|old| !may_overlap(&old.members, &new.members))?;
+        Some(format!(
+            "the cluster {} is new to this repository, and is accepted only because it has the keys of {}. This is \
+             normal if it replaces that cluster. If it is a copy, such as a rehearsal, give it its own repository: \
+             'restore' takes the data of whichever cluster wrote last",
+            new.label(),
+            old.label()
+        ))
     }
 
     /// Returns an error if the newest backup is of another cluster. Returns a warning if the cluster may have been

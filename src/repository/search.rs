@@ -69,6 +69,8 @@ pub(super) struct Search<'a> {
     needs_incrs: bool,
     /// The backup of the plan, if it was verified to learn its revision.
     verified: Cell<Option<VerifiedSnapshot>>,
+    /// What [`Self::look_for_other_data`] has found out about a second cluster.
+    pub(super) sharing_warning: Option<String>,
 }
 
 impl<'a> Search<'a> {
@@ -83,8 +85,19 @@ impl<'a> Search<'a> {
         identities: &'a Identities,
         progress: &'a dyn Progress,
     ) -> Result<Self> {
-        let (survey, base, plan, needs_incrs, verified) = Default::default();
-        let mut search = Self { location, selection, identities, progress, survey, base, plan, needs_incrs, verified };
+        let (survey, base, plan, needs_incrs, verified, sharing_warning) = Default::default();
+        let mut search = Self {
+            location,
+            selection,
+            identities,
+            progress,
+            survey,
+            base,
+            plan,
+            needs_incrs,
+            verified,
+            sharing_warning,
+        };
         let survey = Repository::detect(location).map(|repository| search.list(&repository)).transpose()?;
         if let Some(survey) = survey.filter(|survey| !means_data_dir(survey)) {
             if selection.at.is_none() && selection.revision.is_none() && survey.timeline().last_incr().is_some() {
@@ -272,8 +285,8 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Reads what [`Self::warnings`] needs to name the data that the last plan leaves out: later changes, or the data
-    /// before a reset.
+    /// Reads what [`Self::warnings`] needs to name the data that the last plan leaves out: later changes, the data
+    /// before a reset, or that of a second cluster.
     pub(super) fn look_for_other_data(&mut self) -> Result<()> {
         let at = self.selection.time();
         let Some((survey, plan)) = self.survey.as_mut().zip(self.plan.as_ref()) else { return Ok(()) };
@@ -285,6 +298,7 @@ impl<'a> Search<'a> {
         } else {
             Ok(Vec::new())
         };
+        self.sharing_warning = survey.warn_about_sharing(Some(plan.backup));
         // The backups can show a reset even if the changes can't be listed.
         changes.and(survey.ask(|timeline| timeline.warn_about_reset(plan, ""))).map(drop)
     }
@@ -301,13 +315,10 @@ impl<'a> Search<'a> {
             if !warnings.is_empty() {
                 return warnings;
             }
+            // The repository is not advised: after a reset, or with a second cluster, its newest data is the wrong one.
             let found = Repository::containing(self.location).filter(|_| self.selection.is_latest());
-            return Vec::from_iter(found.map(|(repository, _)| {
-                format!(
-                    "no recorded changes are added to a single backup, so the data ends at revision {revision}. For \
-                     the newest data, pass {} instead",
-                    repository.location().quoted()
-                )
+            return Vec::from_iter(found.map(|_| {
+                format!("no recorded changes are added to a single backup, so the data ends at revision {revision}")
             }));
         };
         let (timeline, revision) = (survey.timeline(), plan.revision.unwrap_or(revision));
@@ -321,6 +332,7 @@ impl<'a> Search<'a> {
             Ok(()) => Vec::new(),
         };
         warnings.extend(timeline.warn_about_reset(plan, verb));
+        warnings.extend(self.sharing_warning.clone());
         warnings.extend(plan.warnings.iter().cloned());
         warnings.extend(timeline.warn_about_avoided_files(plan));
         warnings
@@ -387,6 +399,7 @@ pub fn newest_archive(location: &Location, identities: &Identities, progress: &d
     };
     let reset = survey.ask(|timeline| timeline.warn_about_reset(plan, "pass"))?;
     plan.warnings.extend(reset);
+    plan.warnings.extend(survey.warn_about_sharing(Some(plan.backup)));
     let timeline = survey.timeline();
     Ok(Archive {
         location: timeline.stored(plan.backup).location.clone(),

@@ -255,6 +255,14 @@ impl<'a> Survey<'a> {
         ))
     }
 
+    /// Returns [`Timeline::warn_about_sharing`] for a backup, or for the newest one. A failed read must not prevent a
+    /// restore, so it gives a warning too.
+    pub fn warn_about_sharing(&mut self, backup: Option<usize>) -> Option<String> {
+        let backup = backup.or(self.timeline.positions().next_back())?;
+        self.ask(|timeline| timeline.warn_about_sharing(backup))
+            .unwrap_or_else(|error| Some(format!("can't check whether a second cluster uses this repository: {error}")))
+    }
+
     /// Reads the newest backups of another tool, which have no manifest that would show damage. Stops after the first
     /// good one, unless `is_all` is set. Then reads enough to tell clusters apart.
     pub fn check_foreign(&mut self, mut budget: Budget, is_all: bool) -> Result<()> {

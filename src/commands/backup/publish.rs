@@ -66,9 +66,7 @@ impl Publisher {
     /// Checks that a snapshot is of the repository's cluster. Returns a warning if that is not certain.
     pub(super) fn admit(&self, manifest: &Manifest, keys: Option<&[HashedEntry]>) -> Result<Option<String>> {
         let review = self.admission.has_new_id(&manifest.cluster_id).then(|| self.review(manifest, keys, None));
-        let warning = self.admission.check_cluster(&ClusterIdentity::from(manifest), review.as_ref())?;
-        // That warning calls a new id normal, and a loss has its own.
-        Ok(warning.filter(|_| review.is_none_or(|review| !review.follows_loss)))
+        self.admission.check_cluster(&ClusterIdentity::from(manifest), review.as_ref())
     }
 
     pub(super) fn review(

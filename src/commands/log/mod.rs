@@ -252,9 +252,10 @@ pub fn log(
     match &mut source {
         Source::Recorded { survey, notes, .. } => {
             let reset = survey.ask(Timeline::reset_alarm)?;
+            let sharing = survey.warn_about_sharing(None);
             let timeline = survey.timeline();
             (log.is_recorded, log.warnings) = (true, timeline.remarks().to_vec());
-            log.warnings.extend(reset.into_iter().chain(notes.warning.clone()));
+            log.warnings.extend(reset.into_iter().chain(sharing).chain(notes.warning.clone()));
             let flaws = timeline.flaws_in(window).into_iter();
             log.warnings.extend(flaws.filter_map(|(message, has_copy)| has_copy.then_some(message)));
         }

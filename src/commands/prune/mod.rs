@@ -230,6 +230,8 @@ fn decide(timeline: &Timeline, rules: &KeepRules) -> Result<Vec<PruneDecision>> 
     for (held, reason) in timeline.holds() {
         timeline.last_good(held).into_iter().chain([held]).for_each(|backup| add(backup, reason.into()));
     }
+    let displaced = timeline.positions().next_back().map(|newest| timeline.last_of_displaced(newest));
+    displaced.into_iter().flatten().for_each(|backup| add(backup, "second-cluster"));
     // Its manifest shows what has happened.
     timeline.open_resets().into_iter().for_each(|reset| add(reset.after, "after-reset"));
     // Another program may still copy an incomplete archive.

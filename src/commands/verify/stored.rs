@@ -65,8 +65,10 @@ pub fn verify_stored(
     if !options.all || backups.is_empty() {
         backups = vec![survey.ask(|timeline| timeline.plan_backup(None))??.backup];
     }
+    let sharing = survey.warn_about_sharing(backups.last().copied());
     let timeline = survey.timeline();
     let mut report = Verification { warnings: timeline.remarks().to_vec(), ..Verification::default() };
+    report.warnings.extend(sharing);
     if options.all {
         add_missing_files(&survey, &mut report);
     } else {

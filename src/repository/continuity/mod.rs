@@ -62,7 +62,7 @@ pub struct Continuity {
     /// The last clusters that had this data, oldest first. The last one is that of this backup.
     turns: Vec<Turn>,
     /// The Unix time at which the last turn began.
-    turn_began_at: u64,
+    pub turn_began_at: u64,
     /// A copy of the cluster that uses the repository too.
     pub twin: Option<Twin>,
     sample: KeySample,
@@ -72,6 +72,25 @@ impl Continuity {
     /// Reads the key of a manifest. A backup must stay usable if a later release has stored it in another form.
     pub fn read_leniently<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<Self>>, D::Error> {
         Ok(serde_json::from_value(serde_json::Value::deserialize(deserializer)?).ok())
+    }
+
+    /// Returns the ids of the clusters that have written since the previous turn of this one. In its first turn, that is
+    /// only the cluster before it.
+    pub fn displaced(&self) -> impl Iterator<Item = &str> {
+        let mut ids = self.turns.iter().rev().map(|turn| turn.cluster_id.as_str());
+        let own = ids.next();
+        let count = ids.clone().position(|id| Some(id) == own).unwrap_or(1);
+        ids.take(count)
+    }
+
+    /// Returns the id of a cluster that went on with its timeline after a turn of the cluster `id`.
+    pub fn surrounding(&self, id: &str) -> Option<&str> {
+        self.turns.windows(3).rev().find_map(|turns| match turns {
+            [before, own, after] if own.cluster_id == id && before.is_timeline_of(after) => {
+                Some(after.cluster_id.as_str())
+            }
+            _ => None,
+        })
     }
 
     /// Returns whether `other` is of a cluster that took a turn during this one, and that this backup has not seen. That

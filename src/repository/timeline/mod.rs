@@ -27,6 +27,7 @@
 //! | `series` | Are they of one cluster? |
 //! | `gardener` | Which `Full` file has the newest data, and why has a later one a lower revision? |
 //! | `incrs` | Does the data reach the last `Incr` file of Gardener? |
+//! | `sharing` | May a chosen backup be of the wrong cluster? |
 //! | `recorder` | Where does a recorder continue, and does it need a backup? |
 //! | `window` | Which change files have a span of time, and what do they lack? |
 //! | `needed` | Which change files can be deleted? |
@@ -55,6 +56,7 @@ mod reset_guesses;
 mod resets;
 mod revision;
 mod series;
+mod sharing;
 mod skipping;
 mod time;
 mod window;

@@ -46,6 +46,7 @@ class Export:
         wal_writes: The number of writes that were taken from this WAL.
         cluster_id: The id of the old cluster, if the source has it.
         reset_warning: The warning that the cluster had lost its data before this backup.
+        sharing_warning: The warning that a second cluster has written to the repository.
         login_error: Why the data does not let the given user in as root.
         salvage: How the data of a corrupt member was saved.
         salvage_warning: The one of the `warnings` which reports the salvage. Use `find_salvage_warning`.
@@ -66,6 +67,7 @@ class Export:
     wal_writes: int = 0
     cluster_id: str | None = None
     reset_warning: str | None = None
+    sharing_warning: str | None = None
     login_error: str | None = None
     salvage: Salvage | None = None
     salvage_warning: str | None = None
@@ -84,6 +86,7 @@ class Export:
             path=change(self.path),
             warnings=tuple(map(change, self.warnings)),
             reset_warning=self.reset_warning and change(self.reset_warning),
+            sharing_warning=self.sharing_warning and change(self.sharing_warning),
             salvage_warning=self.salvage_warning and change(self.salvage_warning),
             salvage=self.salvage and replace(self.salvage, doubts=tuple(map(change, self.salvage.doubts))),
         )

@@ -44,6 +44,8 @@ def check_source(export: Export, surveys: Mapping[str, Survey]) -> Iterator[Reco
         )
     if export.reset_warning:
         yield RecoveryRisk(code="emptied-cluster", message=export.reset_warning)
+    if export.sharing_warning:
+        yield RecoveryRisk(code="second-cluster", message=export.sharing_warning)
 
 
 def check_own_member(

@@ -62,6 +62,8 @@ pub struct Export {
     pub cluster_id: Option<String>,
     /// The one of the `warnings` which says that the cluster had lost its data before.
     pub reset_warning: Option<String>,
+    /// The one of the `warnings` which says that a second cluster has written to the repository.
+    pub sharing_warning: Option<String>,
     /// Why the data does not let the user of the options in as root.
     pub login_error: Option<&'static str>,
     /// Members of the old cluster.
@@ -119,6 +121,7 @@ pub fn export_snapshot(
     let (mut export, snapshot) = chosen.value;
     export.warnings.extend(chosen.warnings);
     export.reset_warning = chosen.reset_warning;
+    export.sharing_warning = chosen.sharing_warning;
     if let Some(time) = chosen.time.filter(|_| export.cut_revision.is_none()) {
         export.time = Some(format_rfc3339(time));
     }
