@@ -100,6 +100,7 @@ class SkippedEndpoint(TypedDict):
     reason: str
 
 class BackupPlan(TypedDict):
+    is_repository: bool
     """See `commands/backup/plan.rs`."""
 
     kind: str

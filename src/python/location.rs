@@ -1,4 +1,4 @@
-//! The Python functions that answer questions about a path or URL. Only [`PySource`] sends requests.
+//! The Python functions that answer questions about a path or URL. Only [`PySource`] and the tasks send requests.
 //!
 //! They return `str`, because `pathlib.Path` would remove slashes.
 
@@ -12,7 +12,7 @@ use super::work::PyStartableTask;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::member::SalvageOptions;
-use crate::repository::{Repository, resolve_name};
+use crate::repository::{self, Purpose, Repository, resolve_name, resolve_url};
 use crate::storage::cloud::ObjectUrl;
 use crate::storage::encryption::Identities;
 use crate::storage::{Location, spelling};
@@ -27,11 +27,13 @@ pub(super) enum PySource {
 }
 
 impl PySource {
-    pub(super) fn locate(&self, identities: &Identities, progress: &dyn Progress) -> Result<Location> {
+    /// Finds the file or repository. `has_time` is true if the command chooses its data by a time.
+    pub(super) fn locate(&self, has_time: bool, identities: &Identities, progress: &dyn Progress) -> Result<Location> {
         match self {
-            Self::Path(path) => resolve_name(Location::parse(path)?),
+            Self::Path(path) => resolve_name(resolve_url(Location::parse(path)?, Purpose::reading(has_time))?),
             Self::Named(path, name, refusal) => {
-                let found = match Repository::detect(&Location::parse(path)?).zip(name.to_str()) {
+                let location = resolve_url(Location::parse(path)?, Purpose::ReadAt)?;
+                let found = match Repository::detect(&location).zip(name.to_str()) {
                     Some((repository, name)) => repository.find_named(name, identities, progress)?,
                     None => None,
                 };
@@ -61,7 +63,31 @@ impl SalvageFromPython {
 #[pyfunction]
 #[pyo3(signature = (source, *, identities))]
 pub(super) fn locate_source(source: PySource, identities: PyIdentities) -> PyStartableTask {
-    PyStartableTask::blocking(move |progress| Ok(source.locate(&identities.0, progress)?.to_path().into_os_string()))
+    PyStartableTask::blocking(move |progress| {
+        Ok(source.locate(false, &identities.0, progress)?.to_path().into_os_string())
+    })
+}
+
+/// Creates a task that returns a path or URL, with a slash if the URL means a repository, and warnings.
+#[pyfunction]
+pub(super) fn locate_url(path: PathBuf, purpose: &str) -> Result<PyStartableTask> {
+    let purpose = match purpose {
+        "read" => Purpose::Read,
+        "read-at" => Purpose::ReadAt,
+        "repository" => Purpose::Repository,
+        _ => return Err(Error::invalid_argument(format!("unknown purpose {purpose}"))),
+    };
+    Ok(PyStartableTask::blocking(move |_| {
+        let location = resolve_url(Location::parse(&path)?, purpose)?;
+        let path = if location.as_local().is_some() { path } else { location.to_path() };
+        Ok((path.into_os_string(), location.warnings()))
+    }))
+}
+
+/// See [`repository::is_bare_url`].
+#[pyfunction]
+pub(super) fn is_bare_url(py: Python<'_>, path: PathBuf) -> Result<bool> {
+    py.detach(|| Ok(repository::is_bare_url(&Location::parse(&path)?)))
 }
 
 /// Checks the path of a file that can't be in an object store. `argument` is its name in errors.

@@ -72,7 +72,7 @@ pub(super) fn list_changes(
             }
             if batch.len() < BATCH_LEN { Ok(()) } else { reporter.emit("found", (std::mem::take(&mut batch),)) }
         };
-        let location = path.locate(&options.identities, reporter)?;
+        let location = path.locate(window.has_time(), &options.identities, reporter)?;
         let log = log(&location, &options, &mut namer, &mut on_change, reporter)?;
         reporter.emit("found", (batch,))?;
         // `revert` asks for the strays, and compares the users and roles with the cluster.

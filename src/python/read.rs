@@ -69,6 +69,9 @@ pub(super) struct PySnapshotReader {
     path: PathBuf,
     /// Revision at which the keys are read. `None` for the newest one.
     chosen_revision: Option<i64>,
+    /// True if the given path or URL has meant a repository.
+    #[pyo3(get)]
+    is_from_repository: bool,
     store: Mutex<Option<Arc<SnapshotReader>>>,
 }
 
@@ -104,16 +107,24 @@ impl SnapshotArgument {
     pub(super) fn parse(self, progress: &dyn Progress) -> Result<Input> {
         Ok(match self {
             Self::Reader(reader) => Input::Open(reader),
-            Self::Path(path, at, PyIdentities(identities)) => {
-                Input::Stored { location: path.locate(&identities, progress)?, at, keep_history: false, identities }
-            }
+            Self::Path(path, at, PyIdentities(identities)) => Input::Stored {
+                location: path.locate(at.is_some(), &identities, progress)?,
+                at,
+                keep_history: false,
+                identities,
+            },
         })
     }
 }
 
 impl PySnapshotReader {
     pub(super) fn new(reader: Arc<SnapshotReader>, chosen_revision: Option<i64>) -> Self {
-        Self { path: reader.path().to_owned(), chosen_revision, store: Mutex::new(Some(reader)) }
+        Self {
+            path: reader.path().to_owned(),
+            chosen_revision,
+            is_from_repository: false,
+            store: Mutex::new(Some(reader)),
+        }
     }
 
     pub(super) fn reader(&self, py: Python<'_>) -> PyResult<Arc<SnapshotReader>> {
@@ -155,11 +166,12 @@ pub(super) fn open_snapshot(
 ) -> PyStartableTask {
     PyStartableTask::blocking(move |reporter| {
         let (identities, salvage) = (&identities.0, salvage.into_options()?);
-        let location = &path.locate(identities, reporter)?;
+        let location = &path.locate(at_unix_seconds.is_some(), identities, reporter)?;
         let selection = Selection { at: at_unix_seconds, revision, ..Selection::default() };
         let request = Request { location, selection, identities, policy: Policy::Read, salvage: salvage.as_ref() };
         let (reader, revision) = repository::read(request, keep_history, reporter)?;
-        Ok(PySnapshotReader::new(Arc::new(reader), revision))
+        let is_from_repository = repository::Repository::detect(location).is_some();
+        Ok(PySnapshotReader { is_from_repository, ..PySnapshotReader::new(Arc::new(reader), revision) })
     })
 }
 

@@ -42,7 +42,12 @@ pub(super) fn export_snapshot(
     let user = options.get_item("user")?.extract()?;
     let options = ExportOptions { at, skip_hash_check, identities: identities.0, rewrite, user };
     let work = move |reporter: &TaskReporter| {
-        restore::export_snapshot(&path.locate(&options.identities, reporter)?, &target, &options, reporter)
+        restore::export_snapshot(
+            &path.locate(options.at.is_some(), &options.identities, reporter)?,
+            &target,
+            &options,
+            reporter,
+        )
     };
     Ok(PyStartableTask::blocking(work))
 }

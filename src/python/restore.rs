@@ -12,6 +12,7 @@ use crate::commands::export::export;
 use crate::commands::restore::{
     MoveHooks, NoMoveHooks, OldDirPolicy, ResetOptions, RestoreOptions, RewriteOptions, restore,
 };
+use crate::repository::{Purpose, resolve_url};
 use crate::snapshot::raft::BootstrapConfig;
 use crate::storage::Location;
 
@@ -147,7 +148,7 @@ pub(super) fn restore_snapshot(
     let options = options.extract::<MemberFromPython>()?.add_to(read_data(options)?)?;
     let work = move |reporter: &TaskReporter| {
         let hooks: &dyn MoveHooks = if has_hooks { &MoveHooksInPython(reporter) } else { &NoMoveHooks };
-        restore(&path.locate(&options.identities, reporter)?, &options, reporter, hooks)
+        restore(&path.locate(options.at.is_some(), &options.identities, reporter)?, &options, reporter, hooks)
     };
     Ok(PyStartableTask::blocking(work))
 }
@@ -162,7 +163,13 @@ pub(super) fn export_file(
 ) -> PyResult<PyStartableTask> {
     let options = read_data(options)?;
     Ok(PyStartableTask::blocking(move |reporter| {
-        let target = Location::parse(&target)?;
-        export(&path.locate(&options.identities, reporter)?, &target, &options, &recipients, reporter)
+        let target = resolve_url(Location::parse(&target)?, Purpose::File)?;
+        export(
+            &path.locate(options.at.is_some(), &options.identities, reporter)?,
+            &target,
+            &options,
+            &recipients,
+            reporter,
+        )
     }))
 }

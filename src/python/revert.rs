@@ -42,7 +42,7 @@ pub(super) fn find_span(
 ) -> PyStartableTask {
     let decoder = Arc::clone(&decoder.0);
     PyStartableTask::blocking(move |reporter| {
-        let location = path.locate(&identities.0, reporter)?;
+        let location = path.locate(to_window(window).has_time(), &identities.0, reporter)?;
         let mut span = Span::find(&location, to_window(window), to_filter(key_filter), &identities.0, reporter)?;
         let division = Division::new(&mut span, only_deleted, &decoder, reporter)?;
         Ok(PySpan { span: Arc::new(span), division: Arc::new(division), decoder })
@@ -63,7 +63,7 @@ pub(super) fn find_state(
 ) -> PyStartableTask {
     let decoder = Arc::clone(&decoder.0);
     PyStartableTask::blocking(move |reporter| {
-        let location = path.locate(&identities.0, reporter)?;
+        let location = path.locate(at.is_some(), &identities.0, reporter)?;
         let mut span = Span::of_state(&location, at, to_filter(key_filter), &identities.0, reporter)?;
         let is_chosen = |home: &str| namespaces.is_empty() || namespaces.iter().any(|chosen| chosen == home);
         span.keys.retain(|key, _| ObjectKey::parse(key).and_then(|parts| parts.namespace).is_none_or(is_chosen));
@@ -77,7 +77,7 @@ pub(super) fn find_state(
 #[pyo3(signature = (path, revision, *, identities))]
 pub(super) fn is_recorded(path: PySource, revision: i64, identities: PyIdentities) -> PyStartableTask {
     PyStartableTask::blocking(move |reporter| {
-        log::is_recorded(&path.locate(&identities.0, reporter)?, revision, &identities.0, reporter)
+        log::is_recorded(&path.locate(false, &identities.0, reporter)?, revision, &identities.0, reporter)
     })
 }
 

@@ -15,7 +15,9 @@ use crate::snapshot::verify::VerifyOptions;
 #[pyfunction]
 #[pyo3(signature = (path, *, identities))]
 pub(super) fn snapshot_status(path: PySource, identities: PyIdentities) -> PyStartableTask {
-    PyStartableTask::blocking(move |reporter| status(&path.locate(&identities.0, reporter)?, &identities.0, reporter))
+    PyStartableTask::blocking(move |reporter| {
+        status(&path.locate(false, &identities.0, reporter)?, &identities.0, reporter)
+    })
 }
 
 /// Creates a task that checks whether a snapshot file is damaged.
@@ -23,7 +25,9 @@ pub(super) fn snapshot_status(path: PySource, identities: PyIdentities) -> PySta
 #[pyo3(signature = (path, *, identities, skip_hash_check))]
 pub(super) fn verify_snapshot(path: PySource, identities: PyIdentities, skip_hash_check: bool) -> PyStartableTask {
     let options = VerifyOptions { identities: identities.0, skip_hash_check };
-    PyStartableTask::blocking(move |reporter| verify(&path.locate(&options.identities, reporter)?, &options, reporter))
+    PyStartableTask::blocking(move |reporter| {
+        verify(&path.locate(false, &options.identities, reporter)?, &options, reporter)
+    })
 }
 
 /// Creates a task that checks the backups of a repository.

@@ -136,6 +136,7 @@ fn search<'a, T>(
                 let looked = looked.unwrap_or_else(|| search.look_for_other_data());
                 let verb = if let Policy::Member { verb, .. } = request.policy { verb } else { "pass" };
                 warnings.extend(search.warnings(&looked, revision, verb).into_iter().chain(unlisted));
+                warnings.extend(request.location.warnings());
                 let is_cluster = matches!(request.policy, Policy::Cluster);
                 let reset_warning = is_cluster.then(|| explain_reset(&mut search, request, progress)).flatten();
                 let sharing_warning = search.sharing_warning;

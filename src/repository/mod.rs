@@ -23,6 +23,8 @@
 //! A [`Survey`] lists a [`Repository`] once. Its [`Timeline`](timeline::Timeline) decides what can be restored.
 //! [`choose()`] turns the choice of the timeline into a [`Source`], which a command reads or restores.
 
+#[cfg(feature = "client")]
+mod bare_url;
 mod catalog;
 pub mod changes;
 mod choose;
@@ -53,6 +55,8 @@ use std::{fs, io};
 
 use serde::Serialize;
 
+#[cfg(feature = "client")]
+pub use self::bare_url::{Purpose, is_bare_url, resolve_url};
 use self::catalog::{Catalog, manifest_name, new_backup_name};
 pub use self::catalog::{StoredBackup, backup_name};
 use self::changes::ChangeLog;
@@ -123,7 +127,8 @@ impl Repository {
     }
 
     /// Returns the repository at `location` if it ends with a slash or is a local directory. Does not check that the
-    /// repository exists. Returns `None` for snapshot files, and for data directories of etcd.
+    /// repository exists. Returns `None` for snapshot files, and for data directories of etcd. A URL that a user has
+    /// given must pass `resolve_url` first.
     pub fn detect(location: &Location) -> Option<Self> {
         let path = location.as_local();
         let is_dir = location.ends_with_slash() || path.is_some_and(Path::is_dir);

@@ -394,7 +394,8 @@ pub fn newest_archive(location: &Location, identities: &Identities, progress: &d
     search.choose()?;
     let Some((survey, plan)) = search.planned() else {
         let named = gardener::Name::locate(location).map(|(name, _)| name.last_revision);
-        let warnings = named.map(|named| search.warn_about_full(named)).unwrap_or_default();
+        let mut warnings = named.map(|named| search.warn_about_full(named)).unwrap_or_default();
+        warnings.extend(location.warnings());
         return Ok(Archive { location: location.clone(), warnings, last_incr: None, advice: None });
     };
     let reset = survey.ask(|timeline| timeline.warn_about_reset(plan, "pass"))?;

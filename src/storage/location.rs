@@ -42,7 +42,30 @@ impl Location {
         self
     }
 
-    /// Removes and returns the warnings about checks of uploads that the credentials did not permit.
+    /// Asks the store whether an object has exactly this URL. Returns false for a local path.
+    #[cfg(feature = "client")]
+    pub fn is_object(&self) -> crate::Result<bool> {
+        self.as_remote().map_or(Ok(false), Remote::is_object)
+    }
+
+    /// Adds to the [`Self::warnings`] of a URL.
+    #[cfg(feature = "client")]
+    pub fn warn(&self, warning: String) {
+        if let Some(remote) = &self.remote {
+            remote.warn(warning);
+        }
+    }
+
+    /// Returns the warnings about the meaning of a URL, and about checks of uploads that the credentials did not permit.
+    pub fn warnings(&self) -> Vec<String> {
+        match self.place() {
+            Place::Local(_) => Vec::new(),
+            #[cfg(feature = "client")]
+            Place::Remote(remote) => remote.warnings(),
+        }
+    }
+
+    /// Removes and returns the [`Self::warnings`].
     #[cfg(feature = "client")]
     pub fn take_warnings(&self) -> Vec<String> {
         self.as_remote().map(Remote::take_warnings).unwrap_or_default()

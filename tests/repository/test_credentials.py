@@ -197,14 +197,14 @@ def azure(**variables):
     [
         (azure(ACCOUNT="a", KEY=f"{KEY}\r"), "SharedKey a:"),
         (azure(ACCOUNT="a", SAS_TOKEN="'?sv=1&sig=x%2By'"), "sig=x%2By"),
-        (azure(ACCOUNT="a", SAS_TOKEN="$STORE/bucket?sv=1&sig=x"), "/x?sv=1&sig=x"),
+        (azure(ACCOUNT="a", SAS_TOKEN="$STORE/bucket?sv=1&sig=x"), "/x.db?sv=1&sig=x"),
         (
             azure(ACCOUNT="b", ENDPOINT="", CONNECTION_STRING=f"AccountName=a;AccountKey={KEY};BlobEndpoint=$STORE/a;"),
             "SharedKey a:",
         ),
         (
             azure(ENDPOINT="", CONNECTION_STRING="BlobEndpoint=$STORE/a/;SharedAccessSignature=sv=1&sig=x"),
-            "/a/bucket/x?",
+            "/a/bucket/x.db?",
         ),
         (azure(ACCOUNT_NAME="b", ACCOUNT_KEY=KEY, CONNECTION_STRING=f"AccountName=a;AccountKey={KEY}"), "SharedKey b:"),
         (

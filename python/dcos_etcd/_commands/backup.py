@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Literal
 
 from dcos_etcd import _core
@@ -144,9 +145,9 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     keys, warnings = read_recipients(recipients, recipients_file)
     issue_warnings(warnings)
 
-    def back_up(access: ClusterAccess) -> StartableTask[BackupReport]:
+    def back_up(target: StrPath, access: ClusterAccess) -> StartableTask[BackupReport]:
         core_task = _core.back_up_cluster(
-            core_path(path),
+            core_path(target),
             access=access,
             stall_timeout=to_seconds("stall_timeout", stall_timeout),
             max_rate=to_rate(max_rate),
@@ -163,7 +164,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
     job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report)
     if every is None and not job.is_set:
-        return route.run(back_up)
+        return route.run(partial(back_up, path))
     from dcos_etcd._commands.job.schedule import schedule  # noqa: PLC0415 - a plain backup starts faster
 
-    return schedule(path, lambda: route.run(back_up), job, every)
+    return schedule(path, lambda repository: route.run(partial(back_up, repository)), job, every)

@@ -14,8 +14,9 @@ from dcos_etcd._base.output import html
 from dcos_etcd._base.output.formats import escape_bytes
 from dcos_etcd._base.output.frames import decode_key, import_pandas
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
-from dcos_etcd._base.paths import resolve_path
+from dcos_etcd._base.paths import clean_repository_path, resolve_path
 from dcos_etcd._calls.arguments import (
+    as_local_path,
     check_integer,
     check_revision,
     check_salvage,
@@ -129,7 +130,9 @@ def open(  # noqa: A001 - like `gzip.open`
         issue_warnings(core.properties()["warnings"])
         snapshot = Snapshot(core, snapshot_path, moment.warnings)
         snapshot._at = None if moment.at == _core.LATEST else moment.at
-        snapshot._origin = Origin(snapshot_path, identities)
+        # Without its slash, a URL could mean a single file in a later read.
+        origin = clean_repository_path(path) if core.is_from_repository and not as_local_path(path) else snapshot_path
+        snapshot._origin = Origin(origin, identities)
         return snapshot
 
     identities = read_identities(identity)
@@ -207,7 +210,8 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
             return None
         path, identities = self._origin
         try:
-            task = task_factory(open)(path, revision="latest", identity=cast("IdentityFiles", identities))
+            revision: Revision = "latest" if _core.is_repository(path) else None
+            task = task_factory(open)(path, revision=revision, identity=cast("IdentityFiles", identities))
             # The warnings of `open` would be about data that the caller has not asked for.
             with replace(task, build_result=partial(Snapshot, path=path)).run() as newest:
                 return set(newest._keys(prefix))

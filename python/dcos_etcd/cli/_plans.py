@@ -12,7 +12,6 @@ from dcos_etcd._calls.arguments import (
     ClusterAccess,
     check_integer,
     core_path,
-    is_repository,
     read_identities,
     to_rate,
 )
@@ -52,16 +51,17 @@ def plan_backup(path: str, options: dict[str, Any], connection: dict[str, Any]) 
 
 def print_backup(flags: argparse.Namespace, plan: dict[str, Any], *, is_recording: bool = False) -> None:
     """Print the result of `plan_backup`."""
+    in_repository = plan.pop("is_repository")
     source = f"{plan['endpoint']} (revision {plan['revision']}, {format_size(plan['size'])})"
     form = f"{plan['kind']}, {'encrypted' if plan['encrypted'] else 'not encrypted'}"
-    if getattr(flags, "pin", None) and is_repository(flags.path):
+    if getattr(flags, "pin", None) and in_repository:
         form += ", pinned"
     if is_recording:
         action = f"record the changes and regular backups of {source} in the repository {flags.path}"
     elif flags.path == "-":
         action = f"write a snapshot of {source} to standard output"
     else:
-        place = "in the repository" if is_repository(flags.path) else "as"
+        place = "in the repository" if in_repository else "as"
         action = f"save a snapshot of {source} {place} {flags.path}"
     _print_plan(flags, {"path": flags.path, **plan}, f"{action} ({form})")
 

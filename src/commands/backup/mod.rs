@@ -41,7 +41,7 @@ use crate::client::{ClusterAccess, EndpointConnector, FailureKind, RequestFailur
 use crate::repository::continuity::Observation;
 use crate::repository::history::{HistoryId, Lineage};
 use crate::repository::marks::HoldReason;
-use crate::repository::{Pin, Repository};
+use crate::repository::{Pin, Purpose, Repository, resolve_url};
 use crate::snapshot::file::{Codec, Manifest, SnapshotFileFormat, member_dir};
 use crate::storage::encryption::{Recipients, check_name, strip_age};
 use crate::storage::{Location, PendingFile};
@@ -153,6 +153,7 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
     let started = Instant::now();
     options.check()?;
     let connector = EndpointConnector::new(&options.access)?;
+    let location = &locate(location, options)?;
     let (mut choice, mut last_break, mut warnings) = (SenderChoice::default(), None, Vec::new());
     loop {
         let error = match Box::pin(attempt(location, options, &connector, &mut choice, Arc::clone(&progress))).await {
@@ -326,6 +327,12 @@ impl BackupDestination {
             (format, None) => (format, Self::File(PendingFile::create(location)?)),
         })
     }
+}
+
+/// Adds the slash to the URL of a repository that takes this backup.
+fn locate(location: &Location, options: &BackupOptions) -> Result<Location> {
+    let is_listed = options.format.is_none_or(SnapshotFileFormat::is_indexed);
+    resolve_url(location.clone(), if is_listed { Purpose::Backup } else { Purpose::File })
 }
 
 /// Returns the format of the backup, and the repository if `location` is one.

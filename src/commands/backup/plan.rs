@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::publish::Publisher;
 use super::sender::{SenderChoice, StartedDownload, open_download};
-use super::{BackupOptions, SkippedEndpoint, choose_destination};
+use super::{BackupOptions, SkippedEndpoint, choose_destination, locate};
 use crate::base::error::{Error, Result};
 use crate::base::progress::NoProgress;
 use crate::client::{EndpointConnector, SnapshotStream};
@@ -20,6 +20,8 @@ use crate::storage::{Location, PendingFile};
 pub struct BackupPlan {
     /// Format of the file, as its usual extension.
     pub kind: &'static str,
+    /// True if the backup would be added to a repository.
+    pub is_repository: bool,
     /// The endpoint that would send the snapshot.
     pub endpoint: String,
     /// Endpoints that can't be used, each with the reason.
@@ -42,7 +44,9 @@ pub async fn plan(location: &Location, options: &BackupOptions) -> Result<Backup
     options.check()?;
     let connector = EndpointConnector::new(&options.access)?;
     Recipients::parse(&options.recipients)?;
+    let location = &locate(location, options)?;
     let (format, repository) = choose_destination(location, options)?;
+    let is_repository = repository.is_some();
     match (location.as_local(), &repository) {
         (_, None) => PendingFile::check(location)?,
         (Some(path), Some(_)) => check_repository(path)?,
@@ -66,7 +70,7 @@ pub async fn plan(location: &Location, options: &BackupOptions) -> Result<Backup
     }
     warnings.extend(location.take_warnings());
     let (endpoint, revision, size) = (manifest.endpoint, manifest.revision, manifest.size);
-    Ok(BackupPlan { kind: format.extension(), endpoint, skipped, revision, size, warnings })
+    Ok(BackupPlan { kind: format.extension(), is_repository, endpoint, skipped, revision, size, warnings })
 }
 
 async fn check_snapshot(mut stream: SnapshotStream, location: &Location) -> Result<ReceivedDatabase> {

@@ -255,7 +255,8 @@ pub fn log(
             let sharing = survey.warn_about_sharing(None);
             let timeline = survey.timeline();
             (log.is_recorded, log.warnings) = (true, timeline.remarks().to_vec());
-            log.warnings.extend(reset.into_iter().chain(sharing).chain(notes.warning.clone()));
+            log.warnings
+                .extend(reset.into_iter().chain(sharing).chain(location.warnings()).chain(notes.warning.clone()));
             let flaws = timeline.flaws_in(window).into_iter();
             log.warnings.extend(flaws.filter_map(|(message, has_copy)| has_copy.then_some(message)));
         }

@@ -27,6 +27,11 @@ impl Window {
     /// All changes.
     pub const ALL: Self = Self { since: 0, until: u64::MAX, first: 0, last: i64::MAX };
 
+    /// Returns whether a time limits the window.
+    pub fn has_time(self) -> bool {
+        (self.since, self.until) != (Self::ALL.since, Self::ALL.until)
+    }
+
     fn meets_times(self, a: u64, b: u64) -> bool {
         self.since <= a.max(b) && a.min(b) <= self.until
     }

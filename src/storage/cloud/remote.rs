@@ -35,6 +35,18 @@ impl Remote {
         }
     }
 
+    pub(in crate::storage) fn warn(&self, warning: String) {
+        self.client.warnings().push(warning);
+    }
+
+    pub(in crate::storage) fn warnings(&self) -> Vec<String> {
+        self.client.warnings().clone()
+    }
+
+    pub(in crate::storage) fn is_object(&self) -> Result<bool> {
+        Ok(self.file_name().is_some() && self.client.find_object(&self.url)?.is_some())
+    }
+
     pub(in crate::storage) fn take_warnings(&self) -> Vec<String> {
         std::mem::take(&mut self.client.warnings())
     }

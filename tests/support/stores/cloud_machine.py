@@ -69,7 +69,7 @@ class Machine:
         """Asks for an object, and returns the header that authorizes the request."""
         self.set(**settings)
         with pytest.raises(OSError, match="no such object"):
-            dcos_etcd.status(f"{scheme}://bucket/x")
+            dcos_etcd.status(f"{scheme}://bucket/x.db")
         return self.store.headers[-1]["Authorization"]
 
     def key_id(self, **settings):
@@ -77,7 +77,7 @@ class Machine:
 
     def error(self, scheme, **settings):
         self.set(**settings)
-        failed = call_main("status", f"{scheme}://bucket/x")
+        failed = call_main("status", f"{scheme}://bucket/x.db")
         assert failed.returncode != 0
         assert re.fullmatch(r"dcos-etcdctl: error: .*\n", failed.stderr)
         assert SECRET not in failed.stderr

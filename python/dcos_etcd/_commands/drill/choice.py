@@ -13,6 +13,7 @@ from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import StrPath, core_path, is_repository, read_identities
 from dcos_etcd._calls.moments import choose_moment, locate
 from dcos_etcd._calls.tasks import StartableTask, model_task
+from dcos_etcd._calls.urls import locate_url
 from dcos_etcd._commands.drill.runner import Drill
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import StoredBackup
@@ -66,7 +67,9 @@ async def choose(drill: Drill) -> tuple[StrPath | None, Source]:
     moment = choose_moment(None if is_random else drill.at, drill.revision)
     drill.warnings += moment.warnings
     identities = drill.identity = read_identities(drill.identity)
-    path = core_path(drill.path)
+    has_time = is_random or moment.at is not None or moment.backup is not None
+    path, warnings = await drill.run_task(locate_url(drill.path, "read-at" if has_time else "read"))
+    drill.warnings += warnings
     if moment.backup or not is_repository(path):
         path = drill.path = await drill.run_task(locate(moment.source(path), identities))
     else:

@@ -13,6 +13,7 @@ from dcos_etcd._base.output.options import either, option
 from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import is_repository, to_seconds
 from dcos_etcd._calls.steps import Pause, Steps
+from dcos_etcd._calls.urls import is_bare_url, locate_url
 from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep, describe_failure
 from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, InvalidArgumentError, JobError
 
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from dcos_etcd._commands.job.settings import JobSettings
     from dcos_etcd.models import BackupReport
 
-    BackupFactory = Callable[[], Task[BackupReport]]
+    BackupFactory = Callable[[str], Task[BackupReport]]
 
 # The pause after a failed backup doubles between these seconds. A service often starts before its etcd.
 _FIRST_RETRY, _LAST_RETRY = 10.0, 600.0
@@ -35,22 +36,28 @@ def schedule(
     path: StrPath, back_up: BackupFactory, settings: JobSettings, every: Duration | None
 ) -> Task[BackupReport]:
     """Check the arguments, and return the job. With `every`, only an exception ends it."""
-    if not is_repository(path):
+    if not (is_repository(path) or is_bare_url(path)):
         given = either("--keep-*, --every and the flags for alerts and metrics", "the arguments of a job")
         raise InvalidArgumentError(f"{given} need a repository, and not a single file: end the path with a slash")
     upkeep = Upkeep(path, settings)
     if every is not None:
-        return Steps(partial(_serve, back_up, upkeep, to_seconds("every", every)))
+        return Steps(partial(_serve, path, back_up, upkeep, to_seconds("every", every)))
     if settings.metrics_address is not None:
         raise InvalidArgumentError(
             f"{option('metrics_address')} needs {option('every')}; a single run can write {option('textfile')}"
         )
-    return Steps(partial(_run_once, back_up, upkeep))
+    return Steps(partial(_run_once, path, back_up, upkeep))
 
 
-async def _run_once(back_up: BackupFactory, upkeep: Upkeep, run: Runner) -> BackupReport:
+async def _back_up(path: StrPath, back_up: BackupFactory, run: Runner) -> BackupReport:
+    repository, warnings = await run(locate_url(path, "repository"))
+    report = await run(back_up(repository))
+    return replace(report, warnings=(*warnings, *report.warnings))
+
+
+async def _run_once(path: StrPath, back_up: BackupFactory, upkeep: Upkeep, run: Runner) -> BackupReport:
     try:
-        backup = await run(back_up())
+        backup = await _back_up(path, back_up, run)
     except Exception as error:
         await upkeep.finish(run, describe_failure("backup", error))
         raise
@@ -60,13 +67,13 @@ async def _run_once(back_up: BackupFactory, upkeep: Upkeep, run: Runner) -> Back
     return replace(backup, warnings=report.warnings)
 
 
-async def _serve(back_up: BackupFactory, upkeep: Upkeep, interval: float, run: Runner) -> NoReturn:
+async def _serve(path: StrPath, back_up: BackupFactory, upkeep: Upkeep, interval: float, run: Runner) -> NoReturn:
     retry, is_first = _FIRST_RETRY, True
     with upkeep.serve_metrics(interval):
         while True:
             due = clock.monotonic() + interval
             try:
-                backup = await run(back_up())
+                backup = await _back_up(path, back_up, run)
             except (EtcdError, OSError) as error:
                 if is_first and isinstance(error, InvalidArgumentError):
                     raise

@@ -21,6 +21,7 @@ from dcos_etcd._calls.arguments import (
 )
 from dcos_etcd._calls.moments import choose_window
 from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
+from dcos_etcd._calls.urls import is_bare_url
 from dcos_etcd._commands.log.groups import build_groups
 from dcos_etcd._commands.log.last_deletion import undo_last_deletion
 from dcos_etcd._commands.log.mistakes import build_entries
@@ -156,7 +157,8 @@ def _describe_end(ends_at: datetime | None, source: str, request: Request) -> tu
     if ends_at is None:
         return "This log ends when the backup was taken. For later changes, take a new backup.", None
     text = f"This log ends with the backup of {format_time(ends_at)}."
-    if datetime.now(timezone.utc) - ends_at < _FRESH or not is_repository(source):
+    in_repository = is_repository(source) or (is_bare_url(source) and request.path != source)
+    if datetime.now(timezone.utc) - ends_at < _FRESH or not in_repository:
         return text, None
     recipient = ["--recipient", "PUBLIC_KEY"] * request.path.endswith(".age")
     command = Command(PROGRAM, "backup", path_word(source), *recipient, Need.ENV_FILES, Need.CLUSTER)

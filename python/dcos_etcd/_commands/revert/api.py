@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from contextvars import copy_context
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -42,7 +42,7 @@ from dcos_etcd._commands.revert.cases import CLAIMS, VOLUMES
 from dcos_etcd._commands.revert.changes import Changes
 from dcos_etcd._commands.revert.edges import find_edges
 from dcos_etcd._commands.revert.kubectl import Kubectl
-from dcos_etcd._commands.revert.request import ETCD_FINDER, Request
+from dcos_etcd._commands.revert.request import ETCD_FINDER, Request, run_core
 from dcos_etcd._commands.revert.work import make_work
 from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import InvalidArgumentError
@@ -347,6 +347,13 @@ def _start(work: Callable[[Caller], R], progress: ProgressArgument) -> Job[R]:
 
 
 def _plan(changes: Changes, request: Request, route: Route, notes: tuple[str, ...], caller: Caller) -> RevertPlan:
+    # All steps and all printed commands must mean the same source, with or without a time.
+    path, warnings = run_core(_core.locate_url(changes.path, "read-at" if changes.has_time else "read"), caller)
+    if path != changes.path:
+        if changes.moment and not changes.has_time:
+            _choose_state(path, None, is_state=True)
+        changes, notes = replace(changes, path=path), (*notes, *warnings)
+        request = replace(request, source=format_source(path, request.key_files))
     work = make_work(changes, request, caller)
     found = work.span.properties()
     if changes.moment is None:

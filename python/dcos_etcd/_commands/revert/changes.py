@@ -35,6 +35,12 @@ class Changes:
     decoder: _core.KubernetesDecoder
     identities: _core.Identities
 
+    @property
+    def has_time(self) -> bool:
+        """True if a time, or the name of a backup, chooses the changes."""
+        choices = (self.moment.at, self.moment.backup) if self.moment else self.window[:2]
+        return any(choice is not None for choice in choices)
+
     def find_span(self, request: Request, caller: Caller) -> _core.Span:
         if self.moment:
             homes = [namespace or "" for _, namespace, _ in request.objects]

@@ -15,6 +15,7 @@ from dcos_etcd import _core, api
 from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._calls.arguments import STALL_TIMEOUT, as_local_path, is_repository, read_recipients
 from dcos_etcd._calls.tasks import BlockingTask, Task
+from dcos_etcd._calls.urls import is_bare_url, locate_url
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd.cli import _job
 from dcos_etcd.cli._local_member import complete_connection
@@ -101,8 +102,10 @@ def _schedule(
     from dcos_etcd._commands.job.schedule import schedule  # noqa: PLC0415 - a plain backup starts faster
 
     # Each backup finds its members anew, because a container can have been replaced.
-    back_up = BlockingTask(partial(_back_up, flags.path, options, connection, flags))
-    return schedule(flags.path, lambda: back_up, job, flags.every)
+    def back_up(repository: str) -> Task[BackupReport]:
+        return BlockingTask(partial(_back_up, repository, options, connection, flags))
+
+    return schedule(flags.path, back_up, job, flags.every)
 
 
 @with_ping
@@ -112,6 +115,9 @@ def _run_once(flags: argparse.Namespace) -> None:
     except ArchiveExistsError as error:
         if Path(flags.path).is_file() and not Path(flags.path).suffix:
             set_hint(error, _SLASH_HINT)
+        elif is_bare_url(flags.path):
+            _, warnings = locate_url(flags.path, "read").run()
+            print_warnings(warnings)
         raise
 
 
@@ -131,6 +137,8 @@ def _save(flags: argparse.Namespace) -> None:
             task.run()
             return
         _job.skip_job(job)
+        flags.path, warnings = locate_url(flags.path, "repository").run()
+        print_warnings(warnings)
     if flags.dry_run:
         _print_plan(options, connection, flags)
         return

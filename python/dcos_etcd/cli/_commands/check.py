@@ -3,13 +3,13 @@
 import argparse
 
 from dcos_etcd._commands.metrics import write_metrics
-from dcos_etcd._commands.repository import Repository
 from dcos_etcd.cli._job import add_check_flags
 from dcos_etcd.cli._output import print_quiet_failure, print_stderr
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._ping import add_ping_flag, with_ping
 from dcos_etcd.cli._report import print_result
+from dcos_etcd.cli._repository import open_repository
 from dcos_etcd.models import RepositoryAlarm, RepositoryCheck
 
 
@@ -29,7 +29,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 @with_ping
 def _run(flags: argparse.Namespace) -> str | None:
-    repository = Repository(flags.path)
+    repository = open_repository(flags.path)
     if flags.dry_run:
         from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
 

@@ -2,11 +2,11 @@
 
 import argparse
 
-from dcos_etcd._commands.repository import Repository
 from dcos_etcd.cli._output import DONE
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._report import print_result
+from dcos_etcd.cli._repository import open_repository
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -16,7 +16,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(flags: argparse.Namespace) -> int:
-    listed = Repository(flags.path).list(identity=flags.identity, read_all=flags.read_all)
+    listed = open_repository(flags.path).list(identity=flags.identity, read_all=flags.read_all)
     print_result(listed, flags.write_out)
     return DONE
 

@@ -3,11 +3,12 @@
 import argparse
 
 from dcos_etcd._base.output.formats import escape_line
-from dcos_etcd._commands.repository import Repository, warn_about_pinned
+from dcos_etcd._commands.repository import warn_about_pinned
 from dcos_etcd.cli._output import DONE, print_json, print_warnings, would
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._report import hide_warnings
+from dcos_etcd.cli._repository import open_repository
 from dcos_etcd.models import StoredBackup
 from dcos_etcd.models.snapshot import HOLD_DESCRIPTIONS
 
@@ -48,7 +49,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 def _run(flags: argparse.Namespace) -> int:
     with hide_warnings():
-        backup = Repository(flags.path).pin(flags.name, flags.reason, dry_run=flags.dry_run)
+        backup = open_repository(flags.path).pin(flags.name, flags.reason, dry_run=flags.dry_run)
     print_warnings(warn_about_pinned(backup))
     print_pin(backup, flags)
     return DONE

@@ -2,13 +2,13 @@
 
 import argparse
 
-from dcos_etcd._commands.repository import Repository
 from dcos_etcd.cli._job import add_keep_flags, read_keep_flags
 from dcos_etcd.cli._output import DONE, print_stderr
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._question import how_to_apply
 from dcos_etcd.cli._report import print_result
+from dcos_etcd.cli._repository import open_repository
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -20,7 +20,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(flags: argparse.Namespace) -> int:
-    report = Repository(flags.path).prune(**read_keep_flags(flags), dry_run=not flags.yes, identity=flags.identity)
+    report = open_repository(flags.path).prune(**read_keep_flags(flags), dry_run=not flags.yes, identity=flags.identity)
     print_result(report, flags.write_out)
     has_old_backups = not all(decision.keep for decision in report.decisions)
     is_expected = flags.quiet and flags.dry_run

@@ -14,7 +14,6 @@ from dcos_etcd._base.output.commands import (
 )
 from dcos_etcd._calls import log
 from dcos_etcd._commands.record import CHANGES_SAVED_NOTE
-from dcos_etcd._commands.repository import Repository
 from dcos_etcd.cli import _job
 from dcos_etcd.cli._commands.backup import add_backup_flags, backup_options
 from dcos_etcd.cli._local_member import complete_connection
@@ -23,6 +22,7 @@ from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._ping import pinging_errors
+from dcos_etcd.cli._repository import open_repository
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -58,7 +58,7 @@ def _record(flags: argparse.Namespace) -> int:
     if flags.dry_run:
         from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
 
-        plan = _plans.plan_backup(f"{Repository(flags.path).path.rstrip('/')}/", backup_options(flags), connection)
+        plan = _plans.plan_backup(f"{open_repository(flags.path).path.rstrip('/')}/", backup_options(flags), connection)
         if job.is_set:
             _job.skip_job(job)
         _plans.print_backup(flags, plan, is_recording=True)
@@ -66,7 +66,7 @@ def _record(flags: argparse.Namespace) -> int:
     _job.tune_malloc()
     started = threading.Event()
     try:
-        Repository(flags.path).record(
+        open_repository(flags.path).record(
             **connection,
             **backup_options(flags),
             max_delay=flags.max_delay,

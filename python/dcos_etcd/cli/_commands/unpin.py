@@ -2,14 +2,14 @@
 
 import argparse
 
-from dcos_etcd._commands.repository import Repository
 from dcos_etcd.cli._commands.pin import DRY_RUN, add_backup_args, print_pin
 from dcos_etcd.cli._output import DONE
 from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._repository import open_repository
 
 
 def _run(flags: argparse.Namespace) -> int:
-    print_pin(Repository(flags.path).unpin(flags.name, dry_run=flags.dry_run), flags)
+    print_pin(open_repository(flags.path).unpin(flags.name, dry_run=flags.dry_run), flags)
     return DONE
 
 

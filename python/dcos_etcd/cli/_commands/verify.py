@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd._base.compat import add_old_keys
 from dcos_etcd._base.output.formats import escape_text, format_count, to_json_value
 from dcos_etcd._calls.arguments import is_repository, read_identities
+from dcos_etcd._calls.urls import is_bare_url, locate_url
 from dcos_etcd._commands import verify
 from dcos_etcd.cli._output import (
     DONE,
@@ -16,6 +17,7 @@ from dcos_etcd.cli._output import (
     print_json,
     print_quiet_failure,
     print_stderr,
+    print_warnings,
     report_error,
     would,
 )
@@ -55,6 +57,10 @@ def _run(flags: argparse.Namespace) -> int:
 
 def _check(path: str, flags: argparse.Namespace) -> VerifyReport | RepositoryVerification:
     """Verify a file, or backups of a repository. Without a private key, the repository still has their hashes."""
+    if is_bare_url(path):
+        path, warnings = locate_url(path, "read-at" if flags.all_backups else "read").run()
+        # The report of a single file has the same warnings.
+        print_warnings(warnings if is_repository(path) else ())
     if flags.all_backups:
         if is_repository(path):
             return _check_repository(path, flags)

@@ -1,0 +1,19 @@
+"""Asks the core whether a bucket URL without its slash means a repository, for steps that Python takes itself."""
+
+from typing import Literal
+
+from dcos_etcd import _core
+from dcos_etcd._calls.arguments import StrPath, core_path
+from dcos_etcd._calls.tasks import StartableTask
+
+Purpose = Literal["read", "read-at", "repository"]
+
+
+def locate_url(path: StrPath, purpose: Purpose) -> StartableTask[tuple[str, list[str]]]:
+    """Return the path, with a slash if it is the URL of a repository, and warnings."""
+    return StartableTask(_core.locate_url(core_path(path), purpose), lambda found: found)
+
+
+def is_bare_url(path: StrPath) -> bool:
+    """Return whether a bucket URL ends with neither a slash nor the extension of a backup. Sends no request."""
+    return _core.is_bare_url(core_path(path))
