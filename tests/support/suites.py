@@ -13,6 +13,7 @@ from support.paths import TESTS
 SUITES = {
     "basic": {"basic"},
     "versions": {"versions", "basic"},
+    "safeguards": {"safeguards"},
     "long": {"long"},
     "integrations": {"integrations"},
     "root": {"root"},
