@@ -1,0 +1,123 @@
+"""`replace-member` removes only the planned member, and only if the others have its writes."""
+
+import os
+import shutil
+
+from safeguards.sites import fails
+from support.command_line import call_main
+from support.faults.agent_calls import answering, before, intercept, kill_at
+from support.waiting import wait_until
+
+
+def outvote(site):
+    """Leaves the last member stopped, with writes that the serving members lack."""
+    lagging, wiped, _ = site.members
+    site.cluster.start()
+    site.stop(lagging)
+    site.put("only here")
+    site.put("saves the commit of the first")
+    site.cluster.stop()
+    shutil.rmtree(wiped.data_dir / "member")
+    wiped.start(wait=False)
+    wait_until(wiped.wal_dir.exists)
+    site.start(lagging)
+    for _ in range(10):
+        site.put("later")
+
+
+def list_ids(site):
+    return {member["ID"] for member in site.cluster.member_list()}
+
+
+def test_the_only_copy_of_a_write_needs_drop_writes(site):
+    ids = list_ids(site)
+    site.stop(site.members[2])
+    plan = site.plan_replacement()
+
+    with before("halt", lambda: outvote(site)), fails("has writes that the others lack", "unfinished"):
+        plan.apply()
+    with site.refuses("has writes that the others lack"):
+        site.plan_replacement()
+
+    assert list_ids(site) == ids
+    assert "stay in its old data" in " ".join(site.plan_replacement(drop_writes=True).warnings)
+
+
+def test_writes_that_can_not_be_compared_are_a_warning(site):
+    broken = site.members[2]
+    site.stop(broken)
+    shutil.rmtree(broken.wal_dir)
+    with broken.db.open("r+b") as database:
+        database.write(bytes(2 * os.sysconf("SC_PAGE_SIZE")))
+
+    assert f"it is unknown whether {broken.name} has writes" in " ".join(site.plan_replacement().warnings)
+
+
+def test_it_needs_a_broken_member_and_a_quorum_with_one_hash(site):
+    with site.refuses("is healthy"):
+        site.plan_replacement()
+
+    site.stop(site.members[2])
+    with answering("prove", ["b"], hash=1), site.refuses("must have the same keys"):
+        site.plan_replacement()
+
+    site.cluster.stop()
+    with site.refuses("can't be replaced"):
+        site.plan_replacement()
+
+
+def test_a_plan_does_not_remove_the_successor_of_its_member(site):
+    site.stop(site.members[2])
+    plan = site.plan_replacement()
+    report = plan.apply()
+    assert (report.kept / "member/snap/db").exists()
+    site.stop(site.members[2])
+
+    with site.refuses("the members have changed since the plan"):
+        plan.apply()
+
+
+def test_a_member_that_is_healthy_again_is_not_replaced(site):
+    site.stop(site.members[2])
+    plan = site.plan_replacement()
+    site.cluster.start()
+
+    with site.refuses("is healthy"):
+        plan.apply()
+
+
+def test_it_waits_for_the_end_of_a_recovery(site):
+    kill_at("stop", site.plan())
+    site.stop(site.members[2])
+
+    with site.refuses("is unfinished; first end it"):
+        site.plan_replacement()
+
+
+def test_it_needs_space_its_peers_and_yes(site):
+    ids = list_ids(site)
+    site.stop(site.members[2])
+
+    with answering("survey", ["c"], free_space=1 << 20), site.refuses("free some space"):
+        site.plan_replacement()
+    with intercept("check_peers", lambda _: ["it can't listen"]), site.refuses("could not start"):
+        site.plan_replacement()
+    done = call_main("replace-member", site.members[2].name, "--containers=a,b,c")
+
+    assert (done.returncode, list_ids(site)) == (0, ids)
+
+
+def test_a_new_member_with_other_keys_is_no_success(site):
+    def lose_revisions(send):
+        answer = send()
+        return answer | {"status": answer["status"] | {"revision": 1}}
+
+    site.stop(site.members[2])
+    plan = site.plan_replacement()
+
+    with (
+        answering("prove", ["c"], hash=1),
+        intercept("probe", lose_revisions, ["c"]),
+        fails("serves other keys", "unfinished"),
+    ):
+        plan.apply()
