@@ -128,6 +128,20 @@ fn deletes_only_old_backups_and_old_incomplete_files() {
 }
 
 #[test]
+fn keeps_a_manifest_without_its_archive_for_a_day() {
+    let dir = tempfile::tempdir().unwrap();
+    let repository = Repository::open(&Location::local(dir.path()));
+    let manifest = dir.path().join("snapshots/20201201T000000Z-r1-4f2a9c.json");
+    fs::create_dir(dir.path().join("snapshots")).unwrap();
+    fs::write(&manifest, r#"{"archive_size": 0}"#).unwrap();
+
+    for (hours, is_kept) in [(23, true), (25, false)] {
+        prune_at(&repository, KeepRules { last: 1, ..KeepRules::default() }, false, now_seconds() + hours * HOUR);
+        assert_eq!(manifest.exists(), is_kept, "after {hours} hours");
+    }
+}
+
+#[test]
 fn deletes_small_files_only_after_it_has_read_their_old_merged_file() {
     check_merged_deletion("");
 }
