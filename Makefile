@@ -148,8 +148,13 @@ test-versions: $(TOOLS) $(MODULE) etcd-binaries ## Test with etcd 3.4 to 3.7
 	cargo test --test=client -- --quiet --test-threads=$(WORKERS) live::
 	$(SUITE)
 
-test-long: $(TOOLS) $(MODULE) etcd-binaries ## Run the sweeps of corrupt files and faults, and other slow tests
+test-safeguards: $(TOOLS) $(MODULE) etcd-binaries target/kubernetes ## Test the refusals and checks that protect data
 	cargo test --package=bbolt -- --quiet
+	cargo test --test=repository -- --quiet losses:: job:: prune_
+	$(PYTEST) --numprocesses=$(WORKERS) $(ARGS) \
+		tests/kubernetes/check_revert_nightly.py tests/kubernetes/check_revert_safeguards.py tests/safeguards
+
+test-long: $(TOOLS) $(MODULE) etcd-binaries ## Run the sweeps of corrupt files and faults, and other slow tests
 	cargo test --lib --test=client -- --quiet --ignored
 	cargo test --test=repository -- --quiet
 	$(SUITE)
@@ -175,7 +180,7 @@ fuzz: $(TOOLS) $(MODULE) ## Run each fuzz target for SECONDS. ARGS are names of 
 
 ##@ Tests that need root
 
-test-ci: $(TOOLS) $(MODULE) etcd-binaries machines ## Run the part of the further tests that CI runs
+test-ci: $(TOOLS) $(MODULE) etcd-binaries machines test-safeguards ## Run the part of the further tests that CI runs
 	$(SUITE) --not-suite=basic
 
 test-root: $(TOOLS) $(MODULE) etcd-binaries ## Test full disks, file owners, and restores on DC/OS

@@ -22,7 +22,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        goals: [check, test test-versions, check-supply audit]
+        goals: [check, test test-versions, test-safeguards, check-supply audit]
     steps:
       - uses: actions/checkout@v5
         with:
