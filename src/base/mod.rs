@@ -19,4 +19,5 @@ pub(crate) mod timing;
 #[cfg(feature = "client")]
 pub(crate) mod tls;
 pub mod version;
+pub mod warning;
 pub mod yaml;

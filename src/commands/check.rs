@@ -7,6 +7,7 @@ use crate::base::clock::{format_age, format_rfc3339};
 use crate::base::error::{Error, Result};
 use crate::base::option::{ACCEPT_RESET, AT, IDENTITY, MAX_DRILL_AGE};
 use crate::base::progress::Progress;
+use crate::base::warning::Warnings;
 use crate::repository::changes::GapReason;
 use crate::repository::foreign::TimeSource;
 use crate::repository::marks::{HoldReason, MarkKind};
@@ -62,7 +63,7 @@ pub struct Check {
     /// Names of the properties that were not checked.
     pub not_checked: Vec<&'static str>,
     /// Files that are not listed although they may be newer backups, and doubts about the newest backup.
-    pub warnings: Vec<String>,
+    pub warnings: Warnings,
 }
 
 /// Checks a repository. `now` is a Unix time in seconds.
@@ -162,6 +163,12 @@ fn judge(timeline: &Timeline, max_ages: MaxAges, repository: &Repository) -> Che
         ("change-files", timeline.unchecked_files() > 0),
         ("recording", has_changes && !timeline.is_foreign() && timeline.saved_until().is_none()),
     ];
+    let mut warnings = Warnings::default();
+    warnings.extend(timeline.remarks().iter().cloned());
+    warnings.append(warn_about_newest(&backups));
+    if let Some(message) = warn_about_recipients(timeline, repository) {
+        warnings.push_named("recipient-dropped", message);
+    }
     Check {
         alarms,
         backups: backups.len(),
@@ -170,20 +177,14 @@ fn judge(timeline: &Timeline, max_ages: MaxAges, repository: &Repository) -> Che
         last_drill: last_drill.cloned(),
         changes_saved_until: timeline.saved_until(),
         not_checked: unchecked.into_iter().filter_map(|(name, applies)| applies.then_some(name)).collect(),
-        warnings: timeline
-            .remarks()
-            .iter()
-            .cloned()
-            .chain(warn_about_newest(&backups))
-            .chain(warn_about_recipients(timeline, repository))
-            .collect(),
+        warnings,
     }
 }
 
 /// Returns warnings about the way in which the newest backup was taken.
-fn warn_about_newest(backups: &[StoredBackup]) -> Vec<String> {
-    let Some(newest) = backups.last() else { return Vec::new() };
-    let mut warnings = Vec::new();
+fn warn_about_newest(backups: &[StoredBackup]) -> Warnings {
+    let mut warnings = Warnings::default();
+    let Some(newest) = backups.last() else { return warnings };
     if newest.without_quorum {
         warnings.push(format!(
             "the newest backup {} was taken from a member without a quorum, so it does not count as recent: {FIND_QUORUM}",
@@ -191,10 +192,11 @@ fn warn_about_newest(backups: &[StoredBackup]) -> Vec<String> {
         ));
     }
     if newest.tool.is_none() && !newest.encrypted && backups.iter().any(|backup| backup.encrypted) {
-        warnings.push(format!(
+        let message = format!(
             "the newest backup {} is not encrypted, but older ones are: check that each backup job has its recipient",
             newest.name
-        ));
+        );
+        warnings.push_named("not-encrypted", message);
     }
     warnings
 }

@@ -122,7 +122,8 @@ into_python!(Check, |py, check| {
         last_drill: check.last_drill,
         changes_saved_until: check.changes_saved_until.map(format_rfc3339),
         not_checked: check.not_checked,
-        warnings: check.warnings,
+        warnings: check.warnings.messages(),
+        named_warnings: pythonize(py, check.warnings.named())?,
     )
 });
 into_python!(DrillPlan, |py, plan| {

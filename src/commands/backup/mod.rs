@@ -37,6 +37,7 @@ use crate::base::option::{MAX_RATE, PIN, STALL_TIMEOUT};
 use crate::base::progress::Progress;
 use crate::base::threads::uncancellable;
 use crate::base::timing::timed;
+use crate::base::warning::Warnings;
 use crate::client::{ClusterAccess, EndpointConnector, FailureKind, RequestFailure};
 use crate::repository::continuity::Observation;
 use crate::repository::history::{HistoryId, Lineage};
@@ -132,7 +133,8 @@ pub struct BackupReport {
     /// Duration of the backup in seconds, including the sync of the archive to disk.
     pub duration_seconds: f64,
     /// Warnings about the cluster or the snapshot. The backup is valid in spite of the warnings.
-    pub warnings: Vec<String>,
+    #[serde(flatten)]
+    pub warnings: Warnings,
 }
 
 /// Saves a snapshot of the cluster as the archive `path`, or as a new backup if `path` is a repository.
@@ -154,11 +156,11 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
     options.check()?;
     let connector = EndpointConnector::new(&options.access)?;
     let location = &locate(location, options)?;
-    let (mut choice, mut last_break, mut warnings) = (SenderChoice::default(), None, Vec::new());
+    let (mut choice, mut last_break, mut warnings) = (SenderChoice::default(), None, Warnings::default());
     loop {
         let error = match Box::pin(attempt(location, options, &connector, &mut choice, Arc::clone(&progress))).await {
             Ok(Outcome::Rejected(warning)) => {
-                warnings.push(warning);
+                warnings.push_named("member-corrupt", warning);
                 continue;
             }
             Ok(Outcome::Saved(saved)) if !saved.defects.is_empty() => {
@@ -166,7 +168,7 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
             }
             Ok(Outcome::Saved(saved)) => {
                 let mut report = saved.report;
-                report.warnings.extend(warnings);
+                report.warnings.append(warnings);
                 report.warnings.extend(
                     last_break
                         .map(|error| format!("a download has failed, so another member sent the snapshot: {error}")),
@@ -232,7 +234,7 @@ async fn attempt(
             if !without_quorum && !is_known_corrupt {
                 reset = ResetCheck::new(&publisher.admission, &manifest, connection).await;
             }
-            warnings.extend_from_slice(&publisher.admission.warnings);
+            warnings.append(publisher.warnings());
             let archive = publisher.prepare_archive(format, manifest.revision)?;
             (archive.to_path(), PendingFile::create_in_repository(&archive)?, Some(Arc::new(publisher)))
         }

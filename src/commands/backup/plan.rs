@@ -62,13 +62,14 @@ pub async fn plan(location: &Location, options: &BackupOptions) -> Result<Backup
             manifest.check = Some(received.check);
             keys = received.into_entries().as_ref().map(EntryList::live_keys);
         }
-        warnings.extend(publisher.admit(&manifest, keys.as_deref())?);
+        warnings.append(publisher.admit(&manifest, keys.as_deref())?);
         warnings.extend(publisher.review(&manifest, None, None).warnings);
-        warnings.extend(publisher.admission.warnings);
+        warnings.append(publisher.warnings());
     } else {
         warnings.extend(options.warn_about_file(location, format));
     }
     warnings.extend(location.take_warnings());
+    let warnings = warnings.messages().to_vec();
     let (endpoint, revision, size) = (manifest.endpoint, manifest.revision, manifest.size);
     Ok(BackupPlan { kind: format.extension(), is_repository, endpoint, skipped, revision, size, warnings })
 }

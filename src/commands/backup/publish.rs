@@ -9,9 +9,10 @@ use super::{BackupOptions, BackupReport, corrupt};
 use crate::base::clock::now_seconds;
 use crate::base::error::Result;
 use crate::base::option::RECIPIENT;
+use crate::base::warning::Warnings;
 use crate::repository::continuity::{NewBackup, Observation, Review};
 use crate::repository::history::Decision;
-use crate::repository::marks::MarkKind;
+use crate::repository::marks::{HoldReason, MarkKind};
 use crate::repository::{Admission, ClusterIdentity, ManifestFile, Pin, Repository, backup_name};
 use crate::snapshot::file::{Manifest, SnapshotFileFormat};
 use crate::snapshot::verify::HashedEntry;
@@ -42,19 +43,27 @@ impl Publisher {
     /// `InvalidArgument` if it belongs to another cluster, whatever the keys of this one are.
     pub(super) fn new(repository: Repository, options: &BackupOptions, manifest: &Manifest) -> Result<Self> {
         let started_at = now_seconds();
-        let mut admission = repository.admission(options.allow_other_cluster);
+        let admission = repository.admission(options.allow_other_cluster);
         if !admission.can_compare_keys() {
             admission.check_cluster(&ClusterIdentity::from(manifest), None)?;
         }
-        if admission.has_encrypted && options.recipients.is_empty() {
-            admission.warnings.push(format!(
-                "this backup is not encrypted, but others in {} are: anybody who can read it gets all secrets of the \
-                 cluster. Unless you mean that, back up again with {RECIPIENT}, and delete this backup",
-                repository.location()
-            ));
-        }
         let fingerprints = Recipients::parse(&options.recipients)?.fingerprints();
         Ok(Self { repository, admission, fingerprints, pin: options.pin.clone(), started_at })
+    }
+
+    /// Returns the warnings that are known before the download.
+    pub(super) fn warnings(&self) -> Warnings {
+        let mut warnings = Warnings::default();
+        warnings.extend(self.admission.warnings.iter().cloned());
+        if self.admission.has_encrypted && self.fingerprints.is_empty() {
+            let message = format!(
+                "this backup is not encrypted, but others in {} are: anybody who can read it gets all secrets of the \
+                 cluster. Unless you mean that, back up again with {RECIPIENT}, and delete this backup",
+                self.repository.location()
+            );
+            warnings.push_named("not-encrypted", message);
+        }
+        warnings
     }
 
     /// Returns a new path for the archive, and creates its directory.
@@ -64,9 +73,15 @@ impl Publisher {
     }
 
     /// Checks that a snapshot is of the repository's cluster. Returns a warning if that is not certain.
-    pub(super) fn admit(&self, manifest: &Manifest, keys: Option<&[HashedEntry]>) -> Result<Option<String>> {
+    pub(super) fn admit(&self, manifest: &Manifest, keys: Option<&[HashedEntry]>) -> Result<Warnings> {
         let review = self.admission.has_new_id(&manifest.cluster_id).then(|| self.review(manifest, keys, None));
-        self.admission.check_cluster(&ClusterIdentity::from(manifest), review.as_ref())
+        let mut warnings = Warnings::default();
+        match self.admission.check_cluster(&ClusterIdentity::from(manifest), review.as_ref())? {
+            Some(message) if review.is_some() => warnings.push_named("new-cluster", message),
+            // A manifest can't be read, for example because another job has just pruned it.
+            doubt => warnings.extend(doubt),
+        }
+        Ok(warnings)
     }
 
     pub(super) fn review(
@@ -94,10 +109,13 @@ impl Publisher {
         }
         // A member without a quorum may only be behind.
         let mut review = self.review(&report.manifest, keys.as_deref().filter(|_| !report.without_quorum), observation);
-        report.warnings.append(&mut review.warnings);
+        for message in review.warnings.drain(..) {
+            report.warnings.push_named("recipient-dropped", message);
+        }
         // Marks come before the manifest, so that no other command sees the backup without them.
         if let Err(error) = review.protect(repository, &name) {
-            report.warnings.push(format!("an older backup has data that this one lacks, but can't be marked: {error}"));
+            let message = format!("an older backup has data that this one lacks, but can't be marked: {error}");
+            report.warnings.push_named("hold-not-stored", message);
             // Without a decision, the next backup is compared with the older one too, which `prune` keeps until then.
             review = Review::default();
         }
@@ -126,8 +144,28 @@ impl Publisher {
         }
         reset.may_follow_reset |= review.follows_loss;
         report.held = BTreeMap::from_iter(review.holds).into_iter().collect();
+        for (held, reason) in &report.held {
+            if let Some(message) = self.explain_hold(held, *reason) {
+                report.warnings.push_named((*reason).into(), message);
+            }
+        }
         report.history = decision.map(|decision| decision.entry.history.name);
         Ok(())
+    }
+
+    /// Returns the warning for a new hold, unless its cause has a warning or an alert of its own.
+    fn explain_hold(&self, name: &str, reason: HoldReason) -> Option<String> {
+        let cause = match reason {
+            HoldReason::KeysDeleted => "many keys were deleted after",
+            HoldReason::BeforeRestore => "the cluster was restored after",
+            HoldReason::NotCompared => "the new data could not be compared with",
+            HoldReason::RecipientDropped | HoldReason::BeforeReset => return None,
+        };
+        Some(format!(
+            "{cause} the backup {name}, so 'prune' keeps that backup. Once you are sure that no data is missing, \
+             release it with: dcos-etcdctl unpin {} {name}",
+            self.repository.location().quoted()
+        ))
     }
 
     /// The manifest has the whole history too. So the first one needs no file, and the next writer adds a lost one.

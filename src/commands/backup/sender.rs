@@ -19,6 +19,7 @@ use crate::base::facts::{Alarm, Member, MemberList, MemberStatus};
 use crate::base::hex::hex_id;
 use crate::base::option::{CERT, KEY};
 use crate::base::version::EtcdVersion;
+use crate::base::warning::Warnings;
 use crate::client::{
     Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure, RequestResult, SnapshotOpenError,
     SnapshotStream, all_failed,
@@ -44,7 +45,7 @@ pub(super) struct StartedDownload {
     pub(super) manifest: Manifest,
     /// Endpoints that could not be used.
     pub(super) skipped: Vec<SkippedEndpoint>,
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Warnings,
 }
 
 /// What limits the choice of the sender.
@@ -111,7 +112,10 @@ pub(super) async fn open_download(
     }
     let repository = repository.filter(|_| !options.allow_other_cluster);
     let strays = find_strays(&sources, choice.cluster_id.clone(), repository).await?;
-    let warnings: Vec<_> = strays.iter().map(warn_about_stray).collect();
+    let mut warnings = Warnings::default();
+    for stray in &strays {
+        warnings.push_named("member-split", warn_about_stray(stray));
+    }
     for SkippedEndpoint { endpoint, reason } in strays {
         sources.retain(|source| source.connection.endpoint().to_string() != endpoint);
         skipped.retain(|(skipped_endpoint, _)| *skipped_endpoint != endpoint);
@@ -132,7 +136,7 @@ pub(super) async fn open_download(
                 log::info!("{endpoint} sends the snapshot: revision {revision}, {size} bytes");
                 let skipped = skipped.into_iter();
                 let skipped = skipped.map(|(endpoint, failure)| SkippedEndpoint { endpoint, reason: failure.message });
-                let warnings = [warnings, snapshot.warnings].concat();
+                warnings.append(snapshot.warnings);
                 let is_last = sources.len() <= usize::from(choice.last_resort.is_some());
                 return Ok(StartedDownload { is_last, skipped: skipped.collect(), warnings, ..snapshot });
             }
@@ -244,8 +248,8 @@ fn join_hex_ids(ids: &BTreeSet<u64>) -> String {
     ids.iter().copied().map(hex_id).collect::<Vec<_>>().join(", ")
 }
 
-fn sender_warnings(source: &SenderCandidate, status: &MemberStatus) -> Vec<String> {
-    let mut warnings = Vec::new();
+fn sender_warnings(source: &SenderCandidate, status: &MemberStatus) -> Warnings {
+    let mut warnings = Warnings::default();
     if let Some(unhealthy_reason) = &source.unhealthy_reason {
         warnings.push(format!(
             "no endpoint is healthy, so the snapshot may lack the newest writes. It is from {}, which has this \
@@ -259,12 +263,15 @@ fn sender_warnings(source: &SenderCandidate, status: &MemberStatus) -> Vec<Strin
                 .to_owned(),
         );
     }
-    warnings.extend(status.errors.iter().map(|error| match Alarm::from_status_error(error) {
-        Some(Alarm { member_id, name }) => {
-            format!("etcd has the alarm {name} for member {member_id:x}: run 'dcos-etcdctl diagnostic'")
+    for error in &status.errors {
+        match Alarm::from_status_error(error) {
+            Some(Alarm { member_id, name }) => warnings.push_named(
+                "etcd-alarm",
+                format!("etcd has the alarm {name} for member {member_id:x}: run 'dcos-etcdctl diagnostic'"),
+            ),
+            None => warnings.push(format!("the member reports: {}", error.trim())),
         }
-        None => format!("the member reports: {}", error.trim()),
-    }));
+    }
     if EtcdVersion::parse(&status.version).is_some_and(EtcdVersion::has_data_loss_bug) {
         warnings.push(format!(
             "etcd {} can lose data when a server is killed. Upgrade etcd. Until then, check that the members \

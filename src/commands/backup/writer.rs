@@ -125,14 +125,14 @@ impl BackupFileWriter {
             return Err(Error::Corrupt { path: report.path.clone(), defects });
         }
         report.warnings.extend(complete_manifest(&mut report.manifest, &received));
-        report.warnings.append(&mut received.warnings);
+        report.warnings.extend(mem::take(&mut received.warnings));
         let entries = if format.is_indexed() { received.into_entries() } else { None };
         let key_revisions = entries.as_ref().and_then(EntryList::key_revisions);
         let finished = writer.finish(&report.manifest, key_revisions);
         report.archive_blake3 = finished.and_then(MaybeEncrypted::finish).map_err(write_error)?.hash();
         let Some(publisher) = publisher else { return Ok((defects, None)) };
         let keys = entries.as_ref().map(EntryList::live_keys);
-        report.warnings.extend(publisher.admit(&report.manifest, keys.as_deref())?);
+        report.warnings.append(publisher.admit(&report.manifest, keys.as_deref())?);
         Ok((defects, keys))
     }
 }

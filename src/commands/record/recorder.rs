@@ -522,7 +522,7 @@ impl Recorder {
         self.progress.delay();
         self.has_started = true;
         (self.notify)(Level::Info, format!("backup: {}", report.path.display()));
-        report.warnings.iter().for_each(|warning| (self.notify)(Level::Warn, format!("warning: {warning}")));
+        report.warnings.lines().for_each(|warning| (self.notify)(Level::Warn, format!("warning: {warning}")));
         if self.backups.note_backup(report, &self.builder.position, &self.notify) {
             self.builder.position.history = self.builder.position.history.or(report.history);
             self.mark_backed_up(report.manifest.revision);
