@@ -33,6 +33,7 @@ from support.docs.generated_docs import DOCS, INTERNAL_RECORDS, generate_pages
 from support.etcd.diagnosing import list_core_finding_ids
 from support.etcd.releases import find_etcd
 from support.paths import ROOT
+from support.problems import ALERTS, FAILURES, WARNINGS
 
 if TYPE_CHECKING:
     from support.docs.page_runner import PageRunner
@@ -202,9 +203,11 @@ def test_every_error_id_is_listed() -> None:
 
 
 def test_every_alarm_is_listed() -> None:
-    ids = search_sources(r'Alarm \{\s*id: "(.+?)"', ROOT / "src/commands/check.rs")
+    assert sorted(read_values("Alerts of `check`")) == ALERTS
 
-    assert sorted(read_values("Alerts of `check`")) == sorted(ids)
+
+def test_every_problem_is_listed() -> None:
+    assert sorted(read_values("Problems of the job")) == sorted([*FAILURES, *WARNINGS])
 
 
 def test_every_metric_is_listed() -> None:

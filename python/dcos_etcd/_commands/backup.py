@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Literal
 
 from dcos_etcd import _core
@@ -64,6 +64,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     keep_within: Duration = 0,
     max_age: Duration | None = None,
     max_drill_age: Duration | None = None,
+    strict: bool = False,
     textfile: StrPath | None = None,
     metrics_address: str | None = None,
     ping_url: str | None = None,
@@ -120,6 +121,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
         keep_within: As in `Repository.prune`.
         max_age: As in `Repository.check`.
         max_drill_age: As in `Repository.check`.
+        strict: Let each warning in `JobReport.all_problems` fail the run and its ping, after all steps.
         textfile: As in `Repository.check`. Each failed step counts as an alert.
         metrics_address: `HOST:PORT` at which `/metrics` and `/healthz` are served. It needs `every`.
         ping_url: The URL for `dcos_etcd.ping`. A failed ping is only logged.
@@ -128,7 +130,8 @@ def backup(  # noqa: PLR0913 - one argument for each flag
 
     Raises:
         ArchiveExistsError: `path` already exists.
-        JobError: The backup of a job is saved, but a step has failed, or the repository has an alert.
+        JobError: The backup of a job is saved, but a step has failed, the repository has an alert, or a strict job
+            has a warning.
         SnapshotTransferError: The connection ended too early, or the SHA-256 of the received data is wrong.
         StalledError: The server stopped sending data.
 
@@ -142,8 +145,12 @@ def backup(  # noqa: PLR0913 - one argument for each flag
         raise InvalidArgumentError(f"kind: {kind!r} can't be combined with as_database")
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     route = Route(access, containers, statefulset, context, image)
-    keys, warnings = read_recipients(recipients, recipients_file)
-    issue_warnings(warnings)
+
+    @cache
+    def read_keys() -> list[str]:
+        keys, warnings = read_recipients(recipients, recipients_file)
+        issue_warnings(warnings)
+        return keys
 
     def back_up(target: StrPath, access: ClusterAccess) -> StartableTask[BackupReport]:
         core_task = _core.back_up_cluster(
@@ -152,7 +159,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
             stall_timeout=to_seconds("stall_timeout", stall_timeout),
             max_rate=to_rate(max_rate),
             kind="db" if as_database else kind,
-            recipients=keys,
+            recipients=read_keys(),
             allow_other_cluster=allow_other_cluster,
             pin=pin,
         )
@@ -162,7 +169,10 @@ def backup(  # noqa: PLR0913 - one argument for each flag
         )
 
     retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
-    job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report)
+    job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report, bool(strict))
+    # A single run reads the keys in its first step, so that its monitors learn of a missing file.
+    if every is not None or not job.is_set:
+        read_keys()
     if every is None and not job.is_set:
         return route.run(partial(back_up, path))
     from dcos_etcd._commands.job.schedule import schedule  # noqa: PLC0415 - a plain backup starts faster

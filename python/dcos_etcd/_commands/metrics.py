@@ -1,20 +1,26 @@
-"""Writes the result of a check as metrics for Prometheus."""
+"""Writes the result of a job or a check as metrics for Prometheus."""
 
 import time
 from datetime import datetime
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import option
-from dcos_etcd.models import RepositoryCheck
+from dcos_etcd.models import FailedStep, JobReport, RepositoryCheck
 
 
-def write_metrics(textfile: str, repository_path: str, outcome: RepositoryCheck | Exception) -> str | None:
-    """Replace the file. An error of the check gives metrics too, or the old ones would still show no problem.
+def write_metrics(
+    textfile: str, repository_path: str, outcome: RepositoryCheck | Exception, step: str = "check"
+) -> str | None:
+    """Replace the file. An error of `step` gives metrics too, or the old ones would still show no problem.
 
     If the file can't be written after such an error, the reason is returned, so that it does not hide the first error.
     """
+    if isinstance(outcome, Exception):
+        report = JobReport(failed_steps=(FailedStep(step=step, message=str(outcome)),))
+    else:
+        report = JobReport(check=outcome)
     try:
-        write_textfile(textfile, format_metrics(repository_path, None if isinstance(outcome, Exception) else outcome))
+        write_textfile(textfile, format_metrics(repository_path, report))
     except OSError as error:
         if not isinstance(outcome, Exception):
             raise
@@ -34,9 +40,10 @@ def _quote_label(text: str) -> str:
     return f'"{escaped}"'
 
 
-def format_metrics(repository_path: str, check: RepositoryCheck | None, failed_steps: int = 0) -> str:
-    """Format a check as Prometheus text metrics. A failed check (`None`) is an alarm, and so is each step of a job."""
-    alarms = max(failed_steps, 1) if check is None else failed_steps + len(check.alarms)
+def format_metrics(repository_path: str, report: JobReport) -> str:
+    """Format a report as Prometheus text metrics."""
+    check, problems = report.check, report.all_problems
+    alarms = sum(problem.severity != "warning" for problem in problems)
     metrics: list[tuple[str, str, int | datetime | None]] = [
         ("check_timestamp_seconds", "Time of the last check.", int(time.time())),
         ("alarms", "Number of problems that the last check found.", alarms),
@@ -52,12 +59,26 @@ def format_metrics(repository_path: str, check: RepositoryCheck | None, failed_s
             ("last_drill_timestamp_seconds", "Time of the last successful test restore.", drill_time),
             ("changes_saved_until_timestamp_seconds", "Time until which all changes are recorded.", saved_until),
         ]
-    label = _quote_label(repository_path)
-    lines: list[str] = []
-    for name, description, value in metrics:
-        if value is not None:
-            full_name = f"dcos_etcd_repository_{name}"
-            number = int(value.timestamp()) if isinstance(value, datetime) else value
-            lines += [f"# HELP {full_name} {description}", f"# TYPE {full_name} gauge"]
-            lines.append(f"{full_name}{{repository={label}}} {number}")
-    return "\n".join([*lines, ""])
+        if newest := check.newest:
+            keys = newest.check.key_count if newest.check else None
+            metrics += [
+                ("newest_backup_keys", "Number of live keys in the newest good backup.", keys),
+                ("newest_backup_encrypted", "Whether the newest good backup is encrypted.", int(newest.encrypted)),
+            ]
+    label = f"repository={_quote_label(repository_path)}"
+    gauges = [
+        _format_gauge(name, description, {label: int(value.timestamp()) if isinstance(value, datetime) else value})
+        for name, description, value in metrics
+        if value is not None
+    ]
+    # An id can occur twice, but a series must not.
+    if series := {f'{label},id="{problem.id}",severity="{problem.severity}"': 1 for problem in problems}:
+        gauges.append(_format_gauge("problem", "A failed step, an alert or a warning.", series))
+    return "".join(gauges)
+
+
+def _format_gauge(name: str, description: str, series: dict[str, int]) -> str:
+    """`series` has the value for each set of labels."""
+    name = f"dcos_etcd_repository_{name}"
+    samples = "".join(f"{name}{{{labels}}} {value}\n" for labels, value in series.items())
+    return f"# HELP {name} {description}\n# TYPE {name} gauge\n{samples}"

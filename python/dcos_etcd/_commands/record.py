@@ -62,6 +62,7 @@ def record_changes_and_back_up_regularly(  # noqa: D417, PLR0913 - the method of
     keep_within: Duration = 0,
     max_age: Duration | None = None,
     max_drill_age: Duration | None = None,
+    strict: bool = False,
     textfile: StrPath | None = None,
     metrics_address: str | None = None,
     ping_url: str | None = None,
@@ -117,7 +118,7 @@ def record_changes_and_back_up_regularly(  # noqa: D417, PLR0913 - the method of
         core_task, lambda _: None, progress, handlers, completion_note=CHANGES_SAVED_NOTE, ends_by_cancellation=True
     )
     retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
-    job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report)
+    job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report, bool(strict))
     if not job.is_set:
         return task
     from dcos_etcd._commands.job.recorder import add_upkeep  # noqa: PLC0415 - the other commands start faster

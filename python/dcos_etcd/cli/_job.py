@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd._base.output.formats import dump_json, to_json_value
-from dcos_etcd._calls import log
+from dcos_etcd._base.paths import clean_repository_path
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.retention import Retention
-from dcos_etcd.cli._output import print_json, print_warnings, would
+from dcos_etcd.cli._output import current_outcome, print_json, print_warnings, would
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._ping import add_ping_flag
 from dcos_etcd.cli._report import print_report
+from dcos_etcd.exceptions import EtcdError
 
 if TYPE_CHECKING:
     import argparse
+    from collections.abc import Generator
 
     from dcos_etcd.models import JobReport
 
@@ -52,6 +54,11 @@ def add_job_flags(parser: argparse.ArgumentParser) -> argparse._ActionsContainer
     )
     add_keep_flags(group)
     add_check_flags(group)
+    group.add_argument(
+        "--strict",
+        action="store_true",
+        help="also fail after a warning with an id, such as deleted keys or lost encryption",
+    )
     group.add_argument("--metrics-address", metavar="HOST:PORT", help="let a service answer at /metrics and /healthz")
     return group
 
@@ -63,7 +70,9 @@ def read_keep_flags(flags: argparse.Namespace) -> dict[str, Any]:
 def read_job_flags(flags: argparse.Namespace) -> JobSettings:
     """Return the settings, without `--ping-url`: a single run also reports signals and failed output there."""
     retention = Retention(*read_keep_flags(flags).values())
-    return JobSettings(retention, flags.max_age, flags.max_drill_age, flags.textfile, flags.metrics_address)
+    return JobSettings(
+        retention, flags.max_age, flags.max_drill_age, flags.textfile, flags.metrics_address, strict=flags.strict
+    )
 
 
 def skip_job(settings: JobSettings) -> None:
@@ -74,36 +83,46 @@ def skip_job(settings: JobSettings) -> None:
     would(f"read the backup back{pruning} and check the repository")
 
 
+@contextmanager
+def counting_errors(flags: argparse.Namespace) -> Generator[None]:
+    """Write an error that no run has reported to `--textfile`, which would otherwise keep showing the last success."""
+    try:
+        yield
+    except Exception as error:
+        if flags.textfile is not None and not flags.dry_run and current_outcome().job_failure is None:
+            from dcos_etcd._commands.metrics import write_metrics  # noqa: PLC0415 - a plain backup starts faster
+
+            with suppress(EtcdError):  # an invalid path must not hide the first error
+                if failure := write_metrics(flags.textfile, clean_repository_path(flags.path), error, "backup"):
+                    print_warnings([failure])
+        raise
+
+
 def print_run(report: JobReport, flags: argparse.Namespace) -> None:
-    """Print the result of a single run. Its problems follow as the error of the command."""
-    print_warnings(report.warnings)
+    """Print the result of a single run. If it has failed, its problems follow as the error of the command."""
+    current_outcome().job_failure = report._describe_failure()
+    print_warnings(report._remarks())
+    if report.ok:
+        print_warnings(map(str, report.all_problems))
     if flags.write_out == "json":
         print_json(_to_json(report))
     else:
-        print_report(report._printable(with_problems=False))
-    if report.backup is None and report.check is not None:
-        # Here, the error of the command is only that of the backup.
-        print_warnings(report.problems[1:])
+        print_report(report._printable(with_messages=False))
+    if report.backup is None:
+        # Here, the error of the command is only that of the backup. A failed check mostly has the same cause.
+        print_warnings(str(problem) for problem in report.all_problems[1:] if problem.id != "check-failed")
 
 
-def log_run(report: JobReport, flags: argparse.Namespace, *, is_backup_logged: bool = False) -> None:
-    """Log the result of one run of a service."""
-    if getattr(flags, "write_out", None) == "json":
+def print_line(report: JobReport, flags: argparse.Namespace) -> None:
+    """Print one run of a service, if the output is JSON."""
+    if flags.write_out == "json":
         print(dump_json({**_to_json(report), "ok": report.ok}), flush=True)
-    logged = report.backup.warnings if is_backup_logged and report.backup else ()
-    for warning in report.warnings:
-        if warning not in logged:
-            log.warning("job", f"warning: {warning}")
-    steps = "; ".join(f"{step}: {result}" for step, result in report._describe_steps())
-    log.info("job", f"{'ok' if report.ok else 'failed'}: {steps}")
-    for problem in report.problems:
-        log.warning("job", f"error: {problem}")
 
 
 def _to_json(report: JobReport) -> dict[str, Any]:
     """The keys of a plain backup stay at the top, so that a script can add the flags of a job."""
-    job = to_json_value(report)
-    return {**(job.pop("backup") or {}), "warnings": report.warnings, "job": job}
+    job, problems = to_json_value(report), to_json_value(report.all_problems)
+    return {**(job.pop("backup") or {}), "warnings": report.warnings, "problems": problems, "job": job}
 
 
 def tune_malloc() -> None:

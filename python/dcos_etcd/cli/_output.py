@@ -69,6 +69,7 @@ class Outcome:
         skipped: What `--dry-run` has left out.
         note: What the command has done, for an error while the reports are printed.
         failed_report: As in `Spec`.
+        job_failure: The problems that a single run of the job has reported, or `None` if it has not failed.
     """
 
     def __init__(self) -> None:
@@ -78,6 +79,7 @@ class Outcome:
         self.skipped: list[str] = []
         self.note: str | None = None
         self.failed_report: FailedReport | None = None
+        self.job_failure: str | None = None
 
 
 OUTCOME: ContextVar[Outcome] = ContextVar("OUTCOME")

@@ -9,7 +9,7 @@ from itertools import pairwise
 
 from dcos_etcd._base.notes import get_notes
 from dcos_etcd._calls.arguments import PING_SCHEMES
-from dcos_etcd.cli._output import DONE, FAILED, describe_error, end_output, print_stderr, would
+from dcos_etcd.cli._output import DONE, FAILED, current_outcome, describe_error, end_output, print_stderr, would
 from dcos_etcd.exceptions import EtcdError
 
 
@@ -63,7 +63,7 @@ def pinging_errors(url: str | None) -> Generator[None]:
         raise
     except BaseException as error:  # a panic of the core is no `Exception`
         message, _ = describe_error(error) or (type(error).__name__, None)
-        _ping(url, message)
+        _ping(url, current_outcome().job_failure or message)
         raise
 
 

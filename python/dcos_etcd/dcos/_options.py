@@ -33,6 +33,7 @@ class BackupOptions(MemberListOptions, total=False):
     keep_within: Duration
     max_age: Duration | None
     max_drill_age: Duration | None
+    strict: bool
     textfile: StrPath | None
     metrics_address: str | None
     ping_url: str | None

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from dcos_etcd.models.diagnosis import Diagnosis, Finding
     from dcos_etcd.models.export import ExportReport
     from dcos_etcd.models.job import FailedStep, JobReport
+    from dcos_etcd.models.problem import Problem
     from dcos_etcd.models.put_back import (
         PlannedKeyChange,
         PutBackConflict,
@@ -123,6 +124,7 @@ __all__ = [
     "Permission",
     "PlannedKeyChange",
     "PrefixStats",
+    "Problem",
     "Progress",
     "PruneDecision",
     "PruneReport",
@@ -184,6 +186,7 @@ _NAMES_OF_MODULE = {
     "models.diagnosis": ("Diagnosis", "Finding"),
     "models.export": ("ExportReport",),
     "models.job": ("FailedStep", "JobReport"),
+    "models.problem": ("Problem",),
     "models.put_back": (
         "PlannedKeyChange",
         "PutBackConflict",

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from dcos_etcd._base.output.formats import format_count, format_size
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
+from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.repository import PruneReport, RepositoryCheck
 from dcos_etcd.models.snapshot import BackupReport
 
@@ -35,6 +36,7 @@ class JobReport(TabularReport):
         prune: What was deleted. `None` without a retention policy, and unless the backup is good and confirmed.
         check: The state of the repository at the end, or `None` if it could not be checked.
         failed_steps: The steps that have failed. An alert of `check` is not among them.
+        strict: True if a warning in `all_problems` fails the run.
     """
 
     backup: BackupReport | None = None
@@ -42,20 +44,33 @@ class JobReport(TabularReport):
     prune: PruneReport | None = None
     check: RepositoryCheck | None = None
     failed_steps: tuple[FailedStep, ...] = ()
+    strict: bool = False
 
     @property
     def ok(self) -> bool:
-        """True if no step has failed, and `check` has raised no alert."""
+        """True if no step has failed, `check` has raised no alert, and a strict job has no warning with an id."""
         return not self.problems
 
     def __bool__(self) -> bool:
         return self.ok
 
     @property
-    def problems(self) -> tuple[str, ...]:
-        """A message for each failed step and each alert."""
+    def all_problems(self) -> tuple[Problem, ...]:
+        """The failed steps, the alerts, and the warnings with an id. The log, metrics and pings come from this list."""
         alarms = () if self.check is None else self.check.alarms
-        return (*map(str, self.failed_steps), *(f"{alarm.message} [{alarm.id}]" for alarm in alarms))
+        return (
+            *(
+                Problem(id=f"{failed.step}-failed", severity="failure", message=str(failed))
+                for failed in self.failed_steps
+            ),
+            *(Problem(id=alarm.id, severity="alert", message=alarm.message) for alarm in alarms),
+            *(warning for step in (self.backup, self.check) if step is not None for warning in step.named_warnings),
+        )
+
+    @property
+    def problems(self) -> tuple[str, ...]:
+        """A message for each problem that fails the run."""
+        return tuple(problem.message if problem.severity == "failure" else str(problem) for problem in self._errors())
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -63,6 +78,19 @@ class JobReport(TabularReport):
         steps = [step for step in (self.backup, self.prune, self.check) if step is not None]
         alerts = [] if self.check is None else [alarm.message for alarm in self.check.alarms]
         return tuple(dict.fromkeys(warning for step in steps for warning in step.warnings if warning not in alerts))
+
+    def _errors(self) -> list[Problem]:
+        """Return the problems that fail the run."""
+        return [problem for problem in self.all_problems if self.strict or problem.severity != "warning"]
+
+    def _describe_failure(self) -> str | None:
+        """Return the text for the ping and the error of a failed run."""
+        return None if self.ok else "; ".join(map(str, self.all_problems))
+
+    def _remarks(self) -> tuple[str, ...]:
+        """Return the warnings without an id."""
+        named = {problem.message for problem in self.all_problems}
+        return tuple(warning for warning in self.warnings if warning not in named)
 
     def _describe_backup(self) -> list[tuple[str, str]]:
         if self.backup is None:
@@ -86,8 +114,9 @@ class JobReport(TabularReport):
             checked = format_count(len(self.check.alarms), "alert") if self.check.alarms else "no alert"
         return [*self._describe_backup(), ("prune", pruned), ("check", checked)]
 
-    def _printable(self, *, with_problems: bool = True) -> PrintableReport:
-        problems = [("problem", problem) for problem in self.problems if with_problems]
+    def _printable(self, *, with_messages: bool = True) -> PrintableReport:
+        rows = ((problem.severity, str(problem) if with_messages else problem.id) for problem in self.all_problems)
+        problems = dict.fromkeys(rows)
         pairs = [*self._describe_steps(), *problems, ("verdict", "ok" if self.ok else "failed")]
         fields = FieldList(pairs, highlight="good" if self.ok else "critical")
-        return PrintableReport("Backup job", (fields,), self.warnings)
+        return PrintableReport("Backup job", (fields,), self._remarks())

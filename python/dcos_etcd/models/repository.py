@@ -16,6 +16,7 @@ from dcos_etcd._base.output.formats import (
 from dcos_etcd._base.output.options import either, option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportBlock, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay, TabularReport
+from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.snapshot import HOLD_DESCRIPTIONS, DatabaseCheck
 
 _GAP_DESCRIPTIONS = {
@@ -425,6 +426,7 @@ class RepositoryCheck(TabularReport):
             because it is large, encrypted or has no SHA-256. `backup-time`: its real age, because only its
             modification time is known. `clusters`: whether all are of one cluster.
         warnings: Newer files that don't count as backups, and doubts about the newest backup.
+        named_warnings: The warnings that have an id, and so reach the monitors of a job.
     """
 
     healthy: bool
@@ -436,6 +438,7 @@ class RepositoryCheck(TabularReport):
     changes_saved_until: datetime | None
     not_checked: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+    named_warnings: tuple[Problem, ...] = ()
 
     @property
     def ok(self) -> bool:

@@ -14,6 +14,7 @@ from dcos_etcd._base.output.formats import (
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay, TabularReport
 from dcos_etcd.models.cluster import Member
+from dcos_etcd.models.problem import Problem
 
 HOLD_DESCRIPTIONS = {
     "before-reset": "the cluster has lost its data after it",
@@ -157,6 +158,7 @@ class BackupReport(TabularReport):
         pin: The reason for which the backup is pinned in its repository, or `None`.
         held: The older backups that `Repository.prune` keeps from now on, because this one may not replace them. Each
             has its name, and a value of `StoredBackup.held`.
+        named_warnings: The warnings that have an id, and so reach the monitors of a job.
     """
 
     path: Path
@@ -173,6 +175,7 @@ class BackupReport(TabularReport):
     encrypted: bool = False
     pin: str | None = None
     held: tuple[tuple[str, str], ...] = ()
+    named_warnings: tuple[Problem, ...] = ()
 
     @property
     def revision(self) -> int:

@@ -30,7 +30,7 @@ def add_upkeep(
     recorder: StartableTask[None], path: StrPath, settings: JobSettings, interval: float
 ) -> StartableTask[None]:
     """Return the task of a recorder whose backups are followed by the steps of the job."""
-    upkeep = Upkeep(path, settings)
+    upkeep = Upkeep(path, settings, "record")
     worker, on_start = _Worker(upkeep, interval), recorder.handlers["started"]
 
     def note_start() -> None:

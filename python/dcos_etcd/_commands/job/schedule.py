@@ -39,7 +39,7 @@ def schedule(
     if not (is_repository(path) or is_bare_url(path)):
         given = either("--keep-*, --every and the flags for alerts and metrics", "the arguments of a job")
         raise InvalidArgumentError(f"{given} need a repository, and not a single file: end the path with a slash")
-    upkeep = Upkeep(path, settings)
+    upkeep = Upkeep(path, settings, None if every is None else "backup")
     if every is not None:
         return Steps(partial(_serve, path, back_up, upkeep, to_seconds("every", every)))
     if settings.metrics_address is not None:
@@ -62,9 +62,9 @@ async def _run_once(path: StrPath, back_up: BackupFactory, upkeep: Upkeep, run: 
         await upkeep.finish(run, describe_failure("backup", error))
         raise
     report = await upkeep.finish(run, backup)
-    if not report.ok:
-        raise JobError("; ".join(report.problems), report=report)
-    return replace(backup, warnings=report.warnings)
+    if failure := report._describe_failure():
+        raise JobError(failure, report=report)
+    return replace(backup, warnings=report.warnings, named_warnings=report.all_problems)
 
 
 async def _serve(path: StrPath, back_up: BackupFactory, upkeep: Upkeep, interval: float, run: Runner) -> NoReturn:

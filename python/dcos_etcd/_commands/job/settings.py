@@ -29,6 +29,7 @@ class JobSettings(NamedTuple):
     metrics_address: str | None = None
     ping_url: str | None = None
     on_report: Callable[[JobReport], object] | None = None
+    strict: bool = False
 
     @property
     def prunes(self) -> bool:
@@ -37,7 +38,7 @@ class JobSettings(NamedTuple):
     @property
     def is_set(self) -> bool:
         """True if any argument asks for more than a backup."""
-        return self.prunes or any(value is not None for value in self[1:])
+        return self.prunes or self != JobSettings(self.retention)
 
     def check(self) -> None:
         """Raise `InvalidArgumentError` now, and not after the first backup."""

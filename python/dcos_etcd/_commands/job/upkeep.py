@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
@@ -20,7 +20,7 @@ from dcos_etcd._commands.metrics import format_metrics, write_textfile
 from dcos_etcd._commands.ping import ping
 from dcos_etcd._commands.prune import prune_task
 from dcos_etcd.exceptions import EtcdError
-from dcos_etcd.models import BackupReport, FailedStep, JobReport
+from dcos_etcd.models import BackupReport, FailedStep, JobReport, Problem
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -35,10 +35,16 @@ REFRESH_SECONDS = 600.0
 
 
 class Upkeep:
-    """The steps after each backup, and the last result."""
+    """The steps after each backup, and the last result.
 
-    def __init__(self, path: StrPath, settings: JobSettings) -> None:
+    A service logs each result, because no caller gets it. A recorder has already logged the warnings of its backup.
+    """
+
+    def __init__(
+        self, path: StrPath, settings: JobSettings, service: Literal["backup", "record"] | None = None
+    ) -> None:
         settings.check()
+        self._service = service
         self._path, self._settings = clean_repository_path(path), settings
         self._last: JobReport | None = None
         self._checked_at = clock.monotonic()
@@ -53,6 +59,8 @@ class Upkeep:
         """Confirm a backup, prune and check, and report the result."""
         report = JobReport(failed_steps=(backup,)) if isinstance(backup, FailedStep) else await self._prune(run, backup)
         report = await self._check(run, report)
+        if self._service is not None:
+            self._log(report)
         await self._ping(run, report)
         if self._settings.on_report is not None:
             self._settings.on_report(report)
@@ -68,8 +76,9 @@ class Upkeep:
             return
         lasting = tuple(failed for failed in last.failed_steps if failed.step not in ("check", "metrics"))
         report = await self._check(run, replace(last, failed_steps=lasting))
+        known = {problem.id for problem in last.all_problems}
+        _log_problems(report, [problem for problem in report.all_problems if problem.id not in known])
         if last.ok and not report.ok:
-            log.warning("job", f"error: {'; '.join(report.problems)}")
             await self._ping(run, report)
 
     def serve_metrics(self, interval: float) -> AbstractContextManager[None]:
@@ -86,9 +95,20 @@ class Upkeep:
         if (last := self._last) is None:
             return ["no-result-yet"]
         is_stuck = clock.monotonic() - self._checked_at > max_silence
-        alerts = [] if last.check is None else [alarm.id for alarm in last.check.alarms]
         states = ["job-stuck"] * is_stuck + ["not-connected"] * (not self._is_connected)
-        return [*(f"{failed.step}-failed" for failed in last.failed_steps), *alerts, *states]
+        return [*(problem.id for problem in last._errors()), *states]
+
+    def _log(self, report: JobReport) -> None:
+        logged = report.backup.warnings if self._service == "record" and report.backup else ()
+        for remark in report._remarks():
+            if remark not in logged:
+                log.warning("job", f"warning: {remark}")
+        steps = "; ".join(f"{step}: {result}" for step, result in report._describe_steps())
+        log.info("job", f"{'ok' if report.ok else 'failed'}: {steps}")
+        errors = report._errors()
+        _log_problems(
+            report, [problem for problem in report.all_problems if problem in errors or problem.message not in logged]
+        )
 
     async def _prune(self, run: Runner, backup: BackupReport) -> JobReport:
         failures, name = _judge_backup(backup), backup.path.name.partition(".")[0]
@@ -107,24 +127,31 @@ class Upkeep:
         with _step("check", failures):
             create_task = task_factory(check_backups)
             check = await run(create_task(self._path, max_age=settings.max_age, max_drill_age=settings.max_drill_age))
+        report = replace(report, check=check, failed_steps=tuple(failures), strict=settings.strict)
         if settings.textfile is not None:
             with _step("metrics", failures):
-                metrics = format_metrics(self._path, check, len(failures))
+                metrics = format_metrics(self._path, report)
                 await run(
                     BlockingTask(partial(write_textfile, clean_local_path("textfile", settings.textfile), metrics))
                 )
-        self._metrics, self._checked_at = format_metrics(self._path, check, len(failures)), clock.monotonic()
-        self._last = replace(report, check=check, failed_steps=tuple(failures))
+        self._last = replace(report, failed_steps=tuple(failures))
+        self._metrics, self._checked_at = format_metrics(self._path, self._last), clock.monotonic()
         return self._last
 
     async def _ping(self, run: Runner, report: JobReport) -> None:
         if self._settings.ping_url is None:
             return
         try:
-            await run(task_factory(ping)(self._settings.ping_url, failure="; ".join(report.problems) or None))
+            await run(task_factory(ping)(self._settings.ping_url, failure=report._describe_failure()))
         except EtcdError as error:
             # The ping service alerts by itself if it gets no result.
             log.warning("job", f"warning: {error}")
+
+
+def _log_problems(report: JobReport, problems: list[Problem]) -> None:
+    errors = report._errors()
+    for problem in problems:
+        log.warning("job", f"{'error' if problem in errors else 'warning'}: {problem}")
 
 
 def _judge_backup(backup: BackupReport) -> list[FailedStep]:

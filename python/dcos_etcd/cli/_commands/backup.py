@@ -90,8 +90,10 @@ def _run(flags: argparse.Namespace) -> int:
         return _run_once(flags)
     _job.tune_malloc()
     # A signal is the normal end of a service.
-    with suppress(KeyboardInterrupt, SystemExit), pinging_errors(flags.ping_url):
-        job = _job.read_job_flags(flags)._replace(ping_url=flags.ping_url, on_report=partial(_job.log_run, flags=flags))
+    with suppress(KeyboardInterrupt, SystemExit), pinging_errors(flags.ping_url), _job.counting_errors(flags):
+        job = _job.read_job_flags(flags)._replace(
+            ping_url=flags.ping_url, on_report=partial(_job.print_line, flags=flags)
+        )
         _schedule(job, _read_options(flags), read_connection(flags, os.environ), flags).run()
     return DONE
 
@@ -111,7 +113,8 @@ def _schedule(
 @with_ping
 def _run_once(flags: argparse.Namespace) -> None:
     try:
-        _save(flags)
+        with _job.counting_errors(flags):
+            _save(flags)
     except ArchiveExistsError as error:
         if Path(flags.path).is_file() and not Path(flags.path).suffix:
             set_hint(error, _SLASH_HINT)

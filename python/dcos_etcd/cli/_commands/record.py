@@ -3,7 +3,6 @@
 import argparse
 import os
 import threading
-from functools import partial
 
 from dcos_etcd import _core
 from dcos_etcd._base.notes import add_note, get_notes
@@ -42,7 +41,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(flags: argparse.Namespace) -> int:
-    with pinging_errors(None if flags.dry_run else flags.ping_url):
+    with pinging_errors(None if flags.dry_run else flags.ping_url), _job.counting_errors(flags):
         return _record(flags)
 
 
@@ -77,7 +76,7 @@ def _record(flags: argparse.Namespace) -> int:
             textfile=job.textfile,
             metrics_address=job.metrics_address,
             ping_url=job.ping_url,
-            on_report=partial(_job.log_run, flags=flags, is_backup_logged=True) if job.is_set else None,
+            strict=job.strict,
             on_start=started.set,
         )
     except (KeyboardInterrupt, SystemExit) as stop:

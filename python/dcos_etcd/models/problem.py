@@ -1,0 +1,22 @@
+"""What the scheduled job reports to people and monitors."""
+
+from dataclasses import dataclass
+from typing import Literal
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Problem:
+    """A failed step, an alert, or a warning that a healthy job never has.
+
+    Attributes:
+        id: The name of the problem, such as `prune-failed` or `keys-deleted`. It is stable, so scripts can use it.
+        severity: A `failure` of a step and an `alert` of `check` fail the job. A `warning` fails only a strict job.
+        message: The description of the problem, and what to do.
+    """
+
+    id: str
+    severity: Literal["failure", "alert", "warning"]
+    message: str
+
+    def __str__(self) -> str:
+        return f"{self.message} [{self.id}]"

@@ -1,0 +1,17 @@
+"""The ids of the job's problems. They are read from the sources, so that a new one is tested too."""
+
+import re
+
+from support.paths import ROOT
+
+
+def search(pattern, files):
+    found = {name for file in ROOT.glob(files) for name in re.findall(pattern, file.read_text(encoding="utf-8"))}
+    assert found, pattern
+    return sorted(found)
+
+
+FAILURES = [f"{step}-failed" for step in search(r'(?:_step\(|step=)"(\w+)"', "python/dcos_etcd/_commands/job/*.py")]
+ALERTS = search(r'Alarm \{\s*id: "(.+?)"', "src/commands/check.rs")
+HOLDS = set(search(r'HoldReason::\w+ => "(.+?)"', "src/repository/marks.rs")) - {"before-reset"}
+WARNINGS = sorted({*search(r'push_named\(\s*"(.+?)"', "src/commands/**/*.rs"), *HOLDS})
