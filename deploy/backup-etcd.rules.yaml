@@ -1,7 +1,7 @@
 # backup-etcd.rules.yaml
-# EtcdBackupNotChecked looks back 30 days, or less if Prometheus keeps less data. If the metrics of a repository are
-# missing for longer, that alert stops firing. So if you monitor several repositories, copy EtcdBackupMetricsMissing for
-# each of them, and add the selector {repository="PATH"}.
+# EtcdBackupNotChecked looks back 30 days, or less if Prometheus keeps less data. It also misses a job whose metrics
+# vanish without a target that is down, if another job has the same path. So if you monitor several clusters, copy
+# EtcdBackupMetricsMissing for each of them, and add a selector that only its job matches, such as {job="NAME"}.
 groups:
   - name: backup-etcd
     rules:
@@ -11,8 +11,34 @@ groups:
         annotations:
           summary: "The etcd backups in {{ $labels.repository }} have a problem"
           description: "The log of the backup job names the failed step or the alert"
+      - alert: EtcdBackupWarning
+        expr: max without (severity) (dcos_etcd_repository_problem{severity="warning"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The etcd backups in {{ $labels.repository }} have the warning {{ $labels.id }}"
+          description: "The log of the backup job says what to do"
+      - alert: EtcdBackupKeysHalved
+        expr: >-
+          dcos_etcd_repository_newest_backup_keys
+          <= (max_over_time(dcos_etcd_repository_newest_backup_keys[1d]) >= 20) / 2
+        labels: {severity: warning}
+        annotations:
+          summary: "The keys in the etcd backups in {{ $labels.repository }} have halved within a day, to {{ $value }}"
+          description: "Unless you have deleted them, pin an older backup, and run 'dcos-etcdctl diff' with it"
+      - alert: EtcdBackupsVanished
+        expr: dcos_etcd_repository_backups < max_over_time(dcos_etcd_repository_backups[1d]) / 2
+        labels: {severity: warning}
+        annotations:
+          summary: "More than half of the etcd backups in {{ $labels.repository }} have gone within a day"
+          description: "Unless the job's log shows that it has pruned them, check the mount or the bucket"
       - alert: EtcdBackupNotChecked
-        expr: time() - max by (repository) (last_over_time(dcos_etcd_repository_check_timestamp_seconds[30d])) > 7200
+        # The three cases: a job's metrics are old, its target is down, or no job reports this path any more.
+        expr: >-
+          time() - dcos_etcd_repository_check_timestamp_seconds > 7200
+          or (time() - last_over_time(dcos_etcd_repository_check_timestamp_seconds[30d]) > 7200
+          and on (job, instance) up == 0)
+          or on (repository)
+          time() - max by (repository) (last_over_time(dcos_etcd_repository_check_timestamp_seconds[30d])) > 7200
         labels: {severity: critical}
         annotations:
           summary: "The etcd backups in {{ $labels.repository }} were not checked for two hours"

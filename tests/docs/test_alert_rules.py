@@ -18,12 +18,18 @@ HOURS = 40 * 24
 PROBLEM, NOT_CHECKED, MISSING = "EtcdBackupProblem", "EtcdBackupNotChecked", "EtcdBackupMetricsMissing"
 
 
-def checks(repository: str, hours: int) -> dict[str, str]:
+def checks(repository: str, hours: int, host: str = "x") -> dict[str, str]:
     """Returns the metric of a repository that is checked every hour, until its machine is gone."""
-    series = f'dcos_etcd_repository_check_timestamp_seconds{{repository="{repository}"}}'
+    series = f'dcos_etcd_repository_check_timestamp_seconds{{repository="{repository}",instance="{host}"}}'
     return {"series": series, "values": f"0+3600x{hours}"}
 
 
+def gauge(name: str, values: str) -> list[dict[str, str]]:
+    """Returns another metric of a job that keeps running."""
+    return [checks("a", 30), {"series": f"dcos_etcd_repository_{name}", "values": values}]
+
+
+DOWN = {"series": 'up{instance="y"}', "values": "1 1 0x9"}
 ALARM = {"series": 'dcos_etcd_repository_alarms{repository="a"}', "values": "0 1 0"}
 
 
@@ -37,6 +43,17 @@ ALARM = {"series": 'dcos_etcd_repository_alarms{repository="a"}', "values": "0 1
             [checks("a", 1)], {2: [], 4: [NOT_CHECKED], 9 * 24: [NOT_CHECKED, MISSING], HOURS: [MISSING]}, id="gone"
         ),
         pytest.param([checks("a", 1), checks("b", HOURS)], {9 * 24: [NOT_CHECKED]}, id="one-of-two-gone"),
+        pytest.param([checks("a", 9), checks("a", 1, "y"), DOWN], {2: [], 4: [NOT_CHECKED]}, id="same-path-down"),
+        pytest.param([checks("a", 9), checks("a", 9, "y") | {"values": "0x9"}], {3: [NOT_CHECKED]}, id="same-path-old"),
+        pytest.param([checks("a", 9), checks("a", 1, "y")], {9: []}, id="replaced-pod"),
+        pytest.param(
+            gauge('problem{severity="warning"}', "_ 1 stale"), {1: ["EtcdBackupWarning"], 2: []}, id="warning"
+        ),
+        pytest.param(
+            gauge("newest_backup_keys", "100 51 50x28"), {1: [], 2: ["EtcdBackupKeysHalved"], 26: []}, id="halved"
+        ),
+        pytest.param(gauge("newest_backup_keys", "8 4"), {1: []}, id="few-keys"),
+        pytest.param(gauge("backups", "60 59 1x28"), {1: [], 2: ["EtcdBackupsVanished"], 27: []}, id="vanished"),
     ],
 )
 def test_rules_fire(tmp_path: Path, series: list[dict[str, str]], alerts_by_hour: dict[int, list[str]]) -> None:
