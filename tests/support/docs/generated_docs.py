@@ -49,6 +49,7 @@ SECTIONS = {
         "models.snapshot": "Backups and snapshots",
         "models.repository": "Repositories",
         "models.job": "Jobs",
+        "models.problem": "Problems of a job",
         "models.verification": "Verified backups",
         "models.restore": "Restores",
         "models.export": "Exports",
