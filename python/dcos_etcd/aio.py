@@ -17,6 +17,8 @@ Each coroutine has the same arguments, results and exceptions as the function wi
   `UnsavedChangesError` instead of `CancelledError`.
 * `progress` is called on the thread of the event loop, in the context of the awaiting task. If it raises an exception,
   the work is cancelled and cleaned up, and the exception is raised from the `await`.
+* Callbacks whose names begin with `on_`, such as `on_report`, can be `async def`. Each call is awaited on the event
+  loop before the next one. `progress` must be a plain function.
 * After a `fork`, the parent and the child can both use this module, each with its own event loop. Work that was running
   continues only in the parent. The child can use plans, reports, and snapshots that no other thread was reading.
 """
@@ -29,6 +31,8 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, cast, overload
 
 from dcos_etcd import api, change_log, comparing, discovery, drilling, putting_back, recovering, reverting
 from dcos_etcd._base.notes import drop_frames
+from dcos_etcd._calls.callbacks import wrap_callbacks
+from dcos_etcd._calls.results import log_warnings
 from dcos_etcd._calls.signatures import blame_argument
 from dcos_etcd._calls.tasks import task_factory
 from dcos_etcd._commands import ping as pinging
@@ -89,20 +93,22 @@ def _make_async(blocking_function: Callable[P, R]) -> Callable[P, Coroutine[Any,
     async def coroutine(*args: P.args, **kwargs: P.kwargs) -> R:
         __tracebackhide__ = True  # notebooks and pytest leave this function out of a traceback
         try:
-            asyncio.get_running_loop()
+            loop = asyncio.get_running_loop()
         except RuntimeError:
             raise RuntimeError(
                 "no asyncio event loop is running: pass the coroutine to asyncio.run, or use the blocking function of "
                 "dcos_etcd"
             ) from None
         try:
-            return await create_task(*args, **kwargs).run_async()
+            result = await wrap_callbacks(create_task, loop)(*args, **kwargs).run_async()
         except (EtcdError, OSError) as error:
             drop_frames(error)
             raise  # this adds no frame, and a notebook would show the last one
         except (TypeError, AttributeError) as error:
             blame_argument(error, create_task, args, kwargs)
             raise
+        log_warnings(result)
+        return result
 
     coroutine.__module__ = __name__
     return coroutine

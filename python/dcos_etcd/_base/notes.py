@@ -23,6 +23,12 @@ def warn_caller(message: str, category: type[Warning]) -> None:
     warnings.warn(message, category, stacklevel=level)
 
 
+def is_inner_call() -> bool:
+    """Return whether the function that asks was called by this package, and not by the user's code."""
+    caller = sys._getframe(1).f_back
+    return caller is not None and _package_of(caller) == "dcos_etcd"
+
+
 def drop_frames(error: BaseException) -> None:
     """Remove the traceback of an expected error and of its causes, unless a callback of the caller has raised it.
 

@@ -1,6 +1,7 @@
 """Passes the log records of the Rust core to `logging`, below the logger `dcos_etcd`.
 
-The import of `logging` takes longer than a small restore. So this module uses it only if the program has imported it.
+The import of `logging` takes longer than a small restore. So this module uses it only if the program has imported it,
+or if there is a warning that somebody must see.
 """
 
 from __future__ import annotations
@@ -27,6 +28,9 @@ TIMING = ".timing"
 # The loggers whose warnings can't wait for a report: settings that are not followed, and outages of an object store.
 _NOTICES = (f"{ROOT}.storage.settings", f"{ROOT}.storage.outage")
 
+# The loggers whose warnings go to stderr if the program has no handler for them. The command line prints them too.
+_LOUD = (f"{ROOT}.call", f"{ROOT}.job", f"{ROOT}.record")
+
 # Levels of `logging`.
 _DEBUG, _INFO, _WARNING = 10, 20, 30
 
@@ -41,19 +45,35 @@ _LEVEL_INTERVAL = 1.0
 def _root_logger() -> logging.Logger:
     import logging  # noqa: PLC0415 - see above
 
+    class LastResort(logging.NullHandler):
+        """Without any handler, `logging` would print all warnings to stderr, even each retry of a request."""
+
+        def handle(self, record: logging.LogRecord) -> bool:
+            is_due = _is_loud(record.name, record.levelno) and not getattr(record, "is_shown", False)
+            if is_due and logging.lastResort and _list_handlers(logging.getLogger(record.name)) == [self]:
+                logging.lastResort.handle(record)
+            return True
+
     logger = logging.getLogger(ROOT)
-    # Without a handler, `logging` prints warnings to stderr.
-    logger.addHandler(logging.NullHandler())
+    logger.addHandler(LastResort())
     # A method of a snapshot is no task, so its records can still be in the queue at the end.
     atexit.register(forward_records)
     return logger
 
 
+def _is_loud(name: str, level: int) -> bool:
+    """Return whether a record must reach a Python program that has not configured `logging`."""
+    return level >= _WARNING and name in _LOUD and _core.names_arguments()
+
+
+def _list_handlers(logger: logging.Logger) -> list[logging.Handler]:
+    return logger.handlers + (_list_handlers(logger.parent) if logger.propagate and logger.parent else [])
+
+
 def _update_level() -> None:
     """Make the core log at the lowest level that one of our loggers accepts."""
     if "logging" not in sys.modules:
-        if _listeners:
-            _core.set_log_level(_WARNING)
+        _core.set_log_level(_WARNING)
         return
     root = _root_logger()
     # The entries without a level are placeholders.
@@ -72,7 +92,7 @@ def forward_records() -> None:
         if name in _NOTICES and _listeners:
             clear_progress_line()
             _listeners[-1](message)
-        if "logging" not in sys.modules:
+        if "logging" not in sys.modules and not _is_loud(name, level):
             continue
         logger = _root_logger().manager.getLogger(name)
         if logger.isEnabledFor(level):
@@ -115,11 +135,11 @@ def reporting_notices(report: Callable[[str], None]) -> Generator[None]:
         _listeners.remove(listener)
 
 
-def _log(level: int, topic: str, message: str) -> None:
-    """Log a message of the Python code, after the waiting records of the core."""
-    if "logging" in sys.modules:
+def _log(level: int, topic: str, message: str, *, is_shown: bool = False) -> None:
+    """Log a message of the Python code, after the waiting records of the core. `is_shown` keeps it from stderr."""
+    if "logging" in sys.modules or _is_loud(f"{ROOT}.{topic}", level):
         forward_records()
-        _root_logger().getChild(topic).log(level, "%s", message, stacklevel=2)
+        _root_logger().getChild(topic).log(level, "%s", message, stacklevel=2, extra={"is_shown": is_shown})
 
 
 debug = functools.partial(_log, _DEBUG)

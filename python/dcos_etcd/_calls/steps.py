@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from dcos_etcd._calls.callbacks import call_async
 from dcos_etcd._calls.tasks import Task
 from dcos_etcd._calls.waiting import pause
 
@@ -46,6 +48,19 @@ class Pause(Task[None]):
         import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs
 
         await asyncio.sleep(self._seconds)
+
+
+class Callback(Task[None]):
+    """A call of the user's function, on the thread that runs the steps."""
+
+    def __init__(self, function: Callable[[R], object], argument: R) -> None:
+        self._call = partial(function, argument)
+
+    def run(self) -> None:
+        self._call()
+
+    async def run_async(self) -> None:
+        await call_async(self._call)
 
 
 async def _block(task: Task[R]) -> R:

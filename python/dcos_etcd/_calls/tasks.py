@@ -9,20 +9,22 @@ for the task calls their handlers.
 
 import sys
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Generator, Iterable, Mapping
+from collections.abc import Callable, Generator, Mapping
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
 
 from dcos_etcd._base import compat
-from dcos_etcd._base.notes import add_note, drop_frames, warn_caller
+from dcos_etcd._base.notes import add_note, drop_frames, is_inner_call
 from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import ProgressArgument
+from dcos_etcd._calls.callbacks import call_async, wrap_callbacks
 from dcos_etcd._calls.progress import open_progress
+from dcos_etcd._calls.results import log_warnings
 from dcos_etcd._calls.signatures import blame_argument, check_arguments
 from dcos_etcd._calls.waiting import CALLER, Caller, wait_for
-from dcos_etcd.exceptions import EtcdError, SnapshotWarning
+from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
@@ -103,7 +105,7 @@ class StartableTask(Task[R]):
                 while is_running:
                     is_running = core_task.is_running()
                     while event := core_task.next_event(wait_briefly=False):
-                        dispatch(*event)
+                        await call_async(dispatch, *event)
                         await asyncio.sleep(0)
                     if is_running:
                         await bridge.wait()
@@ -258,17 +260,23 @@ def run_raw(core_task: "_core.StartableTask[Raw]", progress: ProgressArgument = 
 
 
 def hide_frames(function: Callable[P, R]) -> Callable[P, R]:
-    """Return a public function: it has `check_arguments`, and the traceback of an expected error ends at its caller."""
+    """Return a public function: it has `check_arguments`, and the traceback of an expected error ends at its caller.
+
+    The warnings of its result are logged. A caller in this package, such as the command line, reports them itself.
+    """
     checked = check_arguments(function)
 
     @wraps(function)
     def call(*args: P.args, **kwargs: P.kwargs) -> R:
         __tracebackhide__ = True  # notebooks and pytest leave this function out of a traceback
         try:
-            return checked(*args, **kwargs)
+            result = checked(*args, **kwargs)
         except (EtcdError, OSError) as error:
             drop_frames(error)
             raise  # this adds no frame, and a notebook would show the last one
+        if not is_inner_call():
+            log_warnings(result)
+        return result
 
     return call
 
@@ -278,7 +286,7 @@ def make_blocking(function: Callable[P, Task[R]]) -> Callable[P, R]:
     # The documentation shows the return type that callers get: `Diagnosis` and not `StartableTask[Diagnosis]`.
     return_type = function.__annotations__["return"]
     function.__annotations__["return"] = return_type.partition("[")[2].removesuffix("]")
-    function = compat.accept_old_parameters(check_arguments(function))
+    function = compat.accept_old_parameters(check_arguments(wrap_callbacks(function)))
 
     @wraps(function)
     @hide_frames
@@ -298,8 +306,3 @@ def task_factory(blocking_function: Callable[P, R]) -> Callable[P, StartableTask
     """Return the function that `make_blocking` has wrapped. It creates the task, but does not run it."""
     function: Callable[P, StartableTask[R]] = blocking_function.__wrapped__  # type: ignore[attr-defined] # set by `wraps`
     return function
-
-
-def issue_warnings(messages: Iterable[str]) -> None:
-    for message in messages:
-        warn_caller(message, SnapshotWarning)

@@ -18,7 +18,8 @@ from dcos_etcd._calls.arguments import (
     to_rate,
     to_seconds,
 )
-from dcos_etcd._calls.tasks import StartableTask, Task, issue_warnings, make_blocking
+from dcos_etcd._calls.results import issue_warnings
+from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.retention import Retention
 from dcos_etcd._commands.route import Route

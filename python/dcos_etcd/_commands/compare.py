@@ -22,7 +22,8 @@ from dcos_etcd._calls.arguments import (
     to_list,
 )
 from dcos_etcd._calls.moments import Moment, choose_moment
-from dcos_etcd._calls.tasks import StartableTask, Task, issue_warnings, make_blocking
+from dcos_etcd._calls.results import issue_warnings
+from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._calls.times import is_newest
 from dcos_etcd._commands.read import SnapshotAtRevision, core_snapshot
 from dcos_etcd._commands.route import Route

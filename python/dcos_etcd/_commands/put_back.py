@@ -23,7 +23,8 @@ from dcos_etcd._calls.arguments import (
     list_identities,
 )
 from dcos_etcd._calls.moments import check_revisions
-from dcos_etcd._calls.tasks import StartableTask, Task, issue_warnings, make_blocking
+from dcos_etcd._calls.results import issue_warnings
+from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._commands.read import Snapshot, SnapshotAtRevision, core_snapshot
 from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import InvalidArgumentError

@@ -28,10 +28,10 @@ from dcos_etcd._calls.arguments import (
 from dcos_etcd._calls.log import forward_records
 from dcos_etcd._calls.moments import Moment, choose_moment
 from dcos_etcd._calls.origin import Origin
+from dcos_etcd._calls.results import issue_warnings
 from dcos_etcd._calls.tasks import (
     StartableTask,
     hide_frames,
-    issue_warnings,
     make_blocking,
     run_quietly,
     run_raw,

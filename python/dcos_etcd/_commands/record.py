@@ -19,7 +19,8 @@ from dcos_etcd._calls.arguments import (
     to_rate,
     to_seconds,
 )
-from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking, task_factory
+from dcos_etcd._calls.results import issue_warnings
+from dcos_etcd._calls.tasks import StartableTask, make_blocking, task_factory
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.retention import Retention
 

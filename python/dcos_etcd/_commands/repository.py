@@ -14,10 +14,10 @@ from dcos_etcd._calls.arguments import (
     core_path,
     read_identities,
 )
+from dcos_etcd._calls.results import issue_warnings
 from dcos_etcd._calls.tasks import (
     StartableTask,
     hide_frames,
-    issue_warnings,
     make_blocking,
     model_task,
 )

@@ -9,7 +9,8 @@ from dcos_etcd._calls.arguments import (
     core_path,
     read_identities,
 )
-from dcos_etcd._calls.tasks import FollowedTask, StartableTask, Task, issue_warnings, make_blocking, model_task
+from dcos_etcd._calls.results import issue_warnings
+from dcos_etcd._calls.tasks import FollowedTask, StartableTask, Task, make_blocking, model_task
 from dcos_etcd.exceptions import SnapshotError
 from dcos_etcd.models import SnapshotStatus, VerifyReport
 from dcos_etcd.models._convert import build_model

@@ -13,6 +13,7 @@ from dcos_etcd._base.bugs import describe_bug
 from dcos_etcd._base.paths import clean_local_path, clean_repository_path
 from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import core_path
+from dcos_etcd._calls.steps import Callback
 from dcos_etcd._calls.tasks import BlockingTask, StartableTask, task_factory
 from dcos_etcd._commands.check import check_backups
 from dcos_etcd._commands.job.settings import split_address
@@ -63,7 +64,7 @@ class Upkeep:
             self._log(report)
         await self._ping(run, report)
         if self._settings.on_report is not None:
-            self._settings.on_report(report)
+            await run(Callback(self._settings.on_report, report))
         return report
 
     async def refresh(self, run: Runner) -> None:

@@ -20,7 +20,8 @@ from dcos_etcd._calls.arguments import (
     read_identities,
 )
 from dcos_etcd._calls.moments import choose_window
-from dcos_etcd._calls.tasks import StartableTask, issue_warnings, make_blocking
+from dcos_etcd._calls.results import issue_warnings
+from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd._calls.urls import is_bare_url
 from dcos_etcd._commands.log.groups import build_groups
 from dcos_etcd._commands.log.last_deletion import undo_last_deletion

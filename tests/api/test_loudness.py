@@ -1,0 +1,72 @@
+"""A Python program hears of the warnings of results, and of the failures of services."""
+
+import pytest
+
+import dcos_etcd
+from dcos_etcd.testing import Cluster
+from support.command_line import run_program
+from support.etcd.flags import QUICK_START
+from support.stores.age import KEYS
+from support.waiting import wait_for_next_second
+
+
+@pytest.fixture
+def encrypted(etcd, tmp_path):
+    dcos_etcd.backup(tmp_path, recipients=KEYS[0].public, **etcd.access)
+    return tmp_path
+
+
+@pytest.mark.parametrize(
+    ("code", "count"),
+    [
+        ("repository.backup(**access)", 1),
+        ("import asyncio; asyncio.run(dcos_etcd.aio.backup(repository, **access))", 1),
+        ("import logging; logging.basicConfig(); repository.backup(keep_last=9, **access)", 1),
+        ("import logging; logging.basicConfig(stream=sys.stdout); repository.backup(**access)", 0),
+        ("repository.record(on_notice=lambda text: text.startswith('warning') and sys.exit(), **access)", 1),
+    ],
+    ids=["plain", "aio", "configured", "redirected", "recorder"],
+)
+def test_lost_encryption_is_printed_once(etcd, encrypted, code, count):
+    program = f"""
+        import sys, warnings, dcos_etcd
+        warnings.simplefilter("error")
+        repository, access = dcos_etcd.Repository(sys.argv[1]), dict(endpoints=sys.argv[2:])
+        {code}
+    """
+
+    done = run_program(program, encrypted, *etcd.endpoints)
+
+    assert (done.returncode, done.stderr.count("delete this backup [not-encrypted]")) == (0, count)
+
+
+def test_a_failed_run_of_a_service_is_printed(tmp_path):
+    program = """
+        import sys, dcos_etcd
+        dcos_etcd.backup(sys.argv[1], every="1h", endpoints="http://127.0.0.1:1", on_report=lambda _: sys.exit())
+    """
+
+    assert run_program(program, tmp_path).stderr.count("[backup-failed]") == 1
+
+
+def test_lost_data_is_printed_unless_its_python_warning_is_filtered(tmp_path):
+    program = """
+        import sys, warnings, dcos_etcd
+        warnings.simplefilter("ignore")
+        dcos_etcd.status(sys.argv[1])
+        print("restoring", file=sys.stderr)
+        dcos_etcd.restore(sys.argv[1], data_dir=sys.argv[2])
+    """
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        for number in range(12):
+            cluster.put(f"/app/{number}", "value")
+        dcos_etcd.backup(f"{tmp_path}/repo/", **cluster.access)
+        cluster.remove_data()
+        cluster.start()
+        wait_for_next_second()
+        dcos_etcd.backup(f"{tmp_path}/repo/", **cluster.access)
+
+    printed = run_program(program, tmp_path / "repo", tmp_path / "data").stderr
+
+    assert printed.startswith("restoring\nwarning: ")
+    assert "lost its data" in printed
