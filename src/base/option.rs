@@ -74,6 +74,8 @@ pub struct Choice {
 impl Choice {
     /// For a command with one source.
     pub const ONLY: Self = Self { revision: REVISION, at: AT };
+    /// For the state to which `revert` returns.
+    pub const STATE: Self = Self { revision: REVISION, at: Opt("--to", "to") };
     /// For the first source of a comparison.
     pub const A: Self = Self { revision: Opt("--revision-a", "revision_a"), at: Opt("--at-a", "at_a") };
     /// For the second source of a comparison.

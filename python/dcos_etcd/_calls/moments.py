@@ -58,8 +58,8 @@ def locate(source: Source, identity: IdentityFiles | _core.Identities = None) ->
     return StartableTask(_core.locate_source(source, identities=read_identities(identity)), str)
 
 
-def choose_moment(at: Time, revision: Revision, suffix: str = "") -> Moment:
-    """Check `at` and `revision`. In messages, `suffix` follows their names, as in `at_a`."""
+def choose_moment(at: Time, revision: Revision, suffix: str = "", *, name: str = "at") -> Moment:
+    """Check `at` and `revision`. In messages, `suffix` follows their names, as in `at_a`, and `at` is `name`."""
     number = None if revision is None or is_newest(revision) else check_revision(revision, f"revision{suffix}")
     if isinstance(at, str) and at.isascii() and (history := _core.parse_history(at.strip())) is not None:
         return Moment(history, number, is_history=True)
@@ -68,11 +68,11 @@ def choose_moment(at: Time, revision: Revision, suffix: str = "") -> Moment:
         try:
             at = parse_time(text)
         except UnknownFormError as error:
-            check_text(f"at{suffix}", text)
-            refusal = f"{option('at' + suffix)}: {error}, or the name of a backup in the repository, or of a timeline"
+            check_text(f"{name}{suffix}", text)
+            refusal = f"{option(name + suffix)}: {error}, or the name of a backup in the repository, or of a timeline"
             return Moment(revision=number, backup=(text.strip(), refusal))
         except ValueError as error:
-            raise InvalidArgumentError(f"at{suffix}: {error}") from None
+            raise InvalidArgumentError(f"{name}{suffix}: {error}") from None
     elif isinstance(at, timedelta):
         at = time_ago(abs(at.total_seconds()))
     if at is None or is_newest(at):
@@ -83,13 +83,13 @@ def choose_moment(at: Time, revision: Revision, suffix: str = "") -> Moment:
         return Moment(max(0, int(at.timestamp())), number, (at.note,) if at.note else (), at.is_relative)
     if not isinstance(at, date):
         raise InvalidArgumentError(
-            f'at{suffix}: {type(at).__name__} is not a time; pass a datetime, a timedelta, or text such as "2h ago"'
+            f'{name}{suffix}: {type(at).__name__} is not a time; pass a datetime, a timedelta, or text such as "2h ago"'
         )
     try:
         plain = _to_plain(at)
         return Moment(max(0, int(plain.timestamp())), number, _zone_notes(plain))
     except (OverflowError, ValueError, TypeError, OSError):
-        raise InvalidArgumentError(f"at{suffix}: {at} is out of range") from None
+        raise InvalidArgumentError(f"{name}{suffix}: {at} is out of range") from None
 
 
 def choose_time(name: str, time: Time) -> Moment:

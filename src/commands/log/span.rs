@@ -10,7 +10,7 @@ use super::source::{Change, Source, Stamp};
 use super::{KeyFilter, LEADS, Pulse, Versions, Window};
 use crate::base::clock::{format_rfc3339, now_seconds};
 use crate::base::error::{Error, Result};
-use crate::base::option::{REVISIONS, SINCE, UNTIL};
+use crate::base::option::{Choice, REVISIONS, SINCE, UNTIL};
 use crate::base::progress::Progress;
 use crate::repository::{KeyHash, Repository, RevertNote, Selection, open_reader};
 use crate::snapshot::read::KeyCursor;
@@ -278,8 +278,13 @@ impl Span {
         identities: &Identities,
         progress: &dyn Progress,
     ) -> Result<Self> {
-        let (reader, revision) =
-            open_reader(location, Selection { at, ..Selection::default() }, false, identities, progress)?;
+        let (reader, revision) = open_reader(
+            location,
+            Selection { at, revision: None, choice: Choice::STATE },
+            false,
+            identities,
+            progress,
+        )?;
         reader.check_trailer(progress)?;
         let (last, reader) = (reader.resolve_revision(revision)?, Arc::new(reader));
         let (touch, mut keys) =

@@ -7,7 +7,7 @@ use super::revision::{Claim, History, Query, Way};
 use super::{BackupProblem, Holder, Plan, Timeline};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::Error;
-use crate::base::option::{AT, join};
+use crate::base::option::join;
 use crate::repository::changes::{ChangeFileName, GapReason};
 use crate::repository::foreign::TimeSource;
 
@@ -386,11 +386,12 @@ impl Timeline {
 
     /// Refuses a time for which the recording has no base.
     pub(super) fn refuse_baseless(&self, revision: i64, at: u64) -> Error {
+        let flag = self.choice.at;
         if self.find_flaw(revision).is_some() {
             return self.refuse_revision(Query::new(revision, Some(at)), &[]);
         }
         Error::invalid_argument(format!(
-            "{AT}: the cluster was at revision {revision}, but not all changes since the last backup were recorded{}; \
+            "{flag}: the cluster was at revision {revision}, but not all changes since the last backup were recorded{}; \
              {}",
             self.describe_missing_file(revision).unwrap_or_else(|| ", or their backup was deleted".to_owned()),
             self.nearest(revision, None)
@@ -404,17 +405,18 @@ impl Timeline {
 
     /// Refuses a time at which the cluster may have had a later revision than `known`.
     pub(super) fn refuse_time(&self, known: i64, at: u64, flaw: Option<&Error>) -> Error {
+        let flag = self.choice.at;
         let time = format_rfc3339(at);
         let advice = self.advise_last_known(known, at, "for the last known data before this time, or a later time");
         match flaw {
             Some(flaw) if flaw.is_damage() => Error::RevisionNotRestorable {
-                message: format!("{AT}: the data of {time} is not known, because {flaw}; {advice}"),
+                message: format!("{flag}: the data of {time} is not known, because {flaw}; {advice}"),
                 reason: format!("{flaw}; {advice}"),
                 cause: Box::new(flaw.duplicate()),
             },
             Some(flaw) => flaw.duplicate(),
             None => Error::invalid_argument(format!(
-                "{AT}: changes were not recorded at {time}{}, so the data of this time is not known: {advice}",
+                "{flag}: changes were not recorded at {time}{}, so the data of this time is not known: {advice}",
                 self.describe_missing_file(known + 1).unwrap_or_default()
             )),
         }
@@ -422,8 +424,9 @@ impl Timeline {
 
     /// Refuses a time around which the clock of the recorder was set back.
     pub(super) fn refuse_clock(&self, known: i64, at: u64) -> Error {
+        let flag = self.choice.at;
         Error::invalid_argument(format!(
-            "{AT}: the clock was set back while the changes were recorded, so it is not certain which revision the \
+            "{flag}: the clock was set back while the changes were recorded, so it is not certain which revision the \
              cluster had at {}: {}",
             format_rfc3339(at),
             self.advise_last_known(known, at, "for the last known data before this, or a higher revision")

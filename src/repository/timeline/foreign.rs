@@ -5,7 +5,6 @@
 use super::{Plan, Timeline, Want};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
-use crate::base::option::AT;
 use crate::repository::changes::gardener::{Name, Order};
 use crate::repository::foreign::{Contents, Found, TimeSource};
 use crate::storage::Location;
@@ -103,6 +102,7 @@ impl Timeline {
     /// # Errors
     /// [`Error::InvalidArgument`] if several clusters use the directory.
     pub fn review_foreign(&self, mut plan: Plan, at: Option<u64>) -> Result<Plan> {
+        let flag = self.choice.at;
         if !self.is_foreign() {
             return Ok(plan);
         }
@@ -113,7 +113,7 @@ impl Timeline {
         plan.warnings.extend(self.warn_about_time(&plan, at));
         if self.is_stand_in {
             plan.warnings.push(format!(
-                "no backup of dcos-etcdctl is as old as {AT}, so the file {} is used: check that it is of this cluster",
+                "no backup of dcos-etcdctl is as old as {flag}, so the file {} is used: check that it is of this cluster",
                 self.stored(plan.backup).name
             ));
         }
@@ -144,6 +144,7 @@ impl Timeline {
 
     /// Returns a warning if the choice rests on a time that can be wrong.
     fn warn_about_time(&self, plan: &Plan, at: Option<u64>) -> Option<String> {
+        let flag = self.choice.at;
         let stored = self.stored(plan.backup);
         let (name, time) = (&stored.name, format_rfc3339(stored.created_at));
         match stored.time_source {
@@ -157,7 +158,7 @@ impl Timeline {
                  than that of this machine, set the variable TZ to that zone"
             )),
             TimeSource::Day if at.is_some_and(|at| at < stored.created_at + DAY) => {
-                Some(format!("the name {name} has only a day, so the backup can be later than {AT}"))
+                Some(format!("the name {name} has only a day, so the backup can be later than {flag}"))
             }
             _ => None,
         }

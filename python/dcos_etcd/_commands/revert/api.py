@@ -201,11 +201,12 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         kind: Undo only objects of these types, such as `deploy,svc`.
         name: Undo only the objects of `kind` with this name, or with one of a list.
         object: Undo only this object, or a list, as `KIND/NAME` or `KIND/NAMESPACE/NAME`. A deleted namespace or
-            CRD brings its content.
+            CRD brings its content. A return to a state writes Jobs, owned pods and existing volumes, and creates or
+            deletes Nodes, only if they are named.
         delete_created: Also delete what was created in the span. Namespaces and CRDs are kept, and so are objects
-            whose deletion could delete a disk, such as bound PVCs and their volumes.
+            whose deletion could delete a disk, such as bound PVCs, their volumes, and their unnamed owners.
         force: Also restore a key that the span has overwritten with another lease. It keeps the new lease, so never
-            use this for a lock.
+            use this for a lock. In a return to a state, also write the keys that have a lease.
         values: Put the present and the restored value of each plain key into `RevertStep.fields`.
         new_addresses: Create Services with new cluster IPs and node ports, because others have taken the old ones.
         kubeconfig: The file for kubectl. `None` leaves the choice to it.
@@ -327,7 +328,7 @@ def _choose_state(source: StrPath, to: Time, *, is_state: bool) -> Moment:
             f"state of a backup file, or of a repository at {option('to', 'TIME')}: for that, choose what returns with "
             f"{option('prefix')}, {option('exact_key')}, {option('namespace')} or {option('object')}"
         )
-    return choose_moment(to, None)
+    return choose_moment(to, None, name="to")
 
 
 def _to_flags(moment: Moment, to: Time) -> tuple[str, ...]:
