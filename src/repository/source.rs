@@ -133,7 +133,9 @@ impl Source {
         with_temp_file(path, |file, _| {
             let facts = composite.write(file, keep_history, progress)?;
             let warnings = Vec::from_iter(composite.unproven_warning(&facts));
-            Ok(SnapshotReader::from_file(file, path, progress)?.with_warnings(warnings))
+            let mut reader = SnapshotReader::from_file(file, path, progress)?;
+            reader.has_changes = true;
+            Ok(reader.with_warnings(warnings))
         })
     }
 }

@@ -54,9 +54,11 @@ def test_a_secret_with_a_retired_key_comes_back_by_the_advice(plane: ControlPlan
     refused = call_main("put-back", backup, f"--prefix={key.decode()}", "--yes", *plane.flags)
 
     assert refused.returncode == 1
-    [advice] = re.findall(r"dcos-etcdctl (objects .* -f -)", refused.stderr)
+    [advice] = re.findall(r"dcos-etcdctl (revert .* CONFIG_OF_THAT_TIME)", refused.stderr)
     done = plane.run(
-        "sh", "-ec", f"{f'{sys.executable} -m dcos_etcd'} {advice.replace('CONFIG_OF_THAT_TIME', str(old_config))}"
+        "sh",
+        "-ec",
+        f"{f'{sys.executable} -m dcos_etcd'} {advice.replace('CONFIG_OF_THAT_TIME', str(old_config))} --yes",
     )
     assert done.returncode == 0, done.stderr
     secrets = yaml.safe_load(plane.kubectl("get", "secrets", "--namespace=retired", "--output=yaml"))["items"]

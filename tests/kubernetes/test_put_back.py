@@ -12,7 +12,6 @@ import pytest
 import dcos_etcd
 from dcos_etcd import PutBackRefusedError, PutBackStoppedError, aio
 from dcos_etcd.testing import Cluster, ClusterFactory, make_snapshot
-from support.command_line import call_main
 from support.etcd.diagnosing import LONG_TIMEOUTS
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
@@ -258,8 +257,8 @@ def test_the_advised_command_gets_the_identity(scene: Scene, tmp_path: Path) -> 
 
     done = scene.run(backup, "--prefix", SETTINGS, "--identity", identity, "--dry-run")
 
-    command = done.stderr.partition("use: dcos-etcdctl ")[2].partition(" | ")[0]
-    assert "currency: EUR" in call_main(*shlex.split(command)).stdout
+    command = shlex.split(done.stderr.partition("use: dcos-etcdctl ")[2].splitlines()[0])
+    assert command == ["revert", str(backup), "--identity", str(identity), "--object", "configmaps/shop/settings"]
 
 
 def test_many_objects_need_few_requests(scene: Scene) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +10,6 @@ import pytest
 
 from dcos_etcd import InvalidArgumentError
 from dcos_etcd.testing import Cluster, ClusterFactory
-from support.command_line import call_main
 from support.etcd.flags import QUICK_START
 from support.kubernetes.put_back_scene import Scene, read_values, refused, warnings_of
 from support.kubernetes.stored_cluster import StoredCluster
@@ -48,10 +46,7 @@ def test_a_retired_key_is_refused(scene: Scene, folder: str, name: str) -> None:
     assert (refusal.code, refusal.keys) == ("encryption", (key.encode(),))
     assert 'key "key1", which no live value uses' in refusal.message
 
-    [command] = re.findall(r"dcos-etcdctl (objects .*) \| kubectl create -f -", refusal.message)
-    printed = call_main(*shlex.split(command.replace("CONFIG_OF_THAT_TIME", str(scene.stored.encryption_config))))
-    assert printed.returncode == 0, printed.stderr
-    assert f"name: {name.rpartition('/')[2]}\n" in printed.stdout
+    assert re.search(rf"dcos-etcdctl revert \S+ --object [\w.]+/{name} --encryption-config ", refusal.message)
 
 
 def test_a_rotation_that_is_half_finished_is_a_warning(scene: Scene) -> None:

@@ -165,10 +165,10 @@ impl EncryptionCheck {
             Some(seal) if seal.provider == "kms" => {
                 format!("use {FORCE} only if the API server still has this provider, and the KMS this key")
             }
-            _ if has_config => format!("write each object through the API server: {}", review.manifests_command(item)),
+            _ if has_config => format!("write each object through the API server: {}", review.revert_command(item)),
             _ => format!(
                 "write each object through the API server: {}; or {PROOF} {ENCRYPTION_CONFIG}",
-                review.manifests_command(item)
+                review.revert_command(item)
             ),
         };
         review.refusals.add(CODE, key, &cause, || advice);

@@ -107,7 +107,7 @@ impl<'a> ObjectCheck<'a> {
             && targets.iter().zip(&facts.owners).all(|(target, owner)| is_gone(target, owner))
         {
             let cause = "its owner is gone or has another UID now, so the garbage collector";
-            let command = review.manifests_command(item);
+            let command = review.revert_command(item);
             let advice = || {
                 format!(
                     "put each owner back too, as with {}, or drop the owner: {command}",
@@ -270,7 +270,7 @@ fn check_update(review: &mut Review<'_>, item: &Item<'_>, stored: &Facts, live: 
             review.refusals.add("volume-deleted", key, &cause, advice);
         } else if !item.place.is_namespace() {
             let cause = format!("{cause} it loses the objects that it owns now");
-            let command = review.manifests_command(item);
+            let command = review.revert_command(item);
             review.warnings.add("other-uid", key, &cause, || format!("to keep the present UID, use: {command}"));
         }
     }

@@ -15,6 +15,7 @@ use super::findings::{Findings, quote};
 use super::network::{Internal, NetworkCheck};
 use super::objects::ObjectCheck;
 use super::place::Place;
+use crate::base::advice::shell_word;
 use crate::base::error::{Error, Refusal, Result};
 use crate::base::progress::Progress;
 use crate::commands::put_back::{Live, PlannedChange, PlannedChangeKind, PutBackPlan};
@@ -288,17 +289,22 @@ impl<'a> Review<'a> {
     }
 
     /// Returns the command that brings an object back through the API server.
-    pub(super) fn manifests_command(&self, item: &Item<'_>) -> String {
+    pub(super) fn revert_command(&self, item: &Item<'_>) -> String {
         let (source, revision, place) = (&self.options.source, self.plan.snapshot_revision, &item.place);
-        let namespace = place.namespace.map(|name| format!(" -n {}", quote(name))).unwrap_or_default();
+        let snapshot = self.plan.snapshot();
+        let data = if snapshot.has_changes || snapshot.current_revision() != revision {
+            format!("{source} --revisions {}-", revision + 1)
+        } else if snapshot.origin().number.is_some() {
+            source.clone()
+        } else {
+            // The source can be a repository, whose newest backup changes.
+            let identities = source.find(" --identity").and_then(|start| source.get(start..)).unwrap_or_default();
+            format!("{}{identities}", shell_word(&*snapshot.path().to_string_lossy()))
+        };
+        let namespace = place.namespace.map(|name| format!("{}/", quote(name))).unwrap_or_default();
         let is_encrypted = item.stored.as_ref().is_some_and(|facts| facts.seal.is_some());
         let config = if is_encrypted { " --encryption-config CONFIG_OF_THAT_TIME" } else { "" };
-        let verb = if item.change.action == PlannedChangeKind::Create { "create" } else { "replace" };
-        format!(
-            "dcos-etcdctl objects {source} {} {}{namespace} --revision {revision}{config} --manifests | kubectl \
-             {verb} -f -",
-            quote(place.full_resource()),
-            quote(place.name),
-        )
+        let (resource, name) = (quote(place.full_resource()), quote(place.name));
+        format!("dcos-etcdctl revert {data} --object {resource}/{namespace}{name}{config}")
     }
 }

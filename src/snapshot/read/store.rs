@@ -41,6 +41,8 @@ pub struct SnapshotReader {
     path: PathBuf,
     format: SnapshotFileFormat,
     origin: Origin,
+    /// True if recorded changes were added to the backup at `path`.
+    pub(crate) has_changes: bool,
     database: Database<DatabaseStorage>,
     key_bucket: Bucket,
     meta: MetaBucketContents,
@@ -139,6 +141,7 @@ impl SnapshotReader {
             warnings,
             index: OnceLock::new(),
             partial_index: Mutex::default(),
+            has_changes: false,
             lookups_in_archive: AtomicU32::new(0),
         })
     }
