@@ -82,7 +82,8 @@ impl Division {
     pub fn new(span: &mut Span, only_deleted: bool, decoder: &Decoder, progress: &dyn Progress) -> Result<Self> {
         let mut touched = Vec::from_iter(std::mem::take(&mut span.keys));
         let (mut found, mut candidates, mut changed) = (Self::default(), BTreeMap::new(), Vec::new());
-        if touched.iter().any(|(key, _)| ObjectKey::parse(key).is_some()) {
+        // The cluster can have objects below a prefix that is empty in a state. They must not pass for plain keys.
+        if span.is_state || touched.iter().any(|(key, _)| ObjectKey::parse(key).is_some()) {
             found.layout = Layout::find(&span.versions.open(span.last, progress)?, span.last, decoder, progress)?;
         }
         // The mistake can have deleted every object.

@@ -18,7 +18,7 @@ use crate::client::ClusterKeyReader;
 use crate::commands::log::{self, Span};
 use crate::commands::put_back::{Exemption, Expected, Obstacle, PutBackPlan, Selection, Wanted};
 use crate::kubernetes::put_back::{CheckOptions, CheckedPlan};
-use crate::kubernetes::{Decoder, Division, Layout, ObjectKey};
+use crate::kubernetes::{Decoder, Division, Layout, ObjectKey, all_roots};
 use crate::snapshot::schema::KeyVersion;
 
 /// The keys and the objects that some revisions have touched.
@@ -105,6 +105,7 @@ impl PySpan {
             times: span.bounds.0.time.zip(span.bounds.1.time),
             keys: division.keys.len(),
             objects: division.objects.len(),
+            roots: division.layout.roots.iter().flat_map(|root| all_roots(root)).collect::<Vec<_>>(),
             raw: division.raw.len(),
             first_raw: division.raw.iter().min().map(Vec::as_slice),
             routine: division.routine,
@@ -187,9 +188,9 @@ impl PySpan {
         let is_state = self.span.is_state && rescued.is_none();
         let keys = rescued.map_or_else(|| self.division.keys.clone(), |keys| keys.into_iter().map(rescue).collect());
         let (span, division) = (Arc::clone(&self.span), Arc::clone(&self.division));
-        let versions = Arc::clone(&span.versions);
+        let (versions, named) = (Arc::clone(&span.versions), span.filter.keys.iter().cloned().collect());
         let mut selection =
-            Selection { versions, keys, delete_created, force, allow_other_cluster, is_moving, is_state };
+            Selection { versions, keys, named, delete_created, force, allow_other_cluster, is_moving, is_state };
         let (access, decoder) = (access.into_access()?, Arc::clone(&self.decoder));
         let options =
             CheckOptions { layout: Layout::default(), force: false, decoder, prefixes: Vec::new(), source: shown_path };

@@ -80,7 +80,7 @@ def test_every_way_of_calling_refuses_until_it_is_forced(scene: Scene) -> None:
     ]
     assert connect(scene.etcd).read_revision() == before
 
-    assert asyncio.run(aio.plan_put_back(backup, force=True, **options)).warnings == (f"forced {message}",)
+    assert warnings_of(asyncio.run(aio.plan_put_back(backup, force=True, **options))) == f"forced {message}"
     done = scene.run(backup, f"--prefix={SETTINGS}", "--yes", "--force")
     assert (done.returncode, done.stderr) == (0, f"dcos-etcdctl: warning: forced {printed}\n")
     assert scene.read(SETTINGS) == scene.values[SETTINGS]

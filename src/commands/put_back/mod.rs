@@ -185,6 +185,8 @@ impl PutBackPlan {
         // The cluster is opened a second time, because the revision that was found the first time may be compacted by
         // now.
         let live = open().await?;
+        // Keys can be put back from a snapshot whose list of members is corrupt.
+        let is_other = matches!(selection::shares_member(std::slice::from_ref(&store), &live).await, Ok(Some(false)));
         let mut plan = Self {
             store,
             selection: None,
@@ -198,7 +200,7 @@ impl PutBackPlan {
             held: Vec::new(),
             counts: PutBackPlanCounts::default(),
             warnings,
-            risks: Vec::new(),
+            risks: Vec::from_iter(is_other.then(|| selection::describe_other(&live))),
         };
         let mut comparer =
             KeySpaceComparer::new(KeySource::from_cluster(live), stored, false).followed_by(ranges.into_iter().skip(1));

@@ -2,6 +2,7 @@
 //!
 //! A key is written only if the cluster still has the version that the mistake has left.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use super::leases::{Leased, Leases};
@@ -106,6 +107,8 @@ pub struct Selection {
     pub versions: Arc<Versions>,
     /// Sorted by key.
     pub keys: Vec<Wanted>,
+    /// The keys that were chosen by their whole names.
+    pub named: HashSet<Vec<u8>>,
     /// True if created keys are deleted.
     pub delete_created: bool,
     /// True if a key that the span has overwritten with another lease gets its old value. It keeps the new lease.
@@ -256,8 +259,14 @@ impl PutBackPlan {
         }
         let granted = Leases::ask(&leased, &selection.versions.readers(), &cluster).await?;
         for one in leased {
+            let is_unforced = selection.is_state && !selection.force;
+            let is_held = one.old != 0 && one.change.lease != 0;
             match granted.choose(&one) {
-                Ok(_) if selection.is_state && !selection.force && one.change.action == PlannedChangeKind::Create => {
+                // The value is the present state of a running program, such as its role.
+                Ok(_) if is_unforced && is_held && !selection.named.contains(&one.change.key) => {
+                    exempt.push((one.change.key, Exemption::Renewed));
+                }
+                Ok(_) if is_unforced && one.change.action == PlannedChangeKind::Create => {
                     exempt.push((one.change.key, Exemption::Passed));
                 }
                 Ok(lease) => plan.push(PlannedChange { lease, ..one.change }),
@@ -272,28 +281,35 @@ impl PutBackPlan {
     }
 }
 
+/// Returns whether the cluster has a member id in common with the data, or `None` if one of them shows no members.
+pub(super) async fn shares_member(readers: &[Arc<SnapshotReader>], cluster: &ClusterKeyReader) -> Result<Option<bool>> {
+    let mut stored = Vec::new();
+    for reader in readers {
+        stored.extend(reader.members()?.into_iter().map(|member| member.id));
+    }
+    let live = cluster.member_ids().await;
+    Ok((!stored.is_empty() && !live.is_empty()).then(|| live.iter().any(|id| stored.contains(id))))
+}
+
+pub(super) fn describe_other(cluster: &ClusterKeyReader) -> String {
+    format!("{} is not the cluster that the backup was taken from: all member ids differ", cluster.endpoint())
+}
+
 /// Refuses a cluster that has no member id in common with the data. Returns a warning if this is unknown or allowed.
 async fn check_members(
     readers: &[Arc<SnapshotReader>],
     cluster: &ClusterKeyReader,
     is_allowed: bool,
 ) -> Result<Option<String>> {
-    let mut stored = Vec::new();
-    for reader in readers {
-        stored.extend(reader.members()?.into_iter().map(|member| member.id));
+    let (endpoint, fault) = (cluster.endpoint(), describe_other(cluster));
+    match shares_member(readers, cluster).await? {
+        None => {
+            Ok(Some(format!("it was not checked that {endpoint} is the cluster of the data: no members are known")))
+        }
+        Some(true) => Ok(None),
+        Some(false) if is_allowed => Ok(Some(fault)),
+        Some(false) => Err(Error::invalid_argument(format!(
+            "{fault}. If you mean it, as after a restore, pass {ALLOW_OTHER_CLUSTER}"
+        ))),
     }
-    let (live, endpoint) = (cluster.member_ids().await, cluster.endpoint());
-    if stored.is_empty() || live.is_empty() {
-        return Ok(Some(format!(
-            "it was not checked that {endpoint} is the cluster of the data: no members are known"
-        )));
-    }
-    if live.iter().any(|id| stored.contains(id)) {
-        return Ok(None);
-    }
-    let fault = format!("{endpoint} is not the cluster that the backup was taken from: all member ids differ");
-    if is_allowed {
-        return Ok(Some(fault));
-    }
-    Err(Error::invalid_argument(format!("{fault}. If you mean it, as after a restore, pass {ALLOW_OTHER_CLUSTER}")))
 }

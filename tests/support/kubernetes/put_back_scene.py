@@ -20,6 +20,9 @@ from support.command_line import call_main, cluster_flags
 from support.etcd.gateway import connect, delete_op
 from support.kubernetes.stored_cluster import StoredCluster
 
+OTHER_CLUSTER = "is not the cluster that the backup was taken from"
+"""The etcd of a scene only stands in for that of the backup, so this warning is left out."""
+
 
 def read_values(stored: StoredCluster) -> dict[str, bytes]:
     with dcos_etcd.open(stored.backup) as snapshot:
@@ -60,7 +63,9 @@ class Scene:
         return dcos_etcd.plan_put_back(source, prefix=prefixes, **self.etcd.access, **options)
 
     def run(self, source: Path, *flags: str | Path) -> subprocess.CompletedProcess[str]:
-        return call_main("put-back", source, *flags, *cluster_flags(self.etcd.access))
+        done = call_main("put-back", source, *flags, *cluster_flags(self.etcd.access))
+        done.stderr = "".join(line for line in done.stderr.splitlines(keepends=True) if OTHER_CLUSTER not in line)
+        return done
 
     def config(self, *rules: tuple[str, list[dict[str, Any]]]) -> Path:
         """Writes an encryption configuration. Each rule is a resource with its providers."""
@@ -93,4 +98,4 @@ def refused(plan: PutBackPlan) -> dict[str, list[str]]:
 def warnings_of(plan: PutBackPlan) -> str:
     """Returns the warnings of a plan that must not be refused."""
     assert plan.refusals == ()
-    return "\n".join(plan.warnings)
+    return "\n".join(warning for warning in plan.warnings if OTHER_CLUSTER not in warning)

@@ -31,6 +31,12 @@ _OVERWRITTEN = (
     "the old value and keeps the new lease: {}"
 )
 _LEASED = "it had a lease, so it can be a lock that has had another holder since. If it is no lock, run: {}"
+_MISSING = {
+    "ended": "its lease has ended, but it can have had a newer one; 'dcos-etcdctl put-back --missing' writes the old "
+    "value without a lease",
+    "released": "it was the key of a lock, which nobody would release",
+}
+"""Why a key of a state stays missing."""
 _LATER = {"changed": "changed again", "deleted": "deleted"}
 
 
@@ -68,6 +74,12 @@ def plan_keys(span: _core.Span, request: Request, caller: Caller, rescued: list[
         elif request.state is not None and why == "passed":
             command = request.widen(first, *key_flags([key]), "--force")
             steps.append(RevertStep(key=key, action="conflict", detail=_LEASED.format(command)))
+        elif request.state is not None and why == "renewed" and not request.only_deleted:
+            command = request.widen(first, *key_flags([key]))
+            steps.append(RevertStep(key=key, action="skip", detail=f"{_RENEWED}. To overwrite it, run: {command}"))
+        elif request.state is not None and why in _MISSING:
+            is_named = key in request.exact_keys or key in request.prefixes
+            steps.append(RevertStep(key=key, action="blocked" if is_named else "skip", detail=_MISSING[why]))
         elif why in _LATER and key not in heartbeats:
             command = request.widen(first, *key_flags([key]), *created)
             detail = describe_later(_LATER[why], command)
@@ -99,7 +111,7 @@ def _describe_exemptions() -> dict[str, tuple[Action, str]]:
         "renewed": ("skip", _RENEWED),
         "held": ("skip", "the application with the lease LEASE holds it now"),
         "ended": ("skip", "its lease has ended, so it would be gone anyway"),
-        "released": ("skip", "it was the key of a lock, which nobody would release"),
+        "released": ("skip", _MISSING["released"]),
         "passed": ("conflict", f"another lease held it last; {switch('deleted')} restores that value"),
         "taken": ("conflict", f"the application with the lease LEASE holds it now. After that lease ends, {put_back}"),
         "unproven": ("blocked", f"LEASE may no longer be its lease; {put_back} without a lease"),
@@ -125,10 +137,13 @@ def apply_keys(span: _core.Span, request: Request, caller: Caller, planned: KeyP
             ledger.refuse(step, f"it can't be read back: {error.message}")
         return
     ledger.revisions += [plan.cluster_revision, now.put_back.cluster_revision]
-    for step in now.steps:
+    # A key that neither the state nor the cluster has is in no plan.
+    unlisted = writes.keys() - {step.key for step in now.steps}
+    gone = [RevertStep(key=key, action="unchanged") for key in unlisted if writes[key].action == "delete"]
+    for step in (*now.steps, *gone):
         if step.key in writes and step.action == "unchanged":
             ledger.written[step.key] = writes[step.key]
         if failure and step.action in WRITES:
             ledger.refuse(step, failure)
         else:
-            ledger.enter(step, "renewed" if step.detail in (HEARTBEAT, _RENEWED) else None)
+            ledger.enter(step, "renewed" if step.detail.startswith((HEARTBEAT, _RENEWED)) else None)
