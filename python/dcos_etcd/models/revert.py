@@ -40,6 +40,11 @@ WRITES = ("rescue", "protect", "wait", "create", "update", "link", "delete")
 FAULTS = ("conflict", "blocked")
 """The actions of what can't be undone."""
 
+_DISKS = ("persistentvolumes", "persistentvolumeclaims")
+_ROUTINE = ("managed by ", "created with every namespace", "only controllers ")
+"""The starts of the details of skipped objects that Kubernetes looks after."""
+_MAX_NAMED = 5
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RevertStep:
@@ -50,7 +55,8 @@ class RevertStep:
         action: `create`, `update` or `delete`. `rescue` stops a deletion in progress. `wait` creates an object when its
             deletion has ended, and `protect` keeps its disk meanwhile. `link` connects an object that is back to its
             owners and its volume. The others write nothing: a `conflict` was changed again later, `blocked` can't be
-            undone, `keep` was created, `skip` belongs to a controller or a lease, and `unchanged` is right.
+            undone, `keep` was created, `skip` belongs to a controller or a lease or must be named, and `unchanged`
+            is right.
         resource: The type of an object, such as `deployments.apps`, or `None` for a plain key.
         namespace: The namespace of an object, or `None`.
         name: The name of an object, or `None`.
@@ -131,7 +137,7 @@ class RevertReport(ReportDisplay):
         return steps_frame((*self.done, *self.left)) if table is None else table_frame(self, table)
 
     def _printable(self, shown: Collection[RevertStep] | None = None) -> PrintableReport:
-        """After a plan with the steps `shown`, nothing of it is repeated."""
+        """After a plan with the steps `shown`, only what is left of disks is repeated."""
         verdict = f"{len(self.done):,} restored and read back from the cluster"
         if not self.complete:
             verdict = (
@@ -140,11 +146,11 @@ class RevertReport(ReportDisplay):
             )
         elif not self.done:
             verdict = "nothing had to be written"
-        if self.nearby or self.unchecked:
+        if self.nearby:
             verdict += "; the nearby changes above were not undone"
-        highlight: Highlight = "warning" if self.nearby or self.unchecked else "good"
+        highlight: Highlight = "warning" if self.nearby else "good"
         pairs = [*[("next", RESTART_CACHES)] * bool(self.done), ("result", verdict)]
-        known = {(step.key, step.detail) for step in shown or ()}
+        known = {(step.key, step.detail) for step in shown or () if step.resource not in _DISKS}
         left = [step for step in self.left if (step.key, step.detail) not in known]
         edges = nearby_blocks(self.nearby, self.unchecked) if shown is None else ()
         summary = FieldList(pairs, highlight=highlight if self.complete else "critical")
@@ -160,7 +166,7 @@ def nearby_blocks(nearby: tuple[NearbyChanges, ...], unchecked: tuple[str, ...])
         heading = f"Nearby: {changes.summary}{remark}. Only if this belongs to the mistake, undo it afterwards:"
         yield FieldList([("run", ShellLine(changes.revert))] if changes.revert else [], heading)
     if unchecked:
-        heading = "Some nearby changes could not be checked, so a part of the mistake may be left:"
+        heading = "Some nearby changes could not be checked:"
         yield FieldList([("cause", Prose(cause)) for cause in unchecked], heading)
 
 
@@ -187,21 +193,23 @@ def count_actions(steps: Iterable[RevertStep]) -> str:
 
 
 def steps_table(title: str, steps: Iterable[RevertStep]) -> ReportTable:
-    """Return a row for each step. Skipped ones are counted by their type and reason."""
+    """Return a row for each step. Skipped ones are counted by their type and reason, unless they are routine."""
     return ReportTable(title, ("ACTION", "KEY OR OBJECT", "DETAIL"), _rows(steps))
 
 
 def _rows(steps: Iterable[RevertStep]) -> Iterator[tuple[str, str, str]]:
-    skipped: Counter[tuple[str, str]] = Counter()
+    skipped: dict[tuple[str, str], list[str]] = {}
     for one in steps:
         if one.action == "skip" and one.resource:
-            skipped[one.resource, one.detail] += 1
+            if not one.detail.startswith(_ROUTINE):
+                skipped.setdefault((one.resource, one.detail), []).append(name_step(one).partition(" ")[2])
         elif one.action != "unchanged":
             first, *rest = (*filter(None, [Prose(one.detail)]), *one.fields) or ("",)
             yield one.action, name_step(one), first
             yield from (("", "", line) for line in rest)
-    for (resource, detail), count in skipped.items():
-        yield "skip", f"{resource}: {format_large_count(count, 'object')}", detail
+    for (resource, detail), names in skipped.items():
+        yield "skip", f"{resource}: {format_large_count(len(names), 'object')}", Prose(detail)
+        yield "", "", Prose(", ".join(names[:_MAX_NAMED]) + ", ..." * (len(names) > _MAX_NAMED))
 
 
 def steps_frame(steps: tuple[RevertStep, ...]) -> Any:  # noqa: ANN401 - pandas has no types
