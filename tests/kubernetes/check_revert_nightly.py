@@ -101,5 +101,5 @@ def test_says_what_the_choice_does_not_cover(scene, tmp_path):
 
     keys = [f"--exact-key=/registry/configmaps/chart/{name}" for name in ("kept", "lost")]
     assert list_names(revert(scene, backup, "--deleted", *keys), *WRITES) == {"configmaps/lost"}
-    assert "helm get manifest" in run(scene, backup, "-n", "chart").stderr
+    assert "--prefix /registry/ --dry-run" in run(scene, backup, "-n", "chart").stderr
     assert "has typo;" in run(scene, backup, "cm", "kept", "typo", "-n", "chart", "--delete-created").stderr

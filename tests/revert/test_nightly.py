@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 
 import dcos_etcd
+from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags
 from support.etcd.gateway import connect, delete_op
 
@@ -143,3 +144,52 @@ def test_a_deleted_lock_returns_to_its_old_holder_only_by_force(cluster, gateway
     assert read(gateway) == SAVED
     assert dcos_etcd.revert(backup, prefix="/", force=True, **cluster.access).ok
     assert cluster.get("/leader") == "old"
+
+
+def test_a_mistyped_second_prefix_gets_a_warning(cluster, nightly):
+    [warning] = dcos_etcd.plan_revert(nightly, prefix=["/app/", "/typo/"], **cluster.access).warnings
+
+    assert "/typo/" in warning
+
+
+def test_a_wholly_new_prefix_is_deleted_on_request(cluster, gateway, nightly):
+    gateway.put(b"/import/a", b"new")
+
+    assert dcos_etcd.revert(nightly, prefix="/import/", delete_created=True, **cluster.access).ok
+    assert read(gateway) == SAVED
+
+
+def test_a_named_key_whose_lease_has_ended_is_no_success(cluster, gateway, tmp_path):
+    gateway.put(b"/subnet", b"host", lease=(lease := gateway.grant_lease(3600)))
+    backup = dcos_etcd.backup(tmp_path / "nightly.db", **cluster.access).path
+    cluster.etcdctl("lease", "revoke", f"{lease:x}")
+
+    [left] = dcos_etcd.revert(backup, exact_key="/subnet", force=True, **cluster.access).left
+
+    assert "put-back" in left.detail
+    assert dcos_etcd.revert(backup, prefix="/", **cluster.access).ok
+
+
+def test_a_live_key_with_a_lease_is_overwritten_only_by_name(cluster, gateway, tmp_path):
+    gateway.put(b"/role", b"primary", lease=(lease := gateway.grant_lease(3600)))
+    backup = dcos_etcd.backup(tmp_path / "nightly.db", **cluster.access).path
+    gateway.put(b"/role", b"replica", lease=lease)
+
+    for choice, role in (({"prefix": "/"}, "replica"), ({"exact_key": "/role"}, "primary")):
+        assert dcos_etcd.revert(backup, **choice, **cluster.access).ok
+        assert cluster.get("/role") == role
+
+
+def test_errors_about_the_time_name_the_flag_that_was_given(cluster, repository, nightly):
+    for words in ([nightly, "--to=12h"], [repository, "--to=typo"]):
+        error = run(cluster, "revert", *words, "--prefix=/").stderr
+
+        assert ("--to" in error, "--at" in error) == (True, False), error
+
+
+def test_put_back_warns_of_another_cluster(cluster, nightly):
+    with Cluster(1, binaries=cluster.binaries) as other:
+        [warning] = dcos_etcd.plan_put_back(nightly, prefix="/app/", **other.access).warnings
+
+    assert "is not the cluster that the backup was taken from" in warning
+    assert dcos_etcd.plan_put_back(nightly, prefix="/app/", **cluster.access).warnings == ()

@@ -11,6 +11,7 @@ from dcos_etcd._commands.read import SnapshotAtRevision
 from dcos_etcd._commands.revert import fields, state
 from dcos_etcd._commands.revert.cases import KEPT_POLICY, Case
 from dcos_etcd._commands.revert.choice import Choice
+from dcos_etcd._commands.revert.dependents import is_expected
 from dcos_etcd._commands.revert.kubectl import Api, Ref
 from dcos_etcd.exceptions import NoKubernetesDataError, ObjectDecodeError
 from dcos_etcd.kubernetes._errors import list_some
@@ -38,6 +39,8 @@ class Casebook:
         settled: The steps of the others.
         dependents: Those of the others that were deleted, and are left to a controller.
         short_lived: The number of chosen objects that the span has both created and deleted.
+        keys: The keys of all chosen objects, even if they need no step.
+        selectors: The selectors that have matched these objects.
         namespaces: Those of all objects of the span, even if they are not chosen.
     """
 
@@ -48,7 +51,7 @@ class Casebook:
         open_at: Callable[[int], _core.SnapshotReader],
         connect: Callable[[], Api],
     ) -> None:
-        self._request, properties = request, span.properties()
+        self._request, self._connect, properties = request, connect, span.properties()
         try:
             start = properties["start"]
             self.store = Store(SnapshotAtRevision(open_at(start), start), request.decoder, request.etcd_prefix)
@@ -67,12 +70,16 @@ class Casebook:
         if request.state is not None:
             found = state.compare(connect(), self.store, request, found, self.warnings)
         choice = Choice(request, self.store, found)
-        for case in choice.choose():
-            is_wanted = case.reason == _core.FINISHED and case.old is not None and choice.is_named(case)
+        chosen = list(choice.choose())
+        self.keys = {case.key for case in chosen}
+        self.selectors = {selector for case in chosen for selector in choice.list_selectors(case)}
+        for case in chosen:
+            is_named = choice.is_named(case)
+            is_wanted = case.reason == _core.FINISHED and case.old is not None and is_named
             if case.is_short_lived:
                 self.short_lived += 1
-            else:
-                self._add(replace(case, reason=None) if is_wanted else case)
+            elif case.is_deleted or request.state is None or not request.only_deleted:
+                self._add(replace(case, is_named=is_named, reason=None if is_wanted else case.reason))
 
     def _build(self, found: dict[str, Any]) -> Case | None:
         parts = found["parts"]
@@ -125,6 +132,10 @@ class Casebook:
         return None
 
     def _skip(self, case: Case, reason: str) -> None:
+        is_asked = case.is_named and self._request.state is not None and not is_expected(case)
+        if is_asked and dict(self._connect().read([case.ref]))[case.ref] is None:
+            self.settled.append(case.step("blocked", f"it is missing, but is not created because it is {reason}"))
+            return
         way = "; to create it anyway, choose it by its name" * (reason == _core.FINISHED and case.old is not None)
         self.settled.append(case.step("skip", reason + way * case.is_deleted))
         self.dependents += [case] * (case.is_deleted and reason != _core.FINISHED)
@@ -139,9 +150,10 @@ class Casebook:
                 return case.step("keep", KEPT_POLICY)
             return case.step("skip", "only controllers have changed it") if self._request.state is None else None
         if advice.is_release(Field(new)) and not self._request.delete_created:
-            return case.step(
-                "blocked", f"Helm keeps its newest revision; {switch('delete_created')} deletes that revision too"
-            )
+            way = f"{switch('delete_created')} deletes that revision too"
+            if self._request.state is not None:
+                way = f"run 'helm rollback', and then choose what is still wrong with {option('object')}"
+            return case.step("blocked", f"Helm keeps its newest revision; {way}")
         # A span of time moves on, and can then have only the writes of an earlier revert.
         if self._request.is_by_time and is_rollback(old, new):
             return case.step(

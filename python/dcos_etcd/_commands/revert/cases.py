@@ -34,6 +34,7 @@ class Case:
         new: `None` if it was deleted, or is left out.
         is_recreated: True if it was created again after its deletion.
         is_touched: False if only the deletion of its namespace or its CRD has brought it here.
+        is_named: True if it was chosen by its own name or key.
         reason: Why it is left out.
         owner: The kind and the name of its owner, if it is left out, or if a deletion has orphaned it.
         kept: The fields that stay as they are now.
@@ -49,6 +50,7 @@ class Case:
     is_deleted: bool = True
     is_recreated: bool = False
     is_touched: bool = True
+    is_named: bool = False
     reason: str | None = None
     owner: tuple[str, str] | None = None
     kept: tuple[Steps, ...] = ()

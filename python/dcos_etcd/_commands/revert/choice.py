@@ -21,13 +21,16 @@ if TYPE_CHECKING:
 class Choice:
     def __init__(self, request: Request, store: Store, cases: Sequence[Case]) -> None:
         self._request, self._store, self._cases = request, store, cases
-        self._kinds = None if request.kind is None else self._select(request.kind)
+        self._kinds = {kind: self._select(kind) for kind in request.kinds}
         # The cluster before the span lacks a kind that is newer.
         present = {case.resource.name for case in cases}
         kinds = {
             kind: {kind} if kind in present else self._select(kind) for kind in {one[0] for one in request.objects}
         }
-        self._objects = {(one, *place) for kind, *place in request.objects for one in kinds[kind]}
+        self._objects: dict[tuple[str | None, ...], list[object]] = {}
+        for given in request.objects:
+            for resource in kinds[given[0]]:
+                self._objects.setdefault((resource, *given[1:]), []).append(given)
 
     def _select(self, kind: str) -> set[str]:
         try:
@@ -37,9 +40,25 @@ class Choice:
             raise with_hints(error, hint, f"with --dry-run, {hint}") from None
 
     def is_named(self, case: Case) -> bool:
-        name = case.resource.name
-        places = {(name, case.ref.namespace, case.ref.name), (name, None, case.ref.name)}
-        return case.ref.name in self._request.names or not places.isdisjoint(self._objects)
+        request = self._request
+        has_key = case.key in request.exact_keys or case.key in request.prefixes
+        return has_key or (self._has_name(case) and self._matches(case))
+
+    def list_selectors(self, case: Case) -> list[tuple[str, object]]:
+        """Return the selectors that fit an object, each as the name of its argument and its value."""
+        return [
+            ("name", case.ref.name),
+            ("namespace", case.home or _find_claim_namespace(case)),
+            *(("kind", kind) for kind, resources in self._kinds.items() if case.resource.name in resources),
+            *(("object", given) for given in self._find_objects(case)),
+        ]
+
+    def _find_objects(self, case: Case) -> list[object]:
+        places = ((case.resource.name, namespace, case.ref.name) for namespace in (case.ref.namespace, None))
+        return [given for place in places for given in self._objects.get(place, ())]
+
+    def _has_name(self, case: Case) -> bool:
+        return case.ref.name in self._request.names or bool(self._find_objects(case))
 
     def choose(self) -> Iterator[Case]:
         chosen = {case for case in self._cases if self._matches(case)}
@@ -56,8 +75,8 @@ class Choice:
     def _matches(self, case: Case) -> bool:
         request = self._request
         return (
-            (self._kinds is None or case.resource.name in self._kinds)
-            and (not (request.names or request.objects) or self.is_named(case))
+            (not self._kinds or any(case.resource.name in resources for resources in self._kinds.values()))
+            and (not (request.names or request.objects) or self._has_name(case))
             and (not request.namespaces or (case.home or _find_claim_namespace(case)) in request.namespaces)
         )
 

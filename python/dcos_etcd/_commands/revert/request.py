@@ -66,6 +66,15 @@ class Request:
         """True if the arguments choose no plain keys."""
         return bool(self.namespaces or self.kind or self.objects)
 
+    @property
+    def kinds(self) -> list[str]:
+        return self.kind.split(",") if self.kind else []
+
+    @property
+    def starts(self) -> tuple[bytes, ...]:
+        """Each chosen key begins with one of these."""
+        return (*self.prefixes, *self.exact_keys)
+
     def widen(self, first: int, *choice: str) -> str:
         """Return the command that also undoes all later changes of a choice. Those of others must stay."""
         return self.command(f"{first}-", *choice)

@@ -12,14 +12,12 @@ from contextlib import suppress
 from dataclasses import replace
 from http import HTTPStatus
 
-from dcos_etcd._base.output.options import option
 from dcos_etcd._commands.revert.cases import Case, Version
 from dcos_etcd._commands.revert.choice import Choice
 from dcos_etcd._commands.revert.kubectl import Api, Ref, RefusedError
 from dcos_etcd._commands.revert.request import Request
 from dcos_etcd._commands.revert.served import choose_versions
-from dcos_etcd.exceptions import ObjectDecodeError, ObjectNotFoundError
-from dcos_etcd.kubernetes._errors import list_some
+from dcos_etcd.exceptions import ObjectDecodeError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._resources import Object, Resource
 from dcos_etcd.kubernetes._store import Store
@@ -30,25 +28,7 @@ _UNLISTED = ("events", "endpoints", "leases.coordination.k8s.io")
 def compare(api: Api, store: Store, request: Request, stored: list[Case], warnings: list[str]) -> list[Case]:
     """Return the chosen objects as they are now. Those that were created since are not yet filtered by name."""
     chosen = _compare_live(api, list(Choice(request, store, stored).choose()))
-    created = list(_list_created(api, store, request, warnings))
-    names = {*request.names, *(name for _, _, name in request.objects)}
-    warnings += check_unknown(names.difference(case.ref.name for case in chosen + created), request)
-    if request.namespaces and any(b"/sh.helm.release." in case.key for case in created):
-        warnings.append(
-            "Helm can also have changed objects outside of this namespace, such as ClusterRoles. 'helm get manifest' "
-            f"lists them, and {option('object')} chooses them"
-        )
-    return [case for case in chosen + created if case.is_deleted or not request.only_deleted]
-
-
-def check_unknown(names: set[str], request: Request) -> list[str]:
-    """Refuse names that neither the backup nor the cluster has. If an earlier run can have deleted them, only warn."""
-    if not names:
-        return []
-    listed = list_some(sorted(names))
-    if request.delete_created:
-        return [f"neither the backup nor the cluster has {listed}; if no earlier run has deleted it, check the name"]
-    raise ObjectNotFoundError(f"the backup has no {listed}; 'keys' and 'objects' list what it has")
+    return [*chosen, *_list_created(api, store, request, warnings)]
 
 
 def _compare_live(api: Api, cases: list[Case]) -> list[Case]:
@@ -73,7 +53,7 @@ def _list_created(api: Api, store: Store, request: Request, warnings: list[str])
     kinds = [request.kind] if request.kind else [kind for kind, _, _ in request.objects]
     homes = request.namespaces or {namespace for _, namespace, _ in request.objects} or [None]
     for resource in {one.name: one for kind in kinds for one in store.select(kind)}.values() or store.resources():
-        is_chosen = any(resource.prefix.startswith(prefix[: len(resource.prefix)]) for prefix in request.prefixes)
+        is_chosen = any(resource.prefix.startswith(prefix[: len(resource.prefix)]) for prefix in request.starts)
         if not is_chosen or resource.name in _UNLISTED or (request.namespaces and not resource.namespaced):
             continue
         for namespace in [None] if None in homes else homes:
@@ -88,7 +68,7 @@ def _list_created(api: Api, store: Store, request: Request, warnings: list[str])
 def _describe_created(store: Store, request: Request, resource: Resource, live: Object) -> Iterator[Case]:
     ref = Ref(resource.api_version, resource.plural, live["metadata"].get("namespace"), live["metadata"]["name"])
     key = store.key(resource, ref.namespace, ref.name or "")
-    if key.startswith(request.prefixes) and not store.snapshot.get(key):
+    if (key.startswith(request.prefixes) or key in request.exact_keys) and not store.snapshot.get(key):
         version = _to_version(live)
         if not store.decoder.decode(key, *version).find_omission(
             resource.name, is_custom=resource.definition is not None

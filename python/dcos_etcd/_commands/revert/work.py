@@ -8,10 +8,11 @@ from functools import cache
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.formats import escape_bytes, format_large_count
+from dcos_etcd._base.output.formats import format_large_count
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._commands.revert.casebook import Casebook
+from dcos_etcd._commands.revert.coverage import check_related, check_selectors
 from dcos_etcd._commands.revert.dependents import is_expected
 from dcos_etcd._commands.revert.edges import Edges
 from dcos_etcd._commands.revert.keys import add_values, apply_keys, plan_keys
@@ -20,7 +21,6 @@ from dcos_etcd._commands.revert.logins import check_logins
 from dcos_etcd._commands.revert.request import run_core
 from dcos_etcd._commands.revert.run import Run
 from dcos_etcd._commands.revert.scene import Scene
-from dcos_etcd._commands.revert.state import check_unknown
 from dcos_etcd.exceptions import EtcdError, FutureRevisionError, InvalidArgumentError, ObjectNotFoundError
 from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.kubernetes._manifests.rules import rank
@@ -78,7 +78,12 @@ class Work:
         found, request = self.span.properties(), self.request
         self.warnings += found["warnings"]
         is_only_objects = request.is_only_objects
-        if found["objects"]:
+        # Only the cluster shows what was created since a state, so it is asked even if the state has no such keys.
+        roots = tuple(f"{root}/".encode() for root in found["roots"])
+        starts = () if request.state is None else request.starts
+        plain = [start for start in starts if not any(start.startswith(root[: len(start)]) for root in roots)]
+        is_below_root = any(start.startswith(roots) for start in starts)
+        if found["objects"] or (is_below_root and not found["keys"]):
             self._plan_objects(connect, caller)
         if is_only_objects and found["raw"] and not request.objects:
             detail = (
@@ -87,7 +92,7 @@ class Work:
                 f"as keys: choose them with {option('prefix')}, and without a namespace or a kind"
             )
             self.steps.append(RevertStep(key=found["first_raw"], action="blocked", detail=detail))
-        if found["keys"] and not is_only_objects:
+        if (found["keys"] or plain) and not is_only_objects:
             self.keys = plan_keys(self.span, request, caller)
             steps = add_values(self.keys, caller) if request.shows_values else self.keys.steps
             self.steps += sorted(steps, key=lambda one: one.key)
@@ -128,15 +133,12 @@ class Work:
             self.objects[case] for case in sorted(self.objects, key=lambda one: (rank(one.resource), one.key))
         )
         self.steps += book.settled
+        self.warnings += check_related(self.request, self.steps, book)
 
-    def check_exact_keys(self) -> None:
-        if self.request.state is not None:
-            unplanned = self.request.exact_keys.difference(step.key for step in self.steps)
-            unknown = {escape_bytes(key) for key in unplanned if not (self.book and self.book.store.snapshot.get(key))}
-            self.warnings += check_unknown(unknown, self.request)
-
-    def refuse_empty(self) -> None:
-        if self.steps or self.routine:
+    def check_choice(self) -> None:
+        """Warn of each selector that matches nothing, and refuse a choice that is empty as a whole."""
+        self.warnings += check_selectors(self.request, self.steps, self.book)
+        if self.steps or self.routine or (self.request.state is not None and self.book and self.book.keys):
             return
         found = self.span.properties()
         if self.request.state is not None:
@@ -196,8 +198,7 @@ def make_work(changes: Changes, request: Request, caller: Caller) -> Work:
         def plan() -> Work:
             work = Work(changes.find_span(request, caller), request)
             work.plan(connect, caller)
-            work.check_exact_keys()
-            work.refuse_empty()
+            work.check_choice()
             return work
 
         # Another cluster has other revisions, and a state has no end to wait for.

@@ -1,0 +1,70 @@
+"""Says what a choice misses: its selectors that match nothing, and the related objects that were not compared."""
+
+from __future__ import annotations
+
+import os
+from typing import TYPE_CHECKING
+
+from dcos_etcd._base.output.commands import flag
+from dcos_etcd._base.output.formats import escape_bytes
+from dcos_etcd._base.output.options import option
+from dcos_etcd._commands.revert.cases import NAMESPACES
+from dcos_etcd.exceptions import ObjectNotFoundError
+from dcos_etcd.kubernetes._errors import list_some
+from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from dcos_etcd._commands.revert.casebook import Casebook
+    from dcos_etcd._commands.revert.request import Request
+    from dcos_etcd.models import RevertStep
+
+
+def check_selectors(request: Request, steps: Sequence[RevertStep], book: Casebook | None) -> Iterator[str]:
+    """Yield a warning for each selector that matches nothing.
+
+    A return to a state refuses an unknown name, unless an earlier run can have deleted its key or object.
+    """
+    keys = {step.key for step in steps} | (book.keys if book else set())
+    matched = book.selectors if book else set()
+    names = [escape_bytes(key) for key in sorted(request.exact_keys - keys)]
+    names += (name for name in request.names if ("name", name) not in matched)
+    names += ("/".join(filter(None, parts)) for parts in request.objects if ("object", parts) not in matched)
+    if names and request.state is not None and not request.delete_created:
+        raise ObjectNotFoundError(
+            f"the backup has no {list_some(names)} to restore; 'keys' and 'objects' list what it has"
+        )
+    groups = [
+        option("prefix", escape_bytes(prefix))
+        for prefix in request.prefixes
+        if prefix and not any(key.startswith(prefix) for key in keys)
+    ]
+    groups += (option("namespace", name) for name in request.namespaces if ("namespace", name) not in matched)
+    groups += (f"the kind {kind}" for kind in request.kinds if ("kind", kind) not in matched)
+    if request.state is None:
+        yield from (f"{selector} matches no change to undo in these revisions" for selector in (*names, *groups))
+        return
+    for name in names:
+        yield f"neither the backup nor the cluster has {name}; if no earlier run has deleted it, check the name"
+    yield from (f"{selector} matches nothing to restore; check its spelling" for selector in groups)
+
+
+def check_related(request: Request, steps: Sequence[RevertStep], book: Casebook) -> Iterator[str]:
+    """Yield a warning if a namespace, a CRD or a Helm release returns to a state, and other objects do not."""
+    root = book.store.resource(NAMESPACES).prefix.removesuffix(b"namespaces/")
+    is_whole = root.startswith(request.prefixes) and not request.is_only_objects
+    if request.state is not None and not is_whole and any(map(_has_relatives, steps)):
+        command = request.command("", *flag("--prefix", os.fsdecode(root)), "--dry-run")
+        yield (
+            "objects outside of this choice were not compared, such as the ClusterRoles of a namespace or Helm "
+            f"release, and the objects of a CRD in other namespaces; this lists them: {command}"
+        )
+
+
+def _has_relatives(step: RevertStep) -> bool:
+    if step.resource == NAMESPACES:
+        return step.action in ("create", "rescue", "wait")
+    is_release = step.resource == "secrets" and (step.name or "").startswith("sh.helm.release.")
+    # An earlier run can have created a CRD without its objects.
+    return step.resource == DEFINITIONS or (is_release and step.action != "unchanged")
