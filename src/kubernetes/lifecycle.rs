@@ -137,7 +137,7 @@ pub(super) fn is_own_taint(key: &str) -> bool {
 }
 
 /// Returns why the changes and the deletion of an object are the work of Kubernetes and no mistake, or `None`.
-pub(super) fn find_maker(key: &ObjectKey<'_>, object: &Value) -> Option<String> {
+pub fn find_maker(key: &ObjectKey<'_>, object: &Value) -> Option<String> {
     let has = |pointer| object.pointer(pointer).is_some();
     let reason = match key.kind.unwrap_or_default() {
         kind if FOLLOWERS.contains(&kind) => "managed by Kubernetes",

@@ -121,6 +121,11 @@ impl PyObject {
         self.0.unknown.iter().map(String::as_str).collect()
     }
 
+    /// See [`kubernetes::find_maker`].
+    fn find_maker(&self, key: &[u8]) -> Option<String> {
+        kubernetes::find_maker(&kubernetes::ObjectKey::parse(key)?, &self.0.value)
+    }
+
     /// See [`kubernetes::find_omission`].
     #[pyo3(signature = (resource, *, is_custom))]
     fn find_omission(&self, resource: &str, is_custom: bool) -> Option<String> {

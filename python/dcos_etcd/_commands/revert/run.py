@@ -247,7 +247,9 @@ class Run:
                 self._failures.pop(case, None)
                 if Field(live)["status.phase"].text != "Bound":
                     try:
-                        self._failures[case], may_come = volumes.explain_unbound(self._api, case.read(case.old))
+                        self._failures[case], may_come = volumes.explain_unbound(
+                            self._api, case.read(case.old), is_other_cluster=self._scene.is_other_cluster
+                        )
                     except RefusedError as error:
                         self._failures[case], may_come = f"it is not bound, and its volume can't be read: {error}", True
                     claims += [case] * (may_come and clock.monotonic() < deadline)
@@ -298,6 +300,8 @@ class Run:
                 ledger.refuse(step, ways.explain_wait(self._scene, case, step))
             elif is_written and step.action in ("conflict", "update"):
                 ledger.refuse(step, "it was written, but a controller has changed it again; stop that controller")
+            elif step.action == "keep" and self._planned[case].action == "delete":
+                ledger.refuse(step, step.detail)
             elif step.action == "skip" or (step.detail == HEARTBEAT and not is_written):
                 ledger.enter(replace(step, action="skip"), "renewed")
             elif case in self._failures and step.action != "unchanged":

@@ -11,6 +11,8 @@ from dcos_etcd._base.output.commands import PROGRAM, Command, Need, flag
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._commands.revert import fields, volumes
 from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
+from dcos_etcd._commands.revert.claims import ClaimGuard
+from dcos_etcd._commands.revert.effects import hold_back
 from dcos_etcd._commands.revert.fields import uid
 from dcos_etcd._commands.revert.judge import HEARTBEAT, is_doomed_by, judge
 from dcos_etcd._commands.revert.keys import plan_keys
@@ -49,6 +51,12 @@ class Scene:
     api: Api
     caller: Caller
     _heartbeats: dict[bytes, bool] = field(default_factory=dict)
+    _doomed: set[Ref] = field(default_factory=set)
+
+    @cached_property
+    def is_other_cluster(self) -> bool:
+        """True unless the cluster is known to be that of the data."""
+        return self.request.allow_other_cluster and bool(self.identify()[1])
 
     @cached_property
     def next_step(self) -> str:
@@ -96,6 +104,14 @@ class Scene:
 
     def survey(self, cases: Iterable[Case]) -> Iterator[tuple[Case, RevertStep, Object]]:
         """Yield each object with its next step, and its live version, which is empty if there is none."""
+        guard = ClaimGuard(self.api, self._doomed)
+        for case, needed, live in self._compare(cases):
+            step = hold_back(case, needed, Field(live), is_other_cluster=self.is_other_cluster)
+            if step.action == "update" and case.resource.name in (CLAIMS, VOLUMES):
+                step = volumes.check_binding(self.api, self.book.store, case, live) or step
+            yield case, guard.check(self.without_heartbeats(case, live) if live else case, step, Field(live)), live
+
+    def _compare(self, cases: Iterable[Case]) -> Iterator[tuple[Case, RevertStep, Object]]:
         by_ref, conflicts = {case.ref: case for case in cases}, {}
         for ref, live in self.api.read(by_ref):
             case = by_ref[ref]
@@ -182,7 +198,10 @@ class Scene:
             else:
                 steps[case] = case.step("wait", f"{detail}; it is recreated when the deletion ends")
         self._check_namespaces(steps)
-        volumes.warn_about_lost(self.api, self.book.store, steps)
+        volumes.warn_about_lost(self.api, self.book.store, steps, is_other_cluster=self.is_other_cluster)
+        for case, step in steps.items():
+            if case.ref in self._doomed and step.action == "keep":
+                steps[case] = case.step("skip", "KUBERNETES CAN DELETE THESE, because their owner was named")
         waiting = [case for case in dying if case.key not in rescued]
         protected = [step for step, _ in volumes.list_endangered(self.api, self.book.store, steps, waiting)]
         return steps, protected, [*filter(None, [obstacle])]

@@ -33,27 +33,78 @@ def _list_bound(cases: Iterable[Case]) -> dict[Ref, Case]:
     return {_locate(old): case for case, old in claims if needs_volume(case, Field(old))}
 
 
-def describe_loss(volume: str | None) -> str:
+def describe_loss(volume: str | None, *, is_other_cluster: bool) -> str:
+    if is_other_cluster:
+        return (
+            f"its volume {volume} and the data belong to the other cluster. The PVC stays Pending without that volume"
+        )
     return (
         f"its volume {volume} no longer exists, so ITS DATA IS PROBABLY GONE. The PVC stays Pending until you "
         "restore the disk and its PersistentVolume"
     )
 
 
-def warn_about_lost(api: Api, store: Store, steps: dict[Case, RevertStep]) -> None:
+def _was_retained(store: Store, volume: Ref) -> bool:
+    return advice.read(store, VOLUMES, None, volume.name or "")["spec.persistentVolumeReclaimPolicy"].text == "Retain"
+
+
+def warn_about_lost(api: Api, store: Store, steps: dict[Case, RevertStep], *, is_other_cluster: bool) -> None:
     """Name its volume in the step of each claim that is created."""
     coming = {case.ref for case, step in steps.items() if step.action == "create"}
     claims = _list_bound(case for case, step in steps.items() if step.action in ("create", "link"))
     for ref, live in api.read(claims):
-        detail = describe_loss(ref.name) if live is None and ref not in coming else f"it gets its volume {ref.name}"
-        is_kept = (
-            advice.read(store, VOLUMES, None, ref.name or "")["spec.persistentVolumeReclaimPolicy"].text == "Retain"
-        )
-        if live is None and ref not in coming and is_kept:
-            detail = f"its volume {ref.name} was deleted too, but has kept its disk; undo that deletion as well"
+        case = claims[ref]
         if isinstance(live, RefusedError):
             detail = f"its volume {ref.name} may be gone, and can't be read: {live}"
-        steps[claims[ref]] = replace(steps[claims[ref]], detail=detail)
+        elif live or ref in coming:
+            detail = _describe_holder(Field(live), case.read(case.old)) or f"it gets its volume {ref.name}"
+        elif _was_retained(store, ref) and not is_other_cluster:
+            detail = f"its volume {ref.name} was deleted too, but has kept its disk; undo that deletion as well"
+        else:
+            detail = describe_loss(ref.name, is_other_cluster=is_other_cluster)
+        steps[case] = replace(steps[case], detail=detail)
+
+
+def check_binding(api: Api, store: Store, case: Case, live: Object) -> RevertStep | None:
+    """Return a conflict if the update of a claim or a volume would replace a newer binding."""
+    if case.resource.name == VOLUMES:
+        return _check_holder(api, case, live)
+    old, new = _locate(case.read(case.old)), _locate(live)
+    if not old.name or not new.name or old == new:
+        return None
+    start, volume = f"it was created again, with the volume {new.name}", dict(api.read([old]))[old]
+    if volume is None and not _was_retained(store, old):
+        return case.step(
+            "conflict", f"{start}. This cluster has no volume {old.name}, so ITS OLD DATA IS PROBABLY GONE"
+        )
+    way = _describe_holder(Field(volume), live) or (
+        f"to bind that volume, stop the pods, save what you need from {new.name}, delete this PVC, and "
+        "repeat this revert"
+    )
+    if case.request.state is None:
+        way = "to copy the data, bind that volume to a PVC with another name"
+    return case.step("conflict", f"{start}. The volume {old.name} has the old data; {way}")
+
+
+def _check_holder(api: Api, case: Case, live: Object) -> RevertStep | None:
+    """A volume that gets the UID of a deleted claim becomes Released, and its provisioner deletes the disk."""
+    sent = Field(case.undo(live))["spec"]
+    wanted = sent["claimRef.uid"].text
+    if wanted in ("", Field(live)["spec.claimRef.uid"].text) or sent["persistentVolumeReclaimPolicy"].text == "Retain":
+        return None
+    claim = Ref("v1", CLAIMS, sent["claimRef.namespace"].text, sent["claimRef.name"].text)
+    if Field(dict(api.read([claim]))[claim])["metadata.uid"].text == wanted:
+        return None
+    detail = f"its old PVC {claim.namespace}/{claim.name} was deleted, so the old binding would delete its disk"
+    return case.step("conflict", f"{detail}; change its other fields with kubectl")
+
+
+def _describe_holder(volume: Field, claim: Object) -> str | None:
+    """Name the claim that a volume belongs to, if that is another one."""
+    holder, name = volume["spec.claimRef"], volume["metadata.name"].text
+    if holder and any(holder[part].text != claim["metadata"][part] for part in ("namespace", "name")):
+        return f"its volume {name} now belongs to the PVC {holder['namespace'].text}/{holder['name'].text}"
+    return None
 
 
 def list_endangered(
@@ -92,12 +143,11 @@ def keep_claim(api: Api, old: Object, manifest: Object) -> None:
         manifest["spec"]["claimRef"]["uid"] = claim["uid"].text
 
 
-def explain_unbound(api: Api, old_claim: Object) -> tuple[str, bool]:
+def explain_unbound(api: Api, old_claim: Object, *, is_other_cluster: bool) -> tuple[str, bool]:
     """Return why a claim is not bound, and whether that can still change."""
     ref = _locate(old_claim)
     if (volume := api.get(ref)) is None:
-        return describe_loss(ref.name), False
-    holder, claim = Field(volume)["spec.claimRef"], Field(old_claim)["metadata"]
-    if holder and any(holder[name].text != claim[name].text for name in ("namespace", "name")):
-        return f"its volume {ref.name} now belongs to the PVC {holder['namespace'].text}/{holder['name'].text}", False
+        return describe_loss(ref.name, is_other_cluster=is_other_cluster), False
+    if holder := _describe_holder(Field(volume), old_claim):
+        return holder, False
     return f"it is not bound to its volume {ref.name} yet; 'kubectl describe pvc' shows why", True
