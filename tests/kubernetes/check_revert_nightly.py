@@ -73,7 +73,7 @@ def test_a_deleted_namespace_returns_and_an_intact_one_is_not_written(scene, tmp
     revert(scene, backup, "-n", "shop")
 
     accident.wait_until_undone(
-        except_for=["CSIStorageCapacity shop/ssd", "Job shop/migrate", "Lease shop/shop-operator"]
+        except_for=["CSIStorageCapacity shop/ssd", "Job shop/import", "Job shop/migrate", "Lease shop/shop-operator"]
     )
     assert list_names(revert(scene, backup, "-n", "shop"), *WRITES) == set()
 

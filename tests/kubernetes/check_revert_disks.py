@@ -1,0 +1,287 @@
+"""A return to a backup costs no disk, and runs nothing again. `DCOS_ETCD_TEST_DAYS` is the number of random days."""
+
+import itertools
+import os
+import random
+import shlex
+
+import pytest
+
+import dcos_etcd
+from support.command_line import call_main
+from support.kubernetes.accidents import manifests as make
+from support.kubernetes.accidents.day import Day
+from support.kubernetes.control_plane import ControlPlane
+from support.waiting import wait_until
+
+pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+
+NUMBERS = itertools.count()
+GONE = "DATA IS PROBABLY GONE"
+
+
+@pytest.fixture(scope="module")
+def plane(tmp_path_factory):
+    with ControlPlane(tmp_path_factory.mktemp("disks")) as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def staging(tmp_path_factory):
+    with ControlPlane(tmp_path_factory.mktemp("staging")) as started:
+        yield started
+
+
+@pytest.fixture
+def day(plane, monkeypatch):
+    for name, value in plane.environment.items():
+        monkeypatch.setenv(name, value)
+    return Day(plane, f"day{next(NUMBERS)}")
+
+
+def find(steps, found):
+    name, kind = found["metadata"]["name"], found["kind"].lower()
+    [step] = (step for step in steps if step.name == name and step.resource.partition(".")[0] == f"{kind}s")
+    return step
+
+
+def list_writes(plan):
+    return {step.name for step in plan.steps if step.action in ("create", "update", "delete")}
+
+
+def follow(advice, *flags):
+    return call_main(*shlex.split(advice.rpartition(": dcos-etcdctl ")[2]), *flags)
+
+
+def add_database(day):
+    group = f"{day.space}.example"
+    definition = day.create(make.definition(group, "Database"))
+    return definition, day.create(make.manifest(f"{group}/v1", "Database", f"{day.space}/db", spec={"instances": 2}))
+
+
+@pytest.mark.parametrize("seed", range(int(os.environ.get("DCOS_ETCD_TEST_DAYS", "1"))))
+def test_a_random_day_keeps_its_disks_and_its_finished_jobs(day, seed):
+    dice, names = random.Random(seed), (f"n{number}" for number in itertools.count())
+
+    def add_volume():
+        return day.add_volume(next(names), dice.choice(["Delete", "Retain"]))
+
+    def add_claim():
+        owner = None
+        for _ in range(dice.randrange(4)):
+            owner = day.add_map(next(names), owner)
+        claims.append(day.add_claim(next(names), add_volume(), owner))
+
+    def take_claim():
+        return claims.pop(dice.randrange(len(claims)))
+
+    def reinstall():
+        day.delete(claim := take_claim())
+        claims.append(day.add_claim(claim["metadata"]["name"], add_volume()))
+
+    claims, jobs = [], [day.start_job(next(names)) for _ in range(2)]
+    sets = [day.add_set(next(names), policy) for policy in ("Delete", "Retain")]
+    for _ in range(4):
+        add_claim()
+    day.begin()
+    work = [
+        add_claim,
+        reinstall,
+        lambda: claims.append(day.rename_claim(take_claim(), next(names))),
+        lambda: day.delete_storage(take_claim()),
+        lambda: day.scale_up(dice.choice(sets)),
+        lambda: day.finish_job(next(filter(day.has, jobs))),
+    ]
+    for act in dice.sample(work * 2, 11):
+        act()
+    bound, running = day.list_bindings(), list(map(day.has, jobs))
+    assert len(bound) > len(claims)
+
+    for delete_created in (False, True):
+        day.plan(delete_created=delete_created).apply()
+        wait_until(lambda: all(make.is_ready(day.plane, found) for found in sets))
+
+        assert day.list_bindings() >= bound
+        assert list(map(day.has, jobs)) == running
+        assert day.read(day.settings)["data"] == day.settings["data"]
+
+
+@pytest.mark.parametrize("is_span", [False, True])
+def test_the_owners_of_a_claim_stay_unless_they_are_named(day, is_span):
+    day.begin()
+    first, top = day.plane.read_revision(), day.add_map("top")
+    group = f"{day.space}.example"
+    day.create(make.definition(group, "Database"))
+    database = day.create(make.manifest(f"{group}/v1", "Database", f"{day.space}/db"), top)
+    day.add_claim("data", owner=database)
+    day.add_map("plain")
+    options = {"delete_created": True}
+    if is_span:
+        options["revisions"] = (first, day.plane.read_revision())
+        day.backup = day.plane.backup(day.backup.with_suffix(".later.db"))
+
+    plan, named = day.plan(**options), day.plan(object=f"cm/{day.space}/top", **options)
+
+    assert (list_writes(plan), list_writes(named)) == ({"app", "plain"}, {"top"})
+    assert f"DELETE THE DISK of the PVC {day.space}/data" in find(named.steps, top).detail
+
+
+def test_an_owner_stays_if_it_gets_its_claim_after_the_plan(day):
+    day.begin()
+    owner = day.add_map("owner")
+    plan = day.plan(delete_created=True)
+    day.add_claim("data", owner=owner)
+
+    assert (plan.apply().ok, day.has(owner)) == (False, True)
+
+
+def test_the_whole_cluster_keeps_its_nodes_and_the_owners_of_namespaces(day):
+    def add(version, kind, name, owner=None, **fields):
+        return day.create(make.manifest(version, kind, name, **fields), owner)
+
+    retired = add("v1", "Node", "retired")
+    day.begin()
+    day.delete(retired)
+    add("v1", "Node", "added")
+    add("storage.k8s.io/v1", "CSINode", "added", spec={"drivers": []})
+    add("v1", "Namespace", "tenant", add("rbac.authorization.k8s.io/v1", "ClusterRole", "tenant"))
+    day.add_volume("disk")
+    day.create(make.claim("tenant/data", day.space))
+
+    assert list_writes(day.plan(prefix="/registry/", delete_created=True)) == {"app"}
+    assert list_writes(day.plan(object=["node/retired", "node/added"], delete_created=True)) == {"retired", "added"}
+
+
+def test_no_scale_down_deletes_a_claim(day):
+    deleting, retaining, (_, database) = day.add_set("deleting"), day.add_set("retaining", "Retain"), add_database(day)
+    day.begin()
+    day.scale_up(deleting)
+    day.scale_up(retaining)
+    day.patch(database, spec={"instances": 3})
+    day.add_claim("db-3", owner=database)
+
+    plan = day.plan()
+
+    assert (list_writes(plan), plan.ok) == ({"app", "retaining"}, False)
+    assert "1 update" in follow(find(plan.steps, deleting).detail, "--dry-run").stdout
+
+
+def test_only_a_retained_volume_returns_by_itself(day):
+    volume = day.add_volume("lost")
+    lost, kept = day.add_claim("lost", volume), day.add_claim("kept", day.add_volume("kept", "Retain"))
+    day.begin()
+    day.delete_storage(lost)
+    day.delete_storage(kept)
+
+    plan = day.plan()
+    report = plan.apply()
+
+    assert all(GONE in find(steps, found).detail for steps in (plan.steps, report.left) for found in (lost, volume))
+    assert [day.read(claim)["status"]["phase"] for claim in (lost, kept)] == ["Pending", "Bound"]
+    assert follow(find(report.left, volume).detail, "--yes").returncode == 0
+    assert day.has(volume)
+
+
+def test_another_cluster_gets_no_disk(day, staging):
+    claim = day.add_claim("data", day.add_volume("disk", "Retain"))
+    day.begin()
+
+    plan = day.plan(kubeconfig=staging.kubeconfig, allow_other_cluster=True)
+    report = plan.apply()
+
+    assert staging.api.get("/api/v1/persistentvolumes")["items"] == []
+    assert all("the other cluster" in find(steps, claim).detail for steps in (plan.steps, report.left))
+
+
+def test_a_volume_keeps_its_new_claim_and_its_new_size(day):
+    claim, grown = day.add_claim("data"), day.find_volume(day.add_claim("grown"))
+    day.begin()
+    day.rename_claim(claim, "renamed")
+    day.patch(grown, spec={"capacity": {"storage": "2Gi"}})
+
+    plan = day.plan()
+
+    assert list_writes(plan) == {"app", "data"}
+    assert f"belongs to the PVC {day.space}/renamed" in find(plan.steps, claim).detail
+    named = day.plan(kind="pv", name=[f"{day.space}-data", f"{day.space}-grown"])
+    assert (list_writes(named), named.ok) == ({f"{day.space}-grown"}, False)
+
+
+def test_the_deletion_of_a_bound_volume_is_stopped(day):
+    volume = day.find_volume(day.add_claim("data"))
+    day.begin()
+    day.plane.kubectl("delete", "pv", volume["metadata"]["name"], "--wait=false")
+
+    assert day.plan().apply().ok
+    assert "deletionTimestamp" not in day.read(volume)["metadata"]
+
+
+def test_after_a_reinstall_the_advice_leads_to_the_old_data(day):
+    claim = day.add_claim("data", day.add_volume("old", "Retain"))
+    day.begin()
+    day.delete(claim)
+    day.add_claim("data", day.add_volume("new"))
+
+    assert f"{day.space}-old has the old data" in find(day.plan().apply().left, claim).detail
+    day.delete(claim)
+    assert day.plan().apply().ok
+    assert day.read(claim)["spec"]["volumeName"] == f"{day.space}-old"
+
+
+def test_jobs_and_owned_pods_are_written_only_if_they_are_named(day):
+    job, primary = day.start_job("invoices"), day.add_pod("primary", day.settings)
+    gone = [day.add_pod("retired", day.settings), day.add_pod("once", restart="Never"), day.add_pod("bare")]
+    day.begin()
+    day.finish_job(job)
+    day.patch(primary, metadata={"labels": {"role": "replica"}})
+    day.add_pod("added", day.settings)
+    for pod in gone:
+        day.delete(pod)
+
+    for choice in ({}, {"kind": "cm,jobs,pods"}):
+        plan = day.plan(delete_created=True, **choice)
+        assert (list_writes(plan), plan.ok) == ({"app", "bare"}, True)
+    assert "pods: 3 objects" in str(plan)
+    assert "managed by" not in str(plan)
+    for choice in ({"object": f"job/{day.space}/invoices"}, {"exact_key": f"/registry/jobs/{day.space}/invoices"}):
+        assert list_writes(day.plan(**choice)) == {"invoices"}
+    [worker] = (step for step in plan.steps if step.detail == "managed by a Job")
+    wait_until(lambda: not day.api.has(f"/api/v1/namespaces/{day.space}/pods/{worker.name}"))
+    assert not day.plan(exact_key=worker.key).ok
+
+
+def test_a_definition_comes_with_the_command_that_lists_its_other_objects(day):
+    definition, database = add_database(day)
+    day.create(make.manifest(database["apiVersion"], "Database", "default/theirs"))
+    day.begin()
+    day.delete(definition)
+
+    [warning] = day.plan().warnings
+
+    assert "default/theirs" in follow(warning).stdout
+
+
+def test_put_back_advises_a_revert_that_keeps_the_uid(day):
+    day.begin()
+    day.delete(day.settings)
+    new = day.create(make.config_map(f"{day.space}/app", "bad"))
+    key = f"/registry/configmaps/{day.space}/app"
+    warnings = dcos_etcd.plan_put_back(day.backup, exact_key=key, **day.plane.etcd.access).warnings
+    [advice] = (warning for warning in warnings if "present UID" in warning)
+
+    assert follow(advice, "--yes", *day.plane.flags).returncode == 0
+
+    live = day.read(new)
+    assert (live["metadata"]["uid"], live["data"]) == (new["metadata"]["uid"], day.settings["data"])
+
+
+def test_each_selector_is_checked(day):
+    day.begin()
+    day.create(make.namespace("imported"))
+    day.create(make.config_map("imported/new"))
+
+    namespace, kind = day.plan(namespace=[day.space, "typo"], kind="cm,svc").warnings
+
+    assert ("typo" in namespace, "svc" in kind) == (True, True)
+    assert day.plan(object=f"cm/{day.space}/app", deleted=True).apply().ok
+    assert list_writes(day.plan(prefix="/registry/configmaps/imported/", delete_created=True)) == {"new"}
