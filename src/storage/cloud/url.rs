@@ -70,7 +70,8 @@ impl ObjectUrl {
                 path.display()
             )));
         }
-        let key = key.strip_suffix('/').unwrap_or(key);
+        // `"$REPOSITORY/"` can double a slash. Writes ignore it, so a listing must too, or it would find nothing.
+        let key = key.trim_matches('/');
         if let Err(error) = ObjectName::parse(key) {
             return Err(Error::invalid_argument(format!("{}: {error}", path.display())));
         }
@@ -159,6 +160,7 @@ mod tests {
             ("s3://bucket/etcd/x.tar.zst", "s3://bucket/etcd/x.tar.zst"),
             ("S3:/bucket/x", "s3://bucket/x"),
             ("gs://my.bucket_1/a b/", "gs://my.bucket_1/a b"),
+            ("s3://bucket//etcd//", "s3://bucket/etcd"),
             ("az://container", "az://container/"),
         ] {
             assert_eq!(parse(text).unwrap().unwrap().to_string(), normalized, "{text}");
