@@ -1,5 +1,6 @@
 """Tests that whoever chooses a backup learns of a copy of the cluster that writes to the same repository."""
 
+import json
 import shutil
 from types import SimpleNamespace
 
@@ -105,9 +106,22 @@ def test_prune_keeps_the_newest_backup_of_each_cluster(site, count, tmp_path):
     assert find_named(site, str(listed.warnings)) == [count - 1, count]
 
 
-def test_the_warning_ends_if_the_new_cluster_is_a_replacement(site, tmp_path):
+def test_a_copy_that_writes_often_does_not_prune_the_original(site, tmp_path):
     repository = dcos_etcd.Repository(shutil.copytree(site.stages[2], tmp_path / "repo"))
+    for _ in range(2):
+        back_up(site.copy, repository)
+        repository.prune(keep_last=1)
+
     assert repository.check().alarms == ()
+    assert find_named(site, str(repository.list().warnings)) == [1]
+
+
+def test_the_warning_ends_after_a_day_if_the_new_cluster_is_a_replacement(site, tmp_path):
+    repository = dcos_etcd.Repository(shutil.copytree(site.stages[2], tmp_path / "repo"))
+    path = max((tmp_path / "repo/snapshots").glob("*.json"))
+    manifest = json.loads(path.read_text())
+    manifest["continuity"]["turn_began_at"] -= 24 * 3600
+    path.write_text(json.dumps(manifest))
 
     back_up(site.copy, repository)
 

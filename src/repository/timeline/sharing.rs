@@ -6,8 +6,9 @@
 use super::{COMPARED_BACKUPS, Timeline, differ};
 use crate::base::facts::Member;
 
-/// The longest time, in seconds, for which the next backup of a cluster is expected after a copy has appeared.
-const MAX_INTERVAL: u64 = 24 * 60 * 60;
+/// Seconds for which a new cluster must have written alone until it counts as a replacement. The pauses between earlier
+/// backups are no measure, because one backup by hand shortens them.
+const TAKEOVER_TIME: u64 = 24 * 60 * 60;
 
 /// Number of backups among which the last one of a cluster is searched. Each costs a read.
 const MAX_SEARCHED: usize = 128;
@@ -55,7 +56,7 @@ impl Timeline {
     }
 
     /// Returns the last good backup of each cluster with other members that wrote just before the cluster of `backup`,
-    /// and has not yet missed its next backup.
+    /// until [`TAKEOVER_TIME`] has passed.
     pub fn last_of_displaced(&self, backup: usize) -> Vec<usize> {
         let Some(continuity) = (!self.is_foreign()).then(|| self.continuity(backup)).flatten() else {
             return Vec::new();
@@ -65,12 +66,12 @@ impl Timeline {
         let last =
             own.find(|other| !differ(self.backup_cluster(*other), self.backup_cluster(backup))).unwrap_or(backup);
         let age = self.stored(last).created_at.saturating_sub(began);
-        if age > MAX_INTERVAL {
+        if age > TAKEOVER_TIME {
             return Vec::new();
         }
         let before = self.positions().rfind(|other| self.stored(*other).created_at <= began).unwrap_or(backup);
         let displaced = continuity.displaced().filter_map(|cluster| self.last_of(cluster, before));
-        displaced.filter(|other| !self.share_member(*other, backup) && age <= self.interval(*other)).collect()
+        displaced.filter(|other| !self.share_member(*other, backup)).collect()
     }
 
     /// A recorder takes backups too, so no change file is read while the manifests show only one cluster.
@@ -94,12 +95,6 @@ impl Timeline {
                 || (self.backup_cluster(*backup) == Some(cluster) && self.problem(*backup).is_none())
         };
         (0..=last).rev().take(MAX_SEARCHED).find(is_match)
-    }
-
-    /// Returns the seconds between a backup and the previous one of its cluster, or 0 for the first.
-    fn interval(&self, backup: usize) -> u64 {
-        let previous = self.backup_cluster(backup).and_then(|cluster| self.last_of(cluster, backup.checked_sub(1)?));
-        self.stored(backup).created_at.saturating_sub(self.stored(previous.unwrap_or(backup)).created_at)
     }
 
     /// Returns whether two backups have a member with the same name and address, as after a recovery in place.
