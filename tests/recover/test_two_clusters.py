@@ -76,6 +76,23 @@ def test_a_failed_member_does_not_lead_to_the_other_cluster(twin_site):
     assert "m1-events" not in json.dumps(report)
 
 
+def test_the_second_cluster_stays_meant_once_it_is_named(twin_site):
+    first, second, _ = twin_site.members
+    for member in twin_site.members:
+        ask_events(member, "get", "event")
+    first.run(f"systemctl stop {EVENTS}; rm -r {EVENTS_DIR}/member")
+    ask_events(second, "get", "event")
+    variable = f"ETCDCTL_ENDPOINTS=https://{second.ip}:2379"
+    by_unit = first.machine.run("env", variable, "dcos-etcdctl", "diagnostic", "--json", "--unit", EVENTS).stdout
+
+    by_data, by_url = diagnose(first, "--data-dir", EVENTS_DIR), diagnose(second, "--endpoints", EVENTS_URL)
+
+    assert f"{second.ip}:2379" not in by_unit
+    for report in (json.loads(by_unit), by_data, by_url):
+        assert report["serving"] == ["m2-events", "m3-events"]
+        assert f"--unit {EVENTS}" in report["findings"][0]["advice"]
+
+
 def test_each_cluster_is_recovered_without_touching_the_other(twin_site):
     site, first = twin_site, twin_site.members[0]
     first.run(f"dcos-etcdctl backup {EVENTS_BACKUP} --endpoints {EVENTS_URL}")

@@ -10,7 +10,7 @@ from dcos_etcd._base.output.commands import PROGRAM, USER_FLAGS, Command, Need, 
 from dcos_etcd._cluster.advice.causes import describe_causes, describe_checks, describe_newer_files
 from dcos_etcd._cluster.advice.gathering import NEVER_START, WITHOUT_SSH, advise_gathering
 from dcos_etcd._cluster.advice.means import ByHand, Means, WithAgents
-from dcos_etcd._cluster.advice.situation import AGAIN, Situation, describe_copies, explain, label
+from dcos_etcd._cluster.advice.situation import AGAIN, Situation, add_unit, describe_copies, explain, label
 from dcos_etcd._cluster.findings import traits_of
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.copies import Gap
@@ -43,7 +43,8 @@ class Adviser(Situation):
     """Has one method for each action."""
 
     def advise(self, step: Step) -> Placed:
-        worded = self._word(step)
+        with using(add_unit(self.unit)):
+            worded = self._word(step)
         steps, place = worded.steps, worded.place
         if step.action == "gather":
             place = next((member for member in step.unknown if member.is_hidden), None)
@@ -56,13 +57,15 @@ class Adviser(Situation):
     def advise_empty_start(self, member: Evidence) -> Advice:
         """Return the advice for a cluster that works again, and in which the judge has found no copy from before."""
         has_peers = self.controls_of(member).may_have_peers
+        with using(add_unit(self.unit)):
+            restore = self._choose_means().restore("BACKUP")
         return join(
             "If the cluster has other members, run this diagnosis on them first." if has_peers else None,
             "Unless other members had the keys, the writes from before are not in the data that etcd now uses.",
             condition("Only if keys are missing"),
             "Stop the clients. If the data-dir setting has changed or a volume is not mounted, correct that. Otherwise "
             "restore a BACKUP.",
-            self._choose_means().restore("BACKUP"),
+            restore,
         )
 
     def _word(self, step: Step) -> Placed:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base.output.commands import USER_FLAGS, UserFlags
 from dcos_etcd._base.output.formats import format_count
 from dcos_etcd._cluster.judge.copies import Gap
 from dcos_etcd._machine.platforms.registry import find_platform
@@ -60,8 +61,9 @@ class Situation:
     @property
     def unit(self) -> str | None:
         """The unit that advised commands must name, because a machine also has a member of another cluster."""
-        units = {controls.unit for controls in self.controls.values()}
-        is_needed = any(controls.ambiguity for controls in self.controls.values())
+        known = self.controls.values() or [self.hint]
+        units = {controls.unit for controls in known}
+        is_needed = any(controls.ambiguity for controls in known)
         return units.pop() if is_needed and len(units) == 1 else None
 
     def controls_of(self, member: Evidence | None) -> Controls:
@@ -84,6 +86,12 @@ class Situation:
         """Return the entry of a member in the list of the cluster that serves."""
         cluster = self.verdict.cluster
         return (member.find_in(cluster) or member.find_at(cluster)) if cluster else None
+
+
+def add_unit(unit: str | None) -> UserFlags:
+    """Return the user's flags, with `--unit` for the commands that reach the members."""
+    flags = USER_FLAGS.get()
+    return flags._replace(members=(*flags.members, "--unit", unit)) if unit and "--unit" not in flags.members else flags
 
 
 def label(members: Iterable[Evidence | None]) -> str:

@@ -13,6 +13,7 @@ from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, to_list, t
 from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._cluster.advice.adviser import Adviser
+from dcos_etcd._cluster.advice.situation import add_unit
 from dcos_etcd._cluster.diagnose.report import Report, place_finding
 from dcos_etcd._cluster.examine import peers, sources
 from dcos_etcd._cluster.examine.local import Examination
@@ -129,8 +130,7 @@ class _Cluster:
         while hosts := self._next_hosts():
             self._examine(hosts)
         if self._request.unit is None and (unit := self._settle_unit()):
-            flags = USER_FLAGS.get()
-            with using(flags._replace(members=(*flags.members, "--unit", unit))):
+            with using(add_unit(unit)):
                 return _Cluster(self._fleet, replace(self._request, unit=unit)).diagnose()
         if not self._found:
             raise RecoveryError(describe_failures(self._failures) or f"{option('without')} leaves no member")

@@ -19,7 +19,7 @@ from dcos_etcd._cluster.examine.local import Examiner, to_flags
 from dcos_etcd._cluster.examine.sources import Answers
 from dcos_etcd._cluster.findings import SEVERITIES
 from dcos_etcd._cluster.judge.steps import judge
-from dcos_etcd._machine.discovery.api import discover_member
+from dcos_etcd._machine.discovery.api import discover_member, find_among_several
 from dcos_etcd._machine.discovery.container import find_contained
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.unfinished import add_recovery_finding
@@ -74,8 +74,11 @@ def diagnose_member(
 
 def find_member(data_dir: StrPath | None) -> MemberSetup:
     """Return the member of this machine, or else that of this container."""
+    directory = Path(expand_path(data_dir)) if data_dir else None
+    if directory and (owner := find_among_several(lambda setup: setup.data_dir.resolve() == directory.resolve())):
+        return owner
     try:
-        return (find_contained(Path(expand_path(data_dir))) if data_dir else None) or discover_member()
+        return (find_contained(directory) if directory else None) or discover_member()
     except DiscoveryError as error:
         if error.is_absent and (setup := find_contained()):
             return setup

@@ -112,12 +112,12 @@ def _find_hint(verdict: Verdict) -> Controls:
     urls = {url for member in verdict.members for url in member.peer_urls if is_remote(url)}
     if not urls:
         return NO_CONTROLS
-    from dcos_etcd._machine.discovery.api import discover_member  # noqa: PLC0415 - slow
+    from dcos_etcd._machine.discovery.api import discover_member, find_among_several  # noqa: PLC0415 - slow
 
     with suppress(EtcdError, OSError):
-        setup = discover_member()
+        setup = find_among_several(lambda member: not urls.isdisjoint(member.peer_urls)) or discover_member()
         if not urls.isdisjoint(setup.peer_urls):
-            return find_platform(setup).read_controls(setup)
+            return replace(find_platform(setup).read_controls(setup), unit=setup.unit, ambiguity=setup.ambiguity)
     return NO_CONTROLS
 
 

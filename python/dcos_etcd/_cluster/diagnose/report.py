@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from dcos_etcd._base.output.commands import USER_FLAGS, using
 from dcos_etcd._cluster.advice.causes import describe_newer_files
 from dcos_etcd._cluster.diagnose.repairs import complete, put_outage_first
 from dcos_etcd._cluster.findings import FINDINGS, SEVERITIES, traits_of
@@ -47,13 +46,6 @@ class Report:
 
     def build(self, others: Iterable[Finding], host: str | None = None) -> Diagnosis:
         """`others` are the findings about the machines that the judge has not seen. The core has run on `host`."""
-        flags, unit = USER_FLAGS.get(), self._adviser.unit
-        if unit and "--unit" not in flags.members:
-            flags = flags._replace(members=(*flags.members, "--unit", unit))
-        with using(flags):
-            return self._build(others, host)
-
-    def _build(self, others: Iterable[Finding], host: str | None) -> Diagnosis:
         verdict = self._adviser.verdict
         findings = list(filter(None, map(self._tell_step, verdict.steps)))
         later = LATER if verdict.steps else "Run this diagnosis again."

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -18,6 +19,8 @@ from dcos_etcd._machine.discovery.settings import DEFAULTS
 from dcos_etcd.exceptions import DiscoveryError, InvalidArgumentError
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from dcos_etcd._calls.arguments import StrPath
     from dcos_etcd.models import MemberSetup
 
@@ -97,6 +100,17 @@ def discover_access(root: StrPath = "/") -> dict[str, Any]:
             raise
         setup = server.proxy
     return {"endpoints": [setup.client_url], "tls": setup.tls}
+
+
+def find_among_several(is_meant: Callable[[MemberSetup], bool]) -> MemberSetup | None:
+    """Return the member that the user means by its data or its address, if this machine has several."""
+    with suppress(DiscoveryError, OSError):
+        members = _list_members(Machine(Path("/")))
+        meant = [member for member in members if is_meant(member) and not member.data_doubt]
+        if len(members) > 1 and len(meant) == 1:
+            others = tuple(member.source for member in members if member is not meant[0])
+            return replace(meant[0], others=others, ambiguity=_name_several(members, []))
+    return None
 
 
 def _full_name(unit: str) -> str:

@@ -11,7 +11,7 @@ from dcos_etcd._base.output.commands import using
 from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd._calls.arguments import to_list
 from dcos_etcd.cli._local_member import complete_connection, find_examined, is_chosen
-from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_json, print_quiet_failure
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_json, print_quiet_failure, print_stderr
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import given_connection_flags, read_connection, read_user_flags
 from dcos_etcd.cli._parsing.ignored import accept_always_on
@@ -93,6 +93,9 @@ def _run(flags: argparse.Namespace) -> int:
 
 
 def _diagnose_here(flags: argparse.Namespace, connection: dict[str, Any]) -> Diagnosis:
+    if flags.unit and not hasattr(flags, "endpoints"):
+        # An inherited variable can name the other cluster of this machine.
+        connection = {name: value for name, value in connection.items() if name != "endpoints"}
     is_named = bool(flags.data_dir or flags.unit)
     completed = connection if is_named else complete_connection(connection, must_find=False)
     found = find_examined(connection, completed, flags.data_dir, flags.unit)
@@ -139,7 +142,11 @@ def _diagnose_all(flags: argparse.Namespace, connection: dict[str, Any], remote:
             raise UsageError(f"--{name} cannot be used with --{chooser}", "leave one of them out")
     access = {name: connection[name] for name in ("user", "dial_timeout", "command_timeout")}
     with show_progress(flags) as show:
-        return diagnose_all_members(**remote, **access, progress=show)
+        diagnosis = diagnose_all_members(**remote, **access, progress=show)
+    if "endpoints" in connection and any(finding.id == "second-etcd" for finding in diagnosis.findings):
+        ignored = "--all-members ignores ETCDCTL_ENDPOINTS, and these machines have two clusters"
+        print_stderr("warning", f"{ignored}; choose the cluster with --unit")
+    return diagnosis
 
 
 def diagnosis_json(diagnosis: Diagnosis) -> dict[str, Any]:
