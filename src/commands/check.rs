@@ -74,8 +74,11 @@ pub fn check(
     now: u64,
     progress: &dyn Progress,
 ) -> Result<Check> {
-    let mut check =
-        survey(repository, options, now, progress)?.ask(|timeline| judge(timeline, max_ages, repository))?;
+    let (_, mut check) = Survey::settle(
+        || survey(repository, options, now, progress),
+        |survey| survey.ask(|timeline| judge(timeline, max_ages, repository)),
+        |check| !check.alarms.is_empty(),
+    )?;
     if let Some(newest) = &check.newest {
         check.alarms.extend(identity_alarm(newest, &options.identities)?);
     }
@@ -164,7 +167,7 @@ fn judge(timeline: &Timeline, max_ages: MaxAges, repository: &Repository) -> Che
         ("recording", has_changes && !timeline.is_foreign() && timeline.saved_until().is_none()),
     ];
     let mut warnings = Warnings::default();
-    warnings.extend(timeline.remarks().iter().cloned());
+    warnings.extend(timeline.lasting_remarks().cloned());
     warnings.append(warn_about_newest(&backups));
     if let Some(message) = warn_about_recipients(timeline, repository) {
         warnings.push_named("recipient-dropped", message);

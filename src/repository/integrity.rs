@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::catalog::parse_backup_name;
 use super::timeline::{BackupProblem, Fact};
 use super::{DrillResult, Repository, Survey, log_rejection};
 use crate::base::clock::now_seconds;
@@ -26,30 +27,43 @@ pub enum Checked {
 impl Repository {
     /// Reads a new backup back, and compares it with what was written. A corrupt one is marked as bad.
     ///
+    /// If another job has already pruned the backup, reads the one that replaces it, and returns false.
+    ///
     /// # Errors
     /// Corruption, failed reads, and [`Error::InvalidArgument`] if the repository does not list it as a good backup.
-    pub fn confirm(&self, name: &str, progress: &dyn Progress) -> Result<()> {
+    pub fn confirm(&self, name: &str, progress: &dyn Progress) -> Result<bool> {
         let identities = Identities::default();
-        let mut survey = Survey::of_catalog(self, &identities, now_seconds(), progress)?;
-        let missing =
-            || Error::invalid_argument(format!("{} does not list {name} as a complete backup", self.location));
-        let backup = survey.timeline().find_backup(name).ok_or_else(missing)?;
-        match survey.check_locked(backup, progress) {
-            Ok(Checked::Nothing) => Err(survey.timeline().read_error(backup).map_or_else(missing, Error::duplicate)),
-            Ok(_) => Ok(()),
+        let list = || Survey::of_catalog(self, &identities, now_seconds(), progress);
+        Survey::settle(list, |survey| survey.confirm(name), |_| false).map(|(_, is_own)| is_own)
+    }
+}
+
+impl Survey<'_> {
+    fn confirm(&mut self, name: &str) -> Result<bool> {
+        let message = format!("{} does not list {name} as a complete backup", self.repository().location);
+        let missing = || Error::invalid_argument(message.clone());
+        let own = self.timeline().find_backup(name);
+        let backup = if own.is_some() { own } else { self.find_successor(name)? }.ok_or_else(missing)?;
+        match self.check_locked(backup, self.progress) {
+            Ok(Checked::Nothing) => Err(self.timeline().read_error(backup).map_or_else(missing, Error::duplicate)),
+            Ok(_) => Ok(own.is_some()),
             Err(error) => {
                 if error.is_damage()
-                    && let Err(reason) = survey.mark_corrupt(backup, &error.to_string())
+                    && let Err(reason) = self.mark_corrupt(backup, &error.to_string())
                 {
-                    log::warn!("{name} was not marked as bad: {reason}");
+                    log::warn!("{} was not marked as bad: {reason}", self.timeline().stored(backup).name);
                 }
                 Err(error)
             }
         }
     }
-}
 
-impl Survey<'_> {
+    /// Returns the newest good backup with a quorum, unless it is older than the backup `name`.
+    fn find_successor(&mut self, name: &str) -> Result<Option<usize>> {
+        let Some(place) = parse_backup_name(name) else { return Ok(None) };
+        self.ask(|timeline| timeline.newest_with_quorum().filter(|newest| timeline.stored(*newest).place() >= place))
+    }
+
     /// Checks that a backup has the data that was written. The pages of its database are not checked.
     ///
     /// # Errors

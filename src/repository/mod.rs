@@ -39,6 +39,7 @@ mod integrity;
 mod logins;
 pub mod marks;
 mod named;
+mod peers;
 mod pins;
 mod rejection;
 mod reverts;

@@ -32,7 +32,8 @@ class JobReport(TabularReport):
 
     Attributes:
         backup: The new backup, or `None` if it has failed.
-        confirmed: True if the archive was read back, and has the bytes that were written.
+        confirmed: True if the archive was read back, and has the bytes that were written. It is false without a
+            failed step if another job has already pruned the backup. Then that job's backup was read instead.
         prune: What was deleted. `None` without a retention policy, and unless the backup is good and confirmed.
         check: The state of the repository at the end, or `None` if it could not be checked.
         failed_steps: The steps that have failed. An alert of `check` is not among them.
@@ -97,6 +98,8 @@ class JobReport(TabularReport):
             return [("backup", "failed")]
         encryption = "encrypted" if self.backup.encrypted else "not encrypted"
         confirmation = "read back and unchanged" if self.confirmed else "not confirmed"
+        if not (self.confirmed or self.failed_steps):
+            confirmation = "already replaced by the backup of another job"
         return [
             ("backup", str(self.backup.path)),
             ("database", str(self.backup.manifest.check)),

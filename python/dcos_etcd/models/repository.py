@@ -486,7 +486,7 @@ class PruneDecision:
             `before-reset` and `after-reset` keep the backups on both sides of an open reset. The other values of
             `StoredBackup.held` keep a backup that later ones may not replace.
             `pinned` keeps a backup until `Repository.unpin` is called. `last-checked` keeps the newest backup that
-            could be checked, if a newer one could not.
+            could be checked, if a newer one could not. `just-saved` keeps the backup of the job that is pruning.
     """
 
     backup: StoredBackup

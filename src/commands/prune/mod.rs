@@ -16,6 +16,7 @@ use crate::base::option::IDENTITY;
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::repository::changes::ChangeFileName;
+use crate::repository::history::HistoryFile;
 use crate::repository::marks::HoldReason;
 use crate::repository::timeline::{BackupProblem, Fact, Timeline};
 use crate::repository::{Checked, DrillResult, Repository, StoredBackup, Survey};
@@ -37,7 +38,7 @@ pub struct PruneOptions {
     pub identities: Identities,
     /// True if nothing is deleted.
     pub dry_run: bool,
-    /// The name of a backup that has just passed [`Repository::confirm`], so that it is not downloaded again.
+    /// The name of a backup that has just passed [`Repository::confirm`]. It is kept, and not downloaded again.
     pub confirmed: Option<String>,
 }
 
@@ -77,17 +78,39 @@ pub fn prune(
     progress: &dyn Progress,
 ) -> Result<PruneReport> {
     options.rules.check()?;
-    let mut survey = Survey::of_own(repository, &options.identities, now, progress)?;
+    let list = || Survey::of_own(repository, &options.identities, now, progress);
+    let (survey, Plan { report, files, histories }) =
+        Survey::settle(list, |survey| plan(survey, options, now), |_| false)?;
+    if !options.dry_run {
+        timed!("deleting", delete(&survey, &report, &files))?;
+        histories.iter().try_for_each(|file| repository.delete_history(file))?;
+    }
+    Ok(report)
+}
+
+/// What [`prune`] deletes.
+struct Plan {
+    report: PruneReport,
+    files: Vec<ChangeFileName>,
+    histories: Vec<HistoryFile>,
+}
+
+/// Chooses the files to delete, and marks the corrupt backups that it finds.
+fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Plan> {
     survey.use_hashes();
     survey.add_changes()?;
     let confirmed = options.confirmed.as_ref().and_then(|name| survey.timeline().find_backup(name));
     survey.learn(confirmed.map(Fact::Verified));
     let Findings { mut warnings, hopeless, fallbacks } =
-        timed!("checking the newest backup", check_newest(&mut survey, &options.rules))?;
+        timed!("checking the newest backup", check_newest(survey, &options.rules))?;
     warnings.extend(survey.ask(Timeline::reset_alarm)?);
     let mut decisions = timed!("choosing the backups", survey.ask(|timeline| decide(timeline, &options.rules)))??;
     for backup in fallbacks {
         decisions.get_mut(backup).into_iter().for_each(|decision| decision.keep.push("last-checked"));
+    }
+    // Another backup of the same second, or of another host, can count as newer than the one that the job reports.
+    if let Some(own) = confirmed.and_then(|backup| decisions.get_mut(backup)).filter(|own| own.keep.is_empty()) {
+        own.keep.push("just-saved");
     }
     let kept = decisions.iter().enumerate().filter(|(_, decision)| !decision.keep.is_empty());
     let kept: BTreeSet<_> = kept.map(|(position, _)| position).collect();
@@ -108,7 +131,7 @@ pub fn prune(
         ));
     }
     // In an object store, the search can list everything below the prefix. That is too much for each scheduled run.
-    let is_searched = repository.location().as_local().is_some() || survey.timeline().positions().is_empty();
+    let is_searched = survey.repository().location().as_local().is_some() || survey.timeline().positions().is_empty();
     if is_searched && let others @ [.., newest] = survey.others()? {
         warnings.push(format!(
             "the backups of other tools are left alone, and no rule counts them: {} in all, such as {}",
@@ -127,11 +150,7 @@ pub fn prune(
         dry_run: options.dry_run,
         warnings,
     };
-    if !options.dry_run {
-        timed!("deleting", delete(&survey, &report, &files))?;
-        histories.iter().try_for_each(|file| repository.delete_history(file))?;
-    }
-    Ok(report)
+    Ok(Plan { report, files, histories })
 }
 
 /// The result of [`check_newest`].

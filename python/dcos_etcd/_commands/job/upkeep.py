@@ -52,6 +52,11 @@ class Upkeep:
         self._metrics = ""
         self._is_connected = True
 
+    @property
+    def has_failed(self) -> bool:
+        """True if the last result has a failed step."""
+        return self._last is not None and bool(self._last.failed_steps)
+
     def note_connection(self, is_connected: bool) -> None:  # noqa: FBT001 - an event of the core
         """Note whether a recorder reaches etcd. Only `/healthz` shows it at once, so that a restart pages nobody."""
         self._is_connected = is_connected
@@ -115,9 +120,8 @@ class Upkeep:
         failures, name = _judge_backup(backup), backup.path.name.partition(".")[0]
         confirmed, pruned = False, None
         with _step("confirm", failures):
-            await run(StartableTask(_core.confirm_backup(core_path(self._path), name), lambda _: None))
-            confirmed = True
-        if self._settings.prunes and not failures:
+            confirmed = await run(StartableTask(_core.confirm_backup(core_path(self._path), name), bool))
+        if self._settings.prunes and confirmed and not failures:
             with _step("prune", failures):
                 pruned = await run(prune_task(self._path, self._settings.retention, confirmed=name))
         return JobReport(backup=backup, confirmed=confirmed, prune=pruned, failed_steps=tuple(failures))
