@@ -370,6 +370,11 @@ impl Error {
         Self::RevisionNotRestorable { message: format!("{reason}. {advice}"), reason, cause: Box::new(self) }
     }
 
+    /// Returns whether a write has failed because a disk or a quota is full.
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))
+    }
+
     /// Returns whether the error proves that a file is damaged, or does not fit to another one.
     pub fn is_damage(&self) -> bool {
         match self {

@@ -18,7 +18,7 @@ use crate::storage::Location;
 #[pyfunction]
 #[expect(clippy::too_many_arguments, reason = "each by its name")]
 #[pyo3(signature = (
-    path, *, access, stall_timeout, max_rate, recipients, allow_other_cluster, max_delay, backup_interval
+    path, *, access, stall_timeout, max_rate, recipients, allow_other_cluster, max_delay, backup_interval, has_job
 ))]
 pub(super) fn record_changes(
     path: PathBuf,
@@ -29,6 +29,7 @@ pub(super) fn record_changes(
     allow_other_cluster: bool,
     max_delay: f64,
     backup_interval: f64,
+    has_job: bool,
 ) -> Result<PyStartableTask> {
     let stall_timeout = to_duration(STALL_TIMEOUT, stall_timeout)?;
     let access = access.into_access()?;
@@ -44,6 +45,7 @@ pub(super) fn record_changes(
         },
         max_delay: to_duration(MAX_DELAY, max_delay)?,
         backup_interval: to_duration(BACKUP_EVERY, backup_interval)?,
+        has_job,
     };
     let work = |reporter: Arc<TaskReporter>| async move {
         let [notice_reporter, start_reporter, job_reporter] = [&reporter; 3].map(Arc::clone);
@@ -51,9 +53,13 @@ pub(super) fn record_changes(
             Arc::new(move |_, message: String| notice_reporter.emit_nowait("notice", (message,)));
         let on_start: StartFunction = Box::new(move || start_reporter.emit_nowait("started", ()));
         let on_event: JobFunction = Arc::new(move |event| match event {
+            JobEvent::Status => job_reporter.emit_nowait("status", ()),
+            JobEvent::BackingUp => job_reporter.emit_nowait("backing-up", ()),
             JobEvent::Connected(is_connected) => job_reporter.emit_nowait("connected", (is_connected,)),
             JobEvent::BackedUp(report) => job_reporter.emit_nowait("backup", (report.clone(),)),
-            JobEvent::BackupFailed(error) => job_reporter.emit_nowait("backup-failed", (error.to_string(),)),
+            JobEvent::BackupFailed(error) => {
+                job_reporter.emit_nowait("backup-failed", (error.to_string(), error.is_disk_full()))
+            }
         });
         crate::commands::record::record_changes(
             &Location::parse(&path)?,

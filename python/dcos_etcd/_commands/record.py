@@ -104,6 +104,8 @@ def record_changes_and_back_up_regularly(  # noqa: D417, PLR0913 - the method of
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     keys, warnings = read_recipients(recipients, recipients_file)
     issue_warnings(warnings)
+    retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
+    job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report, bool(strict))
     core_task = _core.record_changes(
         core_path(path),
         access=access,
@@ -113,13 +115,12 @@ def record_changes_and_back_up_regularly(  # noqa: D417, PLR0913 - the method of
         allow_other_cluster=allow_other_cluster,
         max_delay=to_seconds("max_delay", max_delay),
         backup_interval=to_seconds("backup_every", backup_every),
+        has_job=job.is_set,
     )
     handlers = {"started": on_start, "notice": on_notice}
     task = StartableTask(
         core_task, lambda _: None, progress, handlers, completion_note=CHANGES_SAVED_NOTE, ends_by_cancellation=True
     )
-    retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
-    job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report, bool(strict))
     if not job.is_set:
         return task
     from dcos_etcd._commands.job.recorder import add_upkeep  # noqa: PLC0415 - the other commands start faster

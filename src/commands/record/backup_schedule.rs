@@ -76,6 +76,7 @@ pub(super) enum Job {
 
 pub(super) struct BackupSchedule {
     interval: Duration,
+    has_job: bool,
     pub(super) check_interval: Duration,
     /// Open if the recording has no good backup.
     required: Request,
@@ -102,6 +103,7 @@ impl BackupSchedule {
         Self {
             // The limit prevents an overflow of `Instant`.
             interval: options.backup_interval.min(Duration::from_hours(1_000_000)),
+            has_job: options.has_job,
             check_interval,
             required: Request::new(REQUIRED_PAUSE, now),
             wanted: Request::new(WANTED_PAUSE, now),
@@ -192,7 +194,9 @@ impl BackupSchedule {
             };
             let due_at = |base: &Base| self.seen.get(&base.name).copied().unwrap_or_else(|| first_seen(base));
             // A bad backup counts too. A request replaces it, with pauses if all new backups are bad.
-            self.due_at = bases.iter().filter_map(due_at).max().unwrap_or(now.instant);
+            let latest = bases.iter().filter_map(due_at).max().unwrap_or(now.instant);
+            // A job must prune and ping in each period, so only the first listing can postpone it.
+            self.due_at = if self.has_job && !self.seen.is_empty() { self.due_at.min(latest) } else { latest };
             self.seen = bases.iter().map(|base| (base.name.clone(), due_at(base))).collect();
         }
         // Without a good backup, the request for a required one limits how often backups are taken.

@@ -123,6 +123,7 @@ impl Backups {
         let repository = self.repository.clone();
         self.running = Some(match job {
             Job::Backup => {
+                (self.on_event)(JobEvent::BackingUp);
                 let backup = back_up(repository, self.options.clone(), Arc::clone(&self.progress));
                 Box::pin(async { Outcome::Backup(backup.await.map(Box::new)) })
             }

@@ -53,6 +53,10 @@ pub type StartFunction = Box<dyn Fn() + Send + Sync>;
 /// What the steps of a job, and its monitoring, must know about a recorder.
 #[derive(Debug, Clone, Copy)]
 pub enum JobEvent<'a> {
+    /// The recording status was written, or the attempt has failed.
+    Status,
+    /// A backup has begun.
+    BackingUp,
     /// A backup is complete.
     BackedUp(&'a BackupReport),
     /// A backup has failed.
@@ -76,6 +80,8 @@ pub struct RecordingOptions {
     pub max_delay: Duration,
     /// Time between two backups.
     pub backup_interval: Duration,
+    /// True if the steps of a job follow each backup. Then the backups of other programs don't postpone the next one.
+    pub has_job: bool,
 }
 
 /// Report of a recorder that was stopped.

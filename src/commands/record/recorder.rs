@@ -108,7 +108,7 @@ impl Recorder {
             location: location.clone(),
             options: options.clone(),
             connector,
-            writer: Writer::start(&repository, recipients, last_file, Arc::clone(&notify))?,
+            writer: Writer::start(&repository, recipients, last_file, Arc::clone(&notify), Arc::clone(&on_event))?,
             progress,
             notify,
             on_event,

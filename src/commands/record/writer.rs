@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::background_work::CancellableThread;
 use super::superseded_files::{Cleaner, Merge};
-use super::{NOTICE_INTERVAL, NoticeFunction, RecordingReport};
+use super::{JobEvent, JobFunction, NOTICE_INTERVAL, NoticeFunction, RecordingReport};
 use crate::base::error::{Error, Result};
 use crate::base::threads::is_cancelled;
 use crate::repository::Repository;
@@ -148,6 +148,7 @@ struct WriterThread {
     repository: Repository,
     recipients: Recipients,
     notify: NoticeFunction,
+    on_event: JobFunction,
     written: Arc<Mutex<WrittenFiles>>,
 }
 
@@ -177,6 +178,7 @@ impl WriterThread {
                         );
                     }
                     has_status_failed = failure.is_some();
+                    (self.on_event)(JobEvent::Status);
                     continue;
                 }
             };
@@ -260,11 +262,18 @@ impl Writer {
         recipients: Recipients,
         last_file: Option<ChangeFileName>,
         notify: NoticeFunction,
+        on_event: JobFunction,
     ) -> Result<Self> {
         let (queue, tasks) = mpsc::channel(MAX_QUEUED_TASKS);
         let last_files = last_file.into_iter().map(|file| (0, file)).collect();
         let written = Arc::new(Mutex::new(WrittenFiles { last_files, ..WrittenFiles::default() }));
-        let writer = WriterThread { repository: repository.clone(), recipients, notify, written: Arc::clone(&written) };
+        let writer = WriterThread {
+            repository: repository.clone(),
+            recipients,
+            notify,
+            on_event,
+            written: Arc::clone(&written),
+        };
         let thread = CancellableThread::start("dcos-etcd-record", move || writer.run(tasks));
         let thread = Some(thread.map_err(Error::io("writing", &repository.location().to_path()))?);
         Ok(Self { thread, queue, unqueued: VecDeque::new(), last_pushed: None, written })
@@ -361,9 +370,14 @@ mod tests {
     fn writes_all_files_before_it_ends() {
         let repository = tempfile::tempdir().unwrap();
         let notify: NoticeFunction = Arc::new(|_, _| ());
-        let mut writer =
-            Writer::start(&Repository::open(&Location::local(repository.path())), Recipients::default(), None, notify)
-                .unwrap();
+        let mut writer = Writer::start(
+            &Repository::open(&Location::local(repository.path())),
+            Recipients::default(),
+            None,
+            notify,
+            Arc::new(|_| {}),
+        )
+        .unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         for revision in [2, 3] {
             writer.push(Output::File(Box::new(make_file(revision, ChangeFileId::NONE, b""))));

@@ -8,10 +8,12 @@ from dataclasses import replace
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, TypeVar
 
+from dcos_etcd._base import clock
 from dcos_etcd._calls import log
 from dcos_etcd._calls.steps import run_blocking
 from dcos_etcd._calls.tasks import StartableTask
 from dcos_etcd._calls.waiting import CALLER, Caller
+from dcos_etcd._commands.job.advice import FULL_DISK, advising_prune, warn_about_restarts
 from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep, describe_failure
 from dcos_etcd.models import BackupReport, FailedStep
 from dcos_etcd.models._convert import build_model
@@ -25,12 +27,16 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 
+# A working recorder writes its status every minute, and `check` alerts if the status is ten minutes old.
+_MAX_STATUS_AGE, _MAX_STATUS_WAIT = 300.0, 60.0
+
 
 def add_upkeep(
     recorder: StartableTask[None], path: StrPath, settings: JobSettings, interval: float
 ) -> StartableTask[None]:
     """Return the task of a recorder whose backups are followed by the steps of the job."""
     upkeep = Upkeep(path, settings, "record")
+    warn_about_restarts(settings.retention)
     worker, on_start = _Worker(upkeep, interval), recorder.handlers["started"]
 
     def note_start() -> None:
@@ -39,11 +45,16 @@ def add_upkeep(
         if on_start is not None:
             on_start()
 
+    def note_failure(message: str, is_disk_full: bool) -> None:  # noqa: FBT001 - an event of the core
+        worker.backups.put(FailedStep(step="backup", message=f"{message}; {FULL_DISK}" if is_disk_full else message))
+
     handlers: dict[str, Callable[..., object]] = {
         "started": note_start,
         "connected": upkeep.note_connection,
+        "status": worker.note_status,
+        "backing-up": worker.has_begun_backup.set,
         "backup": lambda report: worker.backups.put(build_model(BackupReport, report)),
-        "backup-failed": lambda message: worker.backups.put(FailedStep(step="backup", message=message)),
+        "backup-failed": note_failure,
     }
     return replace(recorder, handlers={**recorder.handlers, **handlers}, companion=worker.running)
 
@@ -55,24 +66,35 @@ class _Worker:
         self.backups: SimpleQueue[BackupReport | FailedStep | None] = SimpleQueue()
         self._upkeep, self._interval = upkeep, interval
         self._caller = Caller()
+        self.has_begun_backup = threading.Event()
+        self._status_due = clock.monotonic()
+        self._wake = threading.Event()
+
+    def note_status(self) -> None:
+        self._status_due = clock.monotonic() + _MAX_STATUS_AGE
+        self._wake.set()
 
     @contextmanager
     def running(self) -> Generator[None]:
         """Run the thread during a `with` block. Its end cancels the current step, which the next backup repeats."""
         thread = threading.Thread(target=self._work, name="dcos-etcd job", daemon=True)
-        with self._upkeep.serve_metrics(self._interval):
+        with self._upkeep.serve_metrics(self._interval), advising_prune():
             thread.start()
             try:
                 yield
             finally:
                 self._caller.is_cancelled = True
                 self.backups.put(None)
+                self._wake.set()
                 thread.join()
 
     def _work(self) -> None:
         CALLER.set(self._caller)
-        while not self._caller.is_cancelled:
+        # A backup that is due at the start brings the first result. A check before its end could call it overdue.
+        backup = self._next_backup()
+        if backup is None and self.has_begun_backup.is_set():
             backup = self._next_backup()
+        while not self._caller.is_cancelled:
             try:
                 if backup is None:
                     run_blocking(self._upkeep.refresh(self._run))
@@ -81,16 +103,27 @@ class _Worker:
             except BaseException as error:  # noqa: BLE001 - a panic of the core is no `Exception`
                 if not self._caller.is_cancelled:
                     log.warning("job", f"error: {describe_failure('the job', error)}")
+            backup = self._next_backup()
 
     def _next_backup(self) -> BackupReport | FailedStep | None:
         """Wait for a backup. Of several, the last one counts, because `prune` may have deleted the others."""
+        if self._caller.is_cancelled:
+            return None
         try:
             backup = self.backups.get(timeout=min(REFRESH_SECONDS, 2 * self._interval))
         except Empty:
-            return None
+            backup = None
+        if not isinstance(backup, FailedStep):
+            self._await_status()
         while not self.backups.empty():
             backup = self.backups.get() or backup
         return backup
+
+    def _await_status(self) -> None:
+        """After a start or an outage, let the recorder renew its status, so that no check reports it as dead."""
+        self._wake.clear()
+        if clock.monotonic() >= self._status_due and not self._caller.is_cancelled:
+            self._wake.wait(_MAX_STATUS_WAIT)
 
     async def _run(self, task: Task[R]) -> R:
         self._caller.check()

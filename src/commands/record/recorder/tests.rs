@@ -19,7 +19,7 @@ pub(in crate::commands::record) fn options() -> RecordingOptions {
         allow_other_cluster: false,
         pin: None,
     };
-    RecordingOptions { backup, max_delay: TICK, backup_interval: Duration::from_hours(6) }
+    RecordingOptions { backup, max_delay: TICK, backup_interval: Duration::from_hours(6), has_job: false }
 }
 
 /// Lets a recorder receive the old revision 6, which is the newest one, and stops it. `prepare` is called first.
