@@ -114,6 +114,7 @@ def _run(arguments: Sequence[str], stack: ExitStack) -> int:
     try:
         try:
             flags = _parse_flags(arguments, stack)
+            flags.parse_again = lambda: parse_command_line(arguments)
             failure_status = flags.spec.failure_status
             outcome = current_outcome()
             outcome.is_json = getattr(flags, "write_out", None) == "json"

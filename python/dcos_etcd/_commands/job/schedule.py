@@ -14,11 +14,12 @@ from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import is_repository, to_seconds
 from dcos_etcd._calls.steps import Pause, Steps
 from dcos_etcd._calls.urls import is_bare_url, locate_url
+from dcos_etcd._commands.job.advice import advising_prune, warn_about_restarts
 from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep, describe_failure
 from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, InvalidArgumentError, JobError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from dcos_etcd._calls.arguments import Duration, StrPath
     from dcos_etcd._calls.steps import Runner
@@ -33,15 +34,25 @@ _FIRST_RETRY, _LAST_RETRY = 10.0, 600.0
 
 
 def schedule(
-    path: StrPath, back_up: BackupFactory, settings: JobSettings, every: Duration | None
+    path: StrPath,
+    back_up: BackupFactory,
+    settings: JobSettings,
+    every: Duration | None,
+    before_retry: Callable[[], None] = lambda: None,
 ) -> Task[BackupReport]:
-    """Check the arguments, and return the job. With `every`, only an exception ends it."""
+    """Check the arguments, and return the job. With `every`, only an exception ends it.
+
+    After a failed step, a service calls `before_retry` before its next backup or check.
+    """
     if not (is_repository(path) or is_bare_url(path)):
         given = either("--keep-*, --every and the flags for alerts and metrics", "the arguments of a job")
         raise InvalidArgumentError(f"{given} need a repository, and not a single file: end the path with a slash")
     upkeep = Upkeep(path, settings, None if every is None else "backup")
     if every is not None:
-        return Steps(partial(_serve, path, back_up, upkeep, to_seconds("every", every)))
+        warn_about_restarts(settings.retention)
+        return Steps(
+            partial(_serve, partial(_back_up, path, back_up), upkeep, to_seconds("every", every), before_retry)
+        )
     if settings.metrics_address is not None:
         raise InvalidArgumentError(
             f"{option('metrics_address')} needs {option('every')}; a single run can write {option('textfile')}"
@@ -51,7 +62,8 @@ def schedule(
 
 async def _back_up(path: StrPath, back_up: BackupFactory, run: Runner) -> BackupReport:
     repository, warnings = await run(locate_url(path, "repository"))
-    report = await run(back_up(repository))
+    with advising_prune():
+        report = await run(back_up(repository))
     return replace(report, warnings=(*warnings, *report.warnings))
 
 
@@ -67,13 +79,24 @@ async def _run_once(path: StrPath, back_up: BackupFactory, upkeep: Upkeep, run: 
     return replace(backup, warnings=report.warnings, named_warnings=report.all_problems)
 
 
-async def _serve(path: StrPath, back_up: BackupFactory, upkeep: Upkeep, interval: float, run: Runner) -> NoReturn:
+async def _serve(
+    back_up: Callable[[Runner], Awaitable[BackupReport]],
+    upkeep: Upkeep,
+    interval: float,
+    before_retry: Callable[[], None],
+    run: Runner,
+) -> NoReturn:
+    async def pause(seconds: float) -> None:
+        await run(Pause(seconds))
+        if upkeep.has_failed:
+            before_retry()
+
     retry, is_first = _FIRST_RETRY, True
     with upkeep.serve_metrics(interval):
         while True:
             due = clock.monotonic() + interval
             try:
-                backup = await _back_up(path, back_up, run)
+                backup = await back_up(run)
             except (EtcdError, OSError) as error:
                 if is_first and isinstance(error, InvalidArgumentError):
                     raise
@@ -87,6 +110,6 @@ async def _serve(path: StrPath, back_up: BackupFactory, upkeep: Upkeep, interval
             is_first = False
             log.info("job", f"next backup in {format_age(timedelta(seconds=round(due - clock.monotonic())))}")
             while due - clock.monotonic() > REFRESH_SECONDS:
-                await run(Pause(REFRESH_SECONDS))
+                await pause(REFRESH_SECONDS)
                 await upkeep.refresh(run)
-            await run(Pause(max(0.0, due - clock.monotonic())))
+            await pause(max(0.0, due - clock.monotonic()))

@@ -25,6 +25,7 @@ from dcos_etcd.cli._parsing.connection import given_connection_flags, read_conne
 from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._ping import pinging_errors, with_ping
+from dcos_etcd.cli._reload import SettingsChanged, reload_settings
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.exceptions import ArchiveExistsError, CorruptSnapshotError
 from dcos_etcd.models import BackupReport
@@ -94,7 +95,9 @@ def _run(flags: argparse.Namespace) -> int:
         job = _job.read_job_flags(flags)._replace(
             ping_url=flags.ping_url, on_report=partial(_job.print_line, flags=flags)
         )
-        _schedule(job, _read_options(flags), read_connection(flags, os.environ), flags).run()
+        while True:
+            with suppress(SettingsChanged):
+                _schedule(job, _read_options(flags), read_connection(flags, os.environ), flags).run()
     return DONE
 
 
@@ -107,7 +110,7 @@ def _schedule(
     def back_up(repository: str) -> Task[BackupReport]:
         return BlockingTask(partial(_back_up, repository, options, connection, flags))
 
-    return schedule(flags.path, back_up, job, flags.every)
+    return schedule(flags.path, back_up, job, flags.every, partial(reload_settings, flags))
 
 
 @with_ping
@@ -139,9 +142,9 @@ def _save(flags: argparse.Namespace) -> None:
         if not flags.dry_run:
             task.run()
             return
-        _job.skip_job(job)
         flags.path, warnings = locate_url(flags.path, "repository").run()
         print_warnings(warnings)
+        _job.skip_job(job)
     if flags.dry_run:
         _print_plan(options, connection, flags)
         return

@@ -16,8 +16,10 @@ from dcos_etcd.cli._parsing.defaults import REPOSITORY, warn_about_typos
 _MAX_SIZE = 64 << 10
 _TOKENS = ("AWS_SESSION_TOKEN", "AWS_SECURITY_TOKEN", "AWS_TOKEN")
 
-FROM_FILES: set[str] = set()
-"""The variables that the files of the current command have set."""
+FROM_FILES: dict[str, str | None] = {}
+"""The variables that the files of the current command have set. `None` removes a variable."""
+
+_REPLACED: dict[str, str | None] = {}
 
 
 def add_env_flag(parser: argparse.ArgumentParser) -> None:
@@ -27,21 +29,33 @@ def add_env_flag(parser: argparse.ArgumentParser) -> None:
 
 @contextmanager
 def load_env_files(paths: Sequence[str]) -> Generator[None]:
-    """Set the variables of the files in this process, where the core and `ssh` see them too. A later file wins."""
+    """Set the variables of the files in this process, where the core and `ssh` see them too."""
+    try:
+        set_variables(read_env_files(paths))
+        yield
+    finally:
+        set_variables({})
+
+
+def read_env_files(paths: Sequence[str]) -> dict[str, str | None]:
+    """Return the variables of the files. A later file wins."""
     changes: dict[str, str | None] = {}
     for path in paths:
         variables = _read(clean_local_path("--env-file", path))
         if "AWS_ACCESS_KEY_ID" in variables:
             changes |= dict.fromkeys(_TOKENS)  # they belong to the key that is replaced
         changes |= variables
-    before = {name: os.environ.get(name) for name in changes}
-    try:
-        _apply(changes)
-        FROM_FILES.update(changes)
-        yield
-    finally:
-        FROM_FILES.clear()
-        _apply(before)
+    return changes
+
+
+def set_variables(changes: Mapping[str, str | None]) -> None:
+    """Undo the last call, and set the result of `read_env_files`."""
+    _apply(_REPLACED)
+    _REPLACED.clear()
+    _REPLACED.update({name: os.environ.get(name) for name in changes})
+    FROM_FILES.clear()
+    FROM_FILES.update(changes)
+    _apply(changes)
 
 
 def _apply(changes: Mapping[str, str | None]) -> None:
@@ -69,7 +83,7 @@ def _read(path: str) -> dict[str, str]:
         if line.has_remark:
             print_stderr("warning", f"{place}: as in systemd, the text after # is part of {name}; move it or quote it")
         variables[name] = line.value
-    # The units in `deploy/` pass this variable as an argument.
+    # `deploy/backup-etcd.env` uses this short name.
     if "REPOSITORY" in variables:
         variables.setdefault(REPOSITORY, variables["REPOSITORY"])
     warn_about_typos((name for name in variables if name != "REPOSITORY"), prefix="")

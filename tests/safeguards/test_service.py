@@ -1,0 +1,99 @@
+"""A service recovers by itself, runs its job in each period, and raises no alert about its own return."""
+
+import errno
+import json
+from queue import SimpleQueue
+
+import pytest
+
+import dcos_etcd
+from dcos_etcd._commands.job.upkeep import Upkeep
+from support.command_line import call_main
+from support.etcd.diagnosing import LONG_TIMEOUT_VARIABLES
+from support.stores.age import KEYS
+from support.waiting import TIMEOUT, wait_until
+
+DOWN = "ETCDCTL_ENDPOINTS=http://127.0.0.1:1\n"
+RECIPIENT = f"DCOS_ETCD_RECIPIENTS={KEYS[0].public}\n"
+
+
+@pytest.fixture
+def serve(tmp_path, monkeypatch):
+    """Runs one round of `backup --every` for each text of its settings. Returns the backups and the log."""
+
+    def run(*texts, keep="--keep-daily=1"):
+        settings, finish, backups = tmp_path / "env", Upkeep.finish, []
+
+        def edit():
+            if len(backups) == len(texts):
+                raise KeyboardInterrupt
+            settings.write_text(f"REPOSITORY={tmp_path}/backups/\n{texts[len(backups)]}")
+
+        async def finish_round(*arguments):
+            backups.append((await finish(*arguments)).backup)
+            edit()
+
+        edit()
+        monkeypatch.setattr(Upkeep, "finish", finish_round)
+        done = call_main("backup", "--every=10ms", keep, "--env-file", settings, **LONG_TIMEOUT_VARIABLES)
+        assert done.returncode == 0, done.stderr
+        return backups, done.stderr
+
+    return run
+
+
+def test_a_service_reads_its_settings_again_only_after_a_failure(serve, single, tmp_path):
+    right = f"ETCDCTL_ENDPOINTS={single.cluster.endpoints[0]}\nREPOSITORY={tmp_path}/new/\n{RECIPIENT}"
+
+    (failed, *saved), _ = serve(f"{DOWN}ETCDCTL_USER=gone:soon", right, DOWN + RECIPIENT)
+
+    assert failed is None
+    assert [(backup.encrypted, backup.path.parts[-3]) for backup in saved] == [(True, "new")] * 2
+
+
+@pytest.mark.parametrize("rest", ["", f"{RECIPIENT}half a line", f"{RECIPIENT}ETCDCTL_PASSWORD=alone"], ids=range(3))
+def test_a_half_written_file_neither_ends_a_service_nor_its_encryption(serve, single, rest):
+    backups, log = serve(DOWN + RECIPIENT, f"ETCDCTL_ENDPOINTS={single.cluster.endpoints[0]}\n{rest}")
+
+    assert (backups, "keeps its old settings" in log) == ([None, None], True)
+
+
+@pytest.mark.parametrize(("keep", "warns"), [("--keep-last=4", True), ("--keep-daily=4", False)])
+def test_a_service_warns_if_restarts_would_erase_its_history(serve, keep, warns):
+    assert ("restarts replace all older backups" in serve(DOWN, keep=keep)[1]) == warns
+
+
+def test_a_full_disk_names_prune(serve, monkeypatch):
+    def fail(path, **_):
+        raise OSError(errno.ENOSPC, "No space left on device", path)
+
+    monkeypatch.setattr(dcos_etcd._core, "back_up_cluster", fail)
+
+    assert "delete some with 'dcos-etcdctl prune'" in serve(DOWN)[1]
+
+
+def test_a_recorder_runs_its_job_beside_a_more_frequent_one(single, tmp_path):
+    repository, reports = dcos_etcd.Repository(tmp_path), []
+
+    with repository.record_in_background(backup_every=4, on_report=reports.append, **single.cluster.access):
+        wait_until(lambda: repository.backup(**single.cluster.access) and len(reports) >= 2)
+
+
+@pytest.mark.parametrize("recipients", [[], [KEYS[0].public]], ids=["continued", "new-recording"])
+def test_a_recorder_does_not_alert_about_its_own_return(single, tmp_path, monkeypatch, recipients):
+    repository, status = dcos_etcd.Repository(tmp_path), tmp_path / "changes/recording-status.json"
+    with repository.record_in_background(recipients=recipients, **single.cluster.access):
+        single.cluster.put("key", "value")
+    old = json.loads(status.read_text())
+    old["saved_until"] -= 900
+    status.write_text(json.dumps(old))
+    check, seen = dcos_etcd._core.check_repository, SimpleQueue()
+
+    def note_status(*arguments, **options):
+        seen.put(json.loads(status.read_text()))
+        return check(*arguments, **options)
+
+    monkeypatch.setattr(dcos_etcd._core, "check_repository", note_status)
+
+    with repository.record_in_background(recipients=recipients, metrics_address="127.0.0.1:0", **single.cluster.access):
+        assert seen.get(timeout=TIMEOUT)["saved_until"] >= old["saved_until"] + 900
