@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import os
 from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from dcos_etcd import _core
 from dcos_etcd._base.output.formats import dump_json, to_json_value
-from dcos_etcd._base.paths import clean_repository_path
+from dcos_etcd._base.paths import clean_repository_path, expand_path
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.retention import Retention
 from dcos_etcd.cli._output import current_outcome, print_json, print_warnings, would
@@ -75,9 +78,20 @@ def read_job_flags(flags: argparse.Namespace) -> JobSettings:
     )
 
 
-def skip_job(settings: JobSettings) -> None:
-    """Say what `--dry-run` leaves out."""
+def plan_job(path: str, settings: JobSettings) -> None:
+    """For `--dry-run`, fail if a step after the backup can't work, and say what is left out."""
     settings.check()
+    if _core.is_object_url(path):
+        from dcos_etcd._commands.check import check_backups  # noqa: PLC0415 - a plain backup starts faster
+
+        # A write-only key is enough for a backup, but not for a job.
+        check_backups(path)
+    if settings.textfile is not None:
+        directory = Path(expand_path(os.fspath(settings.textfile))).absolute().parent
+        # The backup creates the directories of its repository.
+        is_created = not directory.exists() and Path(expand_path(path)).absolute().is_relative_to(directory)
+        if not (is_created or os.access(directory, os.W_OK)):
+            raise EtcdError(f"--textfile: the directory {directory} is missing, or this user can't write to it")
     print_warnings(settings.retention.warn())
     pruning = ", delete the backups that 'prune' lists with the same --keep flags," if settings.prunes else ""
     would(f"read the backup back{pruning} and check the repository")

@@ -1,7 +1,5 @@
 //! Finds out what a backup would do, and writes nothing.
 
-use std::path::Path;
-
 use serde::Serialize;
 
 use super::publish::Publisher;
@@ -10,7 +8,9 @@ use super::{BackupOptions, SkippedEndpoint, choose_destination, locate};
 use crate::base::error::{Error, Result};
 use crate::base::progress::NoProgress;
 use crate::client::{EndpointConnector, SnapshotStream};
+use crate::repository::SNAPSHOT_DIR;
 use crate::snapshot::verify::{EntryList, ReceivedDatabase, StreamCheck};
+use crate::storage::cloud::ObjectUpload;
 use crate::storage::disk::check_writable;
 use crate::storage::encryption::Recipients;
 use crate::storage::{Location, PendingFile};
@@ -47,10 +47,10 @@ pub async fn plan(location: &Location, options: &BackupOptions) -> Result<Backup
     let location = &locate(location, options)?;
     let (format, repository) = choose_destination(location, options)?;
     let is_repository = repository.is_some();
-    match (location.as_local(), &repository) {
-        (_, None) => PendingFile::check(location)?,
-        (Some(path), Some(_)) => check_repository(path)?,
-        (None, Some(_)) => {}
+    if is_repository {
+        check_repository(location)?;
+    } else {
+        PendingFile::check(location)?;
     }
     let StartedDownload { stream, mut manifest, skipped, mut warnings, .. } =
         Box::pin(open_download(&connector, options, repository.as_ref(), &SenderChoice::default())).await?;
@@ -82,8 +82,13 @@ async fn check_snapshot(mut stream: SnapshotStream, location: &Location) -> Resu
     ReceivedDatabase::new(check, &location.to_path(), stream.database_len(), &NoProgress)
 }
 
-/// Checks the nearest directory that exists, because a backup creates the missing ones.
-fn check_repository(path: &Path) -> Result<()> {
-    let path = std::path::absolute(path).map_err(Error::io("accessing", path))?;
+/// Checks the place of a new archive. On a disk, that is the nearest directory that exists, because a backup creates
+/// the missing ones.
+fn check_repository(location: &Location) -> Result<()> {
+    let snapshots = location.join(SNAPSHOT_DIR);
+    if let Some(remote) = snapshots.join("dry-run").as_remote() {
+        return ObjectUpload::probe(remote).map(drop);
+    }
+    let path = std::path::absolute(snapshots.to_path()).map_err(Error::io("accessing", &location.to_path()))?;
     check_writable(path.ancestors().find(|one| one.exists()).unwrap_or(&path))
 }

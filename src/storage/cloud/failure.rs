@@ -81,6 +81,11 @@ pub(super) fn lacks_permission(error: &Error) -> bool {
     source.get_ref().is_some_and(<dyn std::error::Error + Send + Sync>::is::<AccessDenied>)
 }
 
+/// Returns whether the store has answered that the bucket does not exist.
+pub(super) fn lacks_bucket(error: &object_store::Error) -> bool {
+    xml_text(&error.to_string(), "Code").is_some_and(|code| code == "NoSuchBucket" || code == "ContainerNotFound")
+}
+
 /// Converts an error of an object store to an I/O error. Its message says what to change, and contains no secrets.
 pub(super) fn to_io_error(error: &object_store::Error, url: &ObjectUrl) -> io::Error {
     use object_store::Error as StoreError;

@@ -15,7 +15,7 @@ use std::time::Duration;
 use object_store::{MultipartUpload, ObjectMeta};
 
 use super::client::{ObjectClient, PendingRequest, into_frames};
-use super::failure::{error_while, lacks_permission, to_io_error};
+use super::failure::{error_while, lacks_bucket, lacks_permission, to_io_error};
 use super::remote::Remote;
 use super::url::ObjectUrl;
 use crate::base::error::{Error, Result};
@@ -95,12 +95,23 @@ impl ObjectUpload {
     ///
     /// # Errors
     /// [`Error::ArchiveExists`]; [`Error::InvalidArgument`] for the URL of a bucket; [`Error::Io`].
-    pub fn check_name(Remote { url, client }: &Remote) -> Result<()> {
-        url.require_object()?;
-        if !check_absent(client, url)? {
+    pub fn check_name(remote: &Remote) -> Result<()> {
+        let Remote { url, client } = remote;
+        if !Self::probe(remote)? {
             client.warnings().push(format!("reading {url} is denied, so it was not checked whether this name is free"));
         }
         Ok(())
+    }
+
+    /// Fails if reading shows that an upload must fail. Returns false if the key may not read.
+    pub fn probe(Remote { url, client }: &Remote) -> Result<bool> {
+        url.require_object()?;
+        let may_read = check_absent(client, url)?;
+        // The answer to HEAD has no body, so a missing bucket looks like a free name.
+        match client.read_range(url, 0..1) {
+            Err(error) if lacks_bucket(&error) => Err(error_while("accessing", url)(error)),
+            _ => Ok(may_read),
+        }
     }
 
     /// Completes the object. Then reads the length and the end of the object back, and compares them with the data that

@@ -144,7 +144,7 @@ def _save(flags: argparse.Namespace) -> None:
             return
         flags.path, warnings = locate_url(flags.path, "repository").run()
         print_warnings(warnings)
-        _job.skip_job(job)
+        _job.plan_job(flags.path, job)
     if flags.dry_run:
         _print_plan(options, connection, flags)
         return

@@ -59,7 +59,7 @@ def _record(flags: argparse.Namespace) -> int:
 
         plan = _plans.plan_backup(f"{open_repository(flags.path).path.rstrip('/')}/", backup_options(flags), connection)
         if job.is_set:
-            _job.skip_job(job)
+            _job.plan_job(flags.path, job)
         _plans.print_backup(flags, plan, is_recording=True)
         return DONE
     _job.tune_malloc()
