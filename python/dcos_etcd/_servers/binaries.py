@@ -279,7 +279,9 @@ def _version_key(release: EtcdBinaries) -> tuple[int, ...]:
 
 
 def clean_environ() -> dict[str, str]:
-    return {
+    # etcd 3.4 exits on arm64 without this variable.
+    defaults = {"ETCD_UNSUPPORTED_ARCH": "arm64"} if os.uname().machine == "aarch64" else {}
+    return defaults | {
         name: value
         for name, value in os.environ.items()
         if name == "ETCD_UNSUPPORTED_ARCH" or not name.startswith(("ETCD_", "ETCDCTL_"))
