@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 import yaml
 
-from dcos_etcd.cli._parsing.parser import parse_command_line
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, environment
 from support.docs.documents import PAGES, read_code_blocks
@@ -47,10 +46,10 @@ def test_systemd_accepts_the_units(tmp_path: Path) -> None:
 
 
 def read_commands(unit: str, repository: Path) -> list[list[str]]:
-    """Returns the arguments of each `dcos-etcdctl` in a systemd unit."""
+    """Returns the arguments of each `dcos-etcdctl` in a systemd unit. Its settings are in `repository`."""
     text = (DEPLOY / unit).read_text().replace("/var/lib/node_exporter", str(repository))
     found = re.findall(r"^Exec\w+=-?/usr/local/bin/dcos-etcdctl (.*)", text, re.MULTILINE)
-    return [shlex.split(arguments.replace("${REPOSITORY}", f"{repository}/")) for arguments in found]
+    return [shlex.split(arguments.replace("/etc/", f"{repository}/")) for arguments in found]
 
 
 def test_systemd_service_backs_up_and_deletes_old_backups(tmp_path: Path) -> None:
@@ -62,7 +61,7 @@ def test_systemd_service_backs_up_and_deletes_old_backups(tmp_path: Path) -> Non
     with Cluster(1, tls=True) as cluster:
         tls = cluster.access["tls"]
         values = {
-            "REPOSITORY": str(tmp_path),
+            "REPOSITORY": f"{tmp_path}/",
             "ETCDCTL_ENDPOINTS": cluster.endpoints[0],
             "ETCDCTL_CACERT": str(tls.cacert),
             "ETCDCTL_CERT": str(tls.cert),
@@ -70,8 +69,9 @@ def test_systemd_service_backs_up_and_deletes_old_backups(tmp_path: Path) -> Non
         }
         settings = (DEPLOY / "backup-etcd.env").read_text().splitlines()
         assert [line.partition("=")[0] for line in settings if not line.startswith("#")] == list(values)
+        (tmp_path / "backup-etcd.env").write_text("".join(f"export {name}={value}\n" for name, value in values.items()))
         for arguments in read_commands("backup-etcd.service", tmp_path):
-            done = call_main(*arguments, **values, **LONG_TIMEOUT_VARIABLES)
+            done = call_main(*arguments, **LONG_TIMEOUT_VARIABLES)
             assert done.returncode == 0, done.stderr
 
     # The newest backup of each day is kept.
@@ -122,10 +122,19 @@ def test_the_recorder_is_not_killed_while_it_stops() -> None:
     assert min(pod["terminationGracePeriodSeconds"], int(seconds)) > 60 * int(minutes)
 
 
-def test_service_that_records_changes_has_valid_flags(tmp_path: Path) -> None:
+def test_service_that_records_changes_reads_its_settings_itself(tmp_path: Path, etcd_state) -> None:
     [arguments] = read_commands("record-etcd.service", tmp_path)
+    (tmp_path / "backup-etcd.env").write_text(f"REPOSITORY={tmp_path}/\nexport DCOS_ETCD_RECIPIENTS={KEYS[0].public}")
 
-    assert parse_command_line(arguments).path == f"{tmp_path}/"
+    done = call_main(*arguments, "--dry-run", ETCDCTL_ENDPOINTS=etcd_state.endpoints[0], **LONG_TIMEOUT_VARIABLES)
+
+    assert f"{tmp_path}/ (tar.zst, encrypted)" in done.stdout + done.stderr
+
+
+def test_each_job_checks_the_repository_without_its_keep_flags() -> None:
+    jobs = [line for path in DEPLOY.iterdir() for line in path.read_text().splitlines() if "--keep-daily" in line]
+
+    assert ["--max-age" in job for job in jobs] == [True] * 6
 
 
 def test_deployment_records_changes_with_the_settings_of_the_backup_job() -> None:

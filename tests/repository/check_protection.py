@@ -82,8 +82,13 @@ def test_the_commands_of_the_guide(store: S3Server, tmp_path: Path, tmp_path_fac
             "OFFSITE_KEY_ID": offsite.access_key_id,
             "OFFSITE_SECRET": offsite.secret_access_key,
         }
-        for block in (backup, *SECTIONS["Keep an off-site copy"], versioning):
+        status = {"Bucket": BUCKET, "Key": "etcd/changes/recording-status.json"}
+        store.connect().put_object(**status, Body=b'{"saved_until": 1, "last_revision": 1}')
+        for block in (backup, *SECTIONS["Keep an off-site copy"]):
             runner.run(block)
+        assert "Contents" not in offsite.connect().list_objects_v2(Bucket="offsite-backups", Prefix=status["Key"])
+        store.connect().delete_object(**status)
+        runner.run(versioning)
 
         before = delete_everything(store.connect(), BUCKET)
         for block in rescue:
@@ -123,6 +128,15 @@ def test_a_dry_run_distinguishes_a_write_only_key_from_a_wrong_key(store: S3Serv
     assert (write_only.returncode, wrong.returncode) == (0, 1)
     assert "not checked whether this name is free" in write_only.stderr
     assert "rejects the credentials" in wrong.stderr
+
+
+def test_a_write_only_key_passes_the_dry_run_of_a_backup_but_not_of_a_job(store: S3Server, cluster: Cluster) -> None:
+    key = create_key(store, SECTIONS["Back up with a write-only key"][0].text)
+    command = ["backup", URL, "--dry-run", *cluster_flags(cluster.access)]
+
+    assert call_main(*command, **key).returncode == 0
+    assert call_main(*command, "--max-age=2h", **key).returncode == 1
+    assert call_main(*command, AWS_ACCESS_KEY_ID="wrong").returncode == 1
 
 
 def test_object_lock_keeps_what_was_pruned_and_deleted(

@@ -306,6 +306,8 @@ def check_command(words: list[str], location: str) -> None:
     """Fails unless `dcos-etcdctl` accepts these arguments. Ignores other programs."""
     while words and re.match(r"\w+=", words[0]):
         words = words[1:]
+    if words[:2] == ["env", "-i"]:
+        words = [Path(words[2]).name, *words[3:]]
     if "dcos-etcdctl" in words[:3]:
         arguments = words[words.index("dcos-etcdctl") + 1 :]
         files = [str(ROOT / "deploy" / Path(path).name) for path in find_env_files(arguments)]
