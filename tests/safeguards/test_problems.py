@@ -4,6 +4,8 @@ import json
 import random
 import re
 from dataclasses import replace
+from queue import SimpleQueue
+from threading import Event
 
 import pytest
 
@@ -18,7 +20,7 @@ from support.etcd.gateway import connect, delete_op, put_op
 from support.problems import ALERTS, FAILURES, WARNINGS
 from support.stores.age import KEYS
 from support.stores.http_server import FixedAnswerServer
-from support.waiting import wait_for_next_second
+from support.waiting import TIMEOUT, wait_for_next_second, wait_until
 
 
 @pytest.fixture
@@ -116,6 +118,27 @@ def test_a_change_of_encryption_keeps_warning(cluster, run_job, flags, name):
         done = run_job(cluster, "--keep-last=1", *flags)
 
         assert (done.problems, read_gauge(done, "newest_backup_encrypted")) == ({name: "warning"}, len(flags))
+
+
+def test_a_busy_recorder_keeps_the_warning_of_a_backup_that_it_skips(cluster, tmp_path):
+    repository, reports, resume = dcos_etcd.Repository(tmp_path), SimpleQueue(), Event()
+
+    def report_slowly(report):
+        reports.put(report)
+        resume.wait(TIMEOUT)
+
+    def wait_for_backups(count):
+        wanted = len(repository.list().backups) + count
+        wait_until(lambda: cluster.put("first", "again") or len(repository.list().backups) >= wanted)
+
+    with repository.record_in_background(backup_every=1, on_report=report_slowly, **cluster.access):
+        reports.get(timeout=TIMEOUT)
+        wait_for_backups(1)
+        connect(cluster).transact([delete_op(b"/app/60", b"/app0")])
+        wait_for_backups(4)
+        resume.set()
+
+        assert [problem.id for problem in reports.get(timeout=TIMEOUT).all_problems] == ["keys-deleted"]
 
 
 def test_a_corrupt_member_is_a_warning(run_job):

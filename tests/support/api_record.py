@@ -142,6 +142,7 @@ def list_situations(cluster, directory):
     yield "file exists", "backup", archive, *access
     yield "no server", "backup", directory / "other.tar.gz", "--endpoints=http://127.0.0.1:1"
     yield "unknown flag", "backup", archive, "--unknown"
+    yield "job with an alert", "backup", f"{directory}/job/", "--keep-last=1", "--max-drill-age=1d", *access
     for command in ("verify", "status", "keys", "stats"):
         yield "valid", command, archive
         yield "no file", command, directory / "missing.db"

@@ -116,7 +116,11 @@ class _Worker:
         if not isinstance(backup, FailedStep):
             self._await_status()
         while not self.backups.empty():
-            backup = self.backups.get() or backup
+            earlier, backup = backup, self.backups.get() or backup
+            if isinstance(earlier, BackupReport) and isinstance(backup, BackupReport):
+                # Only one backup warns about a new hold.
+                named = dict.fromkeys((*earlier.named_warnings, *backup.named_warnings))
+                backup = replace(backup, named_warnings=tuple(named))
         return backup
 
     def _await_status(self) -> None:
