@@ -7,12 +7,11 @@ import io
 import os
 import selectors
 import subprocess
-import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import IO, Any
 
-from dcos_etcd._calls.waiting import wait_for
+from dcos_etcd._calls.waiting import pause, wait_for
 
 _EXIT_INTERVAL = 0.002
 _PIPE_SIZE = 1 << 16
@@ -52,7 +51,7 @@ def wait_for_exit(process: subprocess.Popen[Any], timeout: float) -> bool:
 
 def _has_exited(process: subprocess.Popen[Any]) -> bool:
     if process.poll() is None:
-        time.sleep(_EXIT_INTERVAL)
+        pause(_EXIT_INTERVAL)
     return process.poll() is not None
 
 
