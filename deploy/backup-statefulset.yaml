@@ -40,7 +40,7 @@ spec:
           containers:
             - name: backup
               image: localhost/dcos-etcd:0.5.0  # EDIT: the image in your registry
-              # For alerts, add "--ping-url=URL" with the quotes.
+              # For alerts, add --strict and "--ping-url=URL" with the quotes.
               args: [backup, --keep-within=2d, --keep-daily=14, --max-age=2h, --max-rate=50MiB]
               env:
                 - {name: ETCDCTL_ENDPOINTS, value: "http://etcd:2379"}  # EDIT: etcd's Service
