@@ -263,7 +263,12 @@ def build_with_verdict(name, *, ok):
         "Comparison": {"equal": ok},
         "Diagnosis": {"healthy": ok},
         "DrillResult": {"failure": None if ok else "damaged", "_is_listed": False},
-        "JobReport": {"check": None, "failed_steps": () if ok else ("prune",)},
+        "JobReport": {
+            "backup": None,
+            "check": None,
+            "strict": False,
+            "failed_steps": () if ok else (dcos_etcd.FailedStep(step="prune", message="denied"),),
+        },
         "PutBackReport": {
             "planned": SimpleNamespace(create=1, update=1, delete=0, held=0),
             "created": 1,

@@ -106,6 +106,7 @@ def test_raises_an_os_error_and_works_after_the_limit_is_raised(member: Cluster,
 
 
 def test_atexit_handler_can_await_a_backup(etcd_state: Cluster, tmp_path: Path) -> None:
+    etcd_state.put("key", "value")  # an empty cluster would print a warning
     ran = run_program(
         f"""
         import asyncio, atexit, sys

@@ -19,7 +19,6 @@ from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries, Member, make_snapshot
 from support.command_line import call_main, cluster_flags
 from support.faults.small_disk import mount_tmpfs
-from support.paths import ROOT
 from support.stores.fake_backups import add_drill_result, add_fake_backup, add_fake_changes
 from support.stores.object_stores import ObjectStore
 
@@ -345,14 +344,11 @@ def test_check_writes_metrics_and_returns_the_status(tmp_path: Path) -> None:
     assert f'\ndcos_etcd_repository_alarms{{repository="{tmp_path}/"}} 1\n' in metrics.read_text()
     add_fake_backup(tmp_path, timedelta(hours=1))
     assert check("-w", "json") == 0
-    names = set(re.findall(r"^(\w+)\{", metrics.read_text(), re.MULTILINE))
-    rules = (ROOT / "deploy" / "backup-etcd.rules.yaml").read_text()
-    assert set(re.findall(r"dcos_etcd_\w+", rules)) <= names
 
     (tmp_path / "drills").touch()  # the repository can't be read
     assert check() == 1
     values = dict(re.findall(r"^dcos_etcd_repository_(\w+)\{.* (\d+)$", metrics.read_text(), re.MULTILINE))
-    assert (list(values), values["alarms"]) == (["check_timestamp_seconds", "alarms"], "1")
+    assert (list(values), values["alarms"]) == (["check_timestamp_seconds", "alarms", "problem"], "1")
 
 
 @pytest.mark.any_store

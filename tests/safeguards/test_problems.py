@@ -17,6 +17,7 @@ from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect, delete_op, put_op
+from support.paths import ROOT
 from support.problems import ALERTS, FAILURES, WARNINGS
 from support.stores.age import KEYS
 from support.stores.http_server import FixedAnswerServer
@@ -87,6 +88,8 @@ def test_every_id_is_in_all_five_outputs(cluster, run_job, monkeypatch):
 
     assert {problem["id"]: problem["severity"] for problem in json.loads(service.stdout)["problems"]} == severities
     assert once.problems == service.problems == severities
+    rules = (ROOT / "deploy/backup-etcd.rules.yaml").read_text()
+    assert set(re.findall(r"dcos_etcd_\w+", rules)) <= set(re.findall(r"dcos_etcd_\w+", once.metrics))
     for name, severity in severities.items():
         assert re.search(rf"^{severity}: +{name}$", once.stdout, re.MULTILINE)
         for text in (once.stderr, service.stderr, once.ping, service.ping):

@@ -45,6 +45,7 @@ STATUS: dict[str, Any] = {
 BACKUP: dict[str, Any] = {
     "pin": None,
     "held": [],
+    "named_warnings": [],
     "path": "etcd.tar.gz",
     "compression": "gzip",
     "archive_size": 4096,
