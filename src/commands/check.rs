@@ -34,6 +34,8 @@ pub struct MaxAges {
     pub data: Option<u64>,
     /// Age of the last successful drill.
     pub drill: Option<u64>,
+    /// Age up to which an archive without a manifest counts as a running backup, and gets no warning.
+    pub running: u64,
 }
 
 /// A problem of a repository.
@@ -167,7 +169,7 @@ fn judge(timeline: &Timeline, max_ages: MaxAges, repository: &Repository) -> Che
         ("recording", has_changes && !timeline.is_foreign() && timeline.saved_until().is_none()),
     ];
     let mut warnings = Warnings::default();
-    warnings.extend(timeline.lasting_remarks().cloned());
+    warnings.extend(timeline.lasting_remarks(max_ages.running).cloned());
     warnings.append(warn_about_newest(&backups));
     if let Some(message) = warn_about_recipients(timeline, repository) {
         warnings.push_named("recipient-dropped", message);

@@ -35,7 +35,7 @@ pub(super) fn list_repository(path: PathBuf, identities: PyIdentities, read_all:
 
 /// Creates a task that checks a repository. The ages are in seconds.
 #[pyfunction]
-#[pyo3(signature = (path, *, identities, read_all, max_age, max_drill_age, accepted_reset))]
+#[pyo3(signature = (path, *, identities, read_all, max_age, max_drill_age, accepted_reset, running_age = 0))]
 pub(super) fn check_repository(
     path: PathBuf,
     identities: PyIdentities,
@@ -43,9 +43,10 @@ pub(super) fn check_repository(
     max_age: Option<u64>,
     max_drill_age: Option<u64>,
     accepted_reset: Option<String>,
+    running_age: u64,
 ) -> PyStartableTask {
     let options = ListOptions { identities: identities.0, read_all };
-    let max_ages = MaxAges { data: max_age, drill: max_drill_age };
+    let max_ages = MaxAges { data: max_age, drill: max_drill_age, running: running_age };
     PyStartableTask::blocking(move |progress| {
         let repository = open(&path)?;
         if let Some(name) = &accepted_reset {

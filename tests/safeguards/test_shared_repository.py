@@ -61,12 +61,17 @@ def test_an_older_backup_replaces_none(run_job, repository, single):
 
 
 @pytest.mark.parametrize(("minutes", "warnings"), [(1, 0), (90, 1)])
-def test_check_waits_for_the_manifest_of_a_running_backup(tmp_path, minutes, warnings):
+def test_only_a_job_waits_for_the_manifest_of_a_running_backup(tmp_path, minutes, warnings):
     repository = dcos_etcd.Repository(tmp_path)
     add_fake_backup(tmp_path, timedelta(days=1))
     (tmp_path / f"snapshots/{add_fake_backup(tmp_path, timedelta(minutes=minutes))}.json").unlink()
 
-    assert (len(repository.check().warnings), len(repository.list().warnings)) == (warnings, 1)
+    reports = []
+
+    with pytest.raises(dcos_etcd.EtcdError):
+        repository.backup(on_report=reports.append, endpoints="http://127.0.0.1:1")
+
+    assert (len(reports[0].warnings), len(repository.check().warnings)) == (warnings, 1)
 
 
 @pytest.mark.parametrize("in_bucket", [False, True])

@@ -14,6 +14,7 @@ from dcos_etcd._calls.arguments import (
 )
 from dcos_etcd._calls.tasks import (
     FollowedTask,
+    StartableTask,
     Task,
     make_blocking,
     model_task,
@@ -49,6 +50,25 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
             alert ends, and `prune` can delete the backups before it.
         textfile: A file that is replaced with metrics for Prometheus, even if the repository can't be read.
     """
+    task = check_task(path, max_age, max_drill_age, identity=identity, read_all=read_all, accept_reset=accept_reset)
+    if textfile is None:
+        return task
+    from dcos_etcd._commands.metrics import write_metrics  # noqa: PLC0415 - the other commands start faster
+
+    return FollowedTask(task, partial(write_metrics, clean_local_path("textfile", textfile), core_path(path)))
+
+
+def check_task(
+    path: StrPath,
+    max_age: Duration | None,
+    max_drill_age: Duration | None,
+    *,
+    identity: IdentityFiles = None,
+    read_all: bool = False,
+    accept_reset: str | None = None,
+    running_age: int = 0,
+) -> StartableTask[RepositoryCheck]:
+    """Return the check. For `running_age` seconds, an archive without a manifest counts as a running backup."""
     data_age, drill_age = (
         None if age is None else int(to_seconds(name, age))
         for name, age in (("max_age", max_age), ("max_drill_age", max_drill_age))
@@ -60,10 +80,6 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
         max_age=data_age,
         max_drill_age=drill_age,
         accepted_reset=accept_reset,
+        running_age=running_age,
     )
-    task = model_task(RepositoryCheck, core_task)
-    if textfile is None:
-        return task
-    from dcos_etcd._commands.metrics import write_metrics  # noqa: PLC0415 - the other commands start faster
-
-    return FollowedTask(task, partial(write_metrics, clean_local_path("textfile", textfile), core_path(path)))
+    return model_task(RepositoryCheck, core_task)

@@ -19,9 +19,6 @@ use crate::repository::marks::MarkKind;
 use crate::repository::{DrillResult, SNAPSHOT_DIR, StoredBackup};
 use crate::snapshot::file::{DatabaseCheck, Verdict};
 
-/// Seconds after its start for which a backup may still be running.
-const MAX_BACKUP_TIME: u64 = 60 * 60;
-
 /// Reason why a backup is not good.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -309,9 +306,9 @@ impl Timeline {
         self.remarks.extend(self.warn_about_unlisted(newest.unwrap_or_default(), None));
     }
 
-    /// Returns the remarks, except that about an archive whose job may still be about to write its manifest.
-    pub fn lasting_remarks(&self) -> impl Iterator<Item = &String> {
-        let fresh = self.unlisted.last().filter(|archive| self.now.abs_diff(archive.created_at) < MAX_BACKUP_TIME);
+    /// Returns the remarks, except that about an archive without a manifest that is less than `min_age` seconds old.
+    pub fn lasting_remarks(&self, min_age: u64) -> impl Iterator<Item = &String> {
+        let fresh = self.unlisted.last().filter(|archive| self.now.abs_diff(archive.created_at) < min_age);
         let passing = fresh.and_then(|_| self.warn_about_unlisted((0, 0), None));
         self.remarks.iter().filter(move |remark| passing.as_ref() != Some(*remark))
     }

@@ -199,7 +199,7 @@ impl Product {
     }
 
     pub(crate) fn check(&self, now: u64, max_age: u64) -> Check {
-        let max_ages = MaxAges { data: Some(max_age), drill: None };
+        let max_ages = MaxAges { data: Some(max_age), ..MaxAges::default() };
         check(&self.open(), &self.list_options(), max_ages, now, &NoProgress).unwrap()
     }
 

@@ -15,7 +15,7 @@ from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import core_path
 from dcos_etcd._calls.steps import Callback
 from dcos_etcd._calls.tasks import BlockingTask, StartableTask, task_factory
-from dcos_etcd._commands.check import check_backups
+from dcos_etcd._commands.check import check_task
 from dcos_etcd._commands.job.settings import split_address
 from dcos_etcd._commands.metrics import format_metrics, write_textfile
 from dcos_etcd._commands.ping import ping
@@ -33,6 +33,9 @@ if TYPE_CHECKING:
 
 REFRESH_SECONDS = 600.0
 """The time after which a service checks its repository again, so that its metrics stay current between two backups."""
+
+# The time for which the backup of another host may be running.
+_PEER_SECONDS = 3600
 
 
 class Upkeep:
@@ -130,8 +133,9 @@ class Upkeep:
         """Add a new check to a report, and renew the metrics."""
         settings, failures, check = self._settings, list(report.failed_steps), None
         with _step("check", failures):
-            create_task = task_factory(check_backups)
-            check = await run(create_task(self._path, max_age=settings.max_age, max_drill_age=settings.max_drill_age))
+            check = await run(
+                check_task(self._path, settings.max_age, settings.max_drill_age, running_age=_PEER_SECONDS)
+            )
         report = replace(report, check=check, failed_steps=tuple(failures), strict=settings.strict)
         if settings.textfile is not None:
             with _step("metrics", failures):
