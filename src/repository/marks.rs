@@ -4,6 +4,7 @@
 //! the backups before and after it still show the same reset. Every other mark describes only its own backup.
 //!
 //! Two kinds also name a second backup: `AFTER.lost.BEFORE`, and `RESTORED.repaired.AFTER`.
+//! `NAME.keys-deleted.COUNT` ranks a hold. It stands beside `NAME.keys-deleted`, the only form that release 0.5.0 reads.
 
 use serde::Serialize;
 
@@ -102,7 +103,7 @@ pub struct Mark {
     /// The time and the revision of its backup, by which backups are sorted.
     pub place: (u64, i64),
     pub(super) file_name: String,
-    /// The name of the second backup.
+    /// The name of the second backup, or the number of lost keys.
     linked: Option<String>,
 }
 
@@ -115,6 +116,7 @@ impl Mark {
         let (kind, place) = (MarkKind::from_extension(extension)?, parse_backup_name(name)?);
         let is_valid = match kind {
             MarkKind::Lost | MarkKind::Repaired => linked.and_then(parse_backup_name).is_some(),
+            MarkKind::Held(HoldReason::KeysDeleted) => linked.is_none_or(|count| count.parse::<u64>().is_ok()),
             _ => linked.is_none(),
         };
         is_valid.then(|| Self { kind, place, file_name: file_name.to_owned(), linked: linked.map(str::to_owned) })
@@ -122,6 +124,11 @@ impl Mark {
 
     pub(super) fn backup_name(&self) -> &str {
         self.file_name.split('.').next().unwrap_or_default()
+    }
+
+    /// Returns the number of long-lived keys that were lost after its backup, if this mark has it.
+    pub(super) fn lost_keys(&self) -> Option<u64> {
+        self.linked.as_ref()?.parse().ok()
     }
 
     /// Returns whether this mark says that the reset before the backup `name` was repaired.
@@ -180,6 +187,11 @@ impl Repository {
     /// Adds a mark that names a second backup.
     pub fn link_mark(&self, backup_name: &str, kind: MarkKind, linked: &str) -> Result<()> {
         self.snapshots.write(&format!("{}.{linked}", kind.file_name(backup_name)), CONTENT)
+    }
+
+    /// Stores how many long-lived keys were lost after a held backup.
+    pub(super) fn rank_hold(&self, backup_name: &str, lost_keys: u64) -> Result<()> {
+        self.link_mark(backup_name, MarkKind::Held(HoldReason::KeysDeleted), &lost_keys.to_string())
     }
 
     /// Deletes a mark.

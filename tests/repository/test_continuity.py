@@ -82,7 +82,7 @@ LOSSES = {
     "wiped and compacted": lambda site: site.wipe(new_keys=60, compact=True),
     "installed again": lambda site: site.install_again(),
     "emptied": lambda site: site.delete("/"),
-    "emptied and refilled": lambda site: (site.delete("/"), site.write("/other/", 30)),
+    "emptied and written to": lambda site: (site.delete("/"), site.write("/other/", 5)),
     "another backup": lambda site: site.restore_another(),
     "another backup with a new id": lambda site: site.restore_another(initial_cluster_token="new", **BUMP),
 }
@@ -98,6 +98,13 @@ def test_a_loss_alerts_and_keeps_the_data_until_a_restore(site, loss):
     assert [site.run_job(), site.run_job()] == [[], []]
 
 
+def test_a_refilled_cluster_has_a_hold_and_no_alert(site):
+    site.delete("/")
+    site.write("/other/", 30)
+
+    assert (site.run_job(), site.holds()) == ([], {site.before.name: "keys-deleted"})
+
+
 def test_keys_that_are_put_back_end_the_alert(site):
     site.delete("/")
     assert site.run_job() == ["cluster-reset"]
@@ -109,6 +116,7 @@ def test_keys_that_are_put_back_end_the_alert(site):
 
 def test_a_deleted_namespace_is_held_until_it_is_released(site):
     site.write("/namespace/", 100)
+    site.run_job()
     site.run_job()
     full = site.repository.list().snapshots[-1].name
     site.delete("/namespace/")

@@ -1,24 +1,19 @@
 //! Works out what has happened to the data between an earlier backup and a new one.
 
+use super::census::Deletions;
 use super::past::Sampled;
-use super::sample::Comparison;
+use super::sample::{Comparison, FEW_KEYS};
 use super::{Course, Past};
 use crate::base::facts::{Member, clusters_differ};
 use crate::repository::history::{HistoryEntry, Lineage, Live};
 use crate::snapshot::file::Manifest;
 use crate::snapshot::verify::HashedEntry;
 
-/// Seconds for which a cluster counts as a mere queue after new keys have replaced its oldest ones.
-const QUEUE_TIME: u64 = 7 * 24 * 3600;
-
 /// If the oldest keys are gone and less than one in this many keys is left, the cluster counts as emptied.
 const EMPTIED_RATIO: u64 = 50;
 
-/// If the number of keys falls by one in this many, and by at least [`FEW_KEYS`], the earlier backup is kept.
+/// If one in this many long-lived keys is lost, and at least [`FEW_KEYS`], the earlier backup is kept.
 const THINNED_RATIO: u64 = 10;
-
-/// A number of keys from which no conclusion can be drawn.
-const FEW_KEYS: u64 = 10;
 
 /// A backup that is not stored yet.
 #[derive(Debug, Clone, Copy)]
@@ -101,16 +96,26 @@ impl<'a> Step<'a> {
         self.keys.has_any() && !self.has_gone_back()
     }
 
-    /// Returns whether new keys have taken the place of the oldest ones.
+    /// Returns whether the old keys were short-lived: most were new, and most are gone again, with all the oldest ones.
     pub(super) fn has_turned_over(&self) -> bool {
-        let added_revisions = self.new.revision.abs_diff(self.old.continuity.sample.revision);
-        // A queue can also happen to be empty. Then many more keys have passed through it than the backup had.
-        let is_drained = self.old.continuity.long_lived == 0 && added_revisions > 2 * self.old_count();
-        !self.old.continuity.sample.is_kubernetes
-            && self.keys.has_lost_oldest()
-            && !self.keys.has_same_names
+        if self.old_count() == 0 {
+            return self.is_queue();
+        }
+        let staying = self.keys.survivors.max(self.old.continuity.long_lived.into());
+        staying * 2 < self.old_count()
+            && !self.keys.has_any_oldest()
+            && !self.old.continuity.sample.is_kubernetes
             && !self.is_broken()
-            && (!self.is_halved() || is_drained)
+    }
+
+    pub(super) fn deletions(&self) -> Deletions {
+        let (old, live) = (self.old.continuity, self.new.keys.len() as u64);
+        match old.census {
+            Some(census) => census.compare(self.new.keys, self.is_broken()),
+            // Only the number of all keys shows the loss of those beside Kubernetes.
+            None if old.sample.is_kubernetes && live * 2 < old.key_count() => Deletions::between(old.key_count(), live),
+            None => Deletions::between(self.old_count(), self.keys.lasting),
+        }
     }
 
     /// Returns the last revision that was saved before the cluster has left the history of the old backup.
@@ -127,19 +132,24 @@ impl<'a> Step<'a> {
     /// Returns whether a restored cluster can come from the recorded changes after a backup with hardly any keys.
     fn has_outgrown_sample(&self) -> bool {
         let says_little = self.old.continuity.long_lived == 0 && self.old_count() < FEW_KEYS;
-        says_little && self.is_inherited() && !self.has_gone_back() && !self.is_halved()
+        says_little && self.is_inherited() && !self.has_gone_back() && self.keys.lasting * 2 >= self.old_count()
     }
 
     fn judge_deletions(&self) -> Course {
-        let (old_count, long_lived) = (self.old_count(), u64::from(self.old.continuity.long_lived));
-        let Comparison { survivors, lasting, has_same_names, .. } = self.keys;
+        let (old, old_count) = (self.old.continuity, self.old_count());
+        // Before a queue is known as one, its sign is that many more keys can have passed through it than it had.
+        let is_drained = old.long_lived == 0 && self.has_turned_over() && self.added_revisions() > 2 * old_count;
+        let is_all_gone = self.keys.survivors * EMPTIED_RATIO < old_count && !is_drained && !self.is_queue();
         // The deletion of a namespace can take nearly all keys too, but it leaves those with which the cluster began.
-        let is_all_gone = survivors * EMPTIED_RATIO < old_count && !self.keys.has_any_oldest();
-        let is_usual = self.is_queue() || (long_lived == 0 && self.has_turned_over());
-        let has_shrunk = old_count.saturating_sub(lasting) >= (old_count / THINNED_RATIO).max(FEW_KEYS);
-        if is_all_gone && !is_usual && !has_same_names && !self.is_lagging() {
+        let is_emptied = is_all_gone && !self.keys.has_any_oldest() && !self.keys.has_same_names && !self.is_lagging();
+        let is_halved = self.new.keys.len() as u64 * 2 < old.key_count();
+        // An API server writes its defaults again, and other applications can have more keys than it has.
+        let is_kubernetes = old.sample.is_kubernetes && !self.is_tiny();
+        let Deletions { total, lost, unreplaced } = self.deletions();
+        let has_shrunk = lost > total / 2 || unreplaced >= (total / THINNED_RATIO).max(FEW_KEYS);
+        if is_emptied && (is_halved || is_kubernetes || self.is_broken()) {
             Course::Emptied
-        } else if is_all_gone || has_shrunk || self.is_halved() || self.lacks_long_lived() {
+        } else if is_all_gone || has_shrunk || self.lacks_long_lived() {
             Course::Thinned
         } else {
             Course::Continued
@@ -158,12 +168,16 @@ impl<'a> Step<'a> {
         self.keys.survivors * 2 < self.old.continuity.long_lived.into()
     }
 
-    fn is_halved(&self) -> bool {
-        self.keys.lasting * 2 < self.old_count()
+    fn added_revisions(&self) -> u64 {
+        self.new.revision.abs_diff(self.old.continuity.sample.revision)
     }
 
+    /// Returns whether the old keys are the jobs of a queue, and can have been deleted one by one.
     fn is_queue(&self) -> bool {
-        self.old.continuity.turned_over_at.is_some_and(|time| self.past.now < time.saturating_add(QUEUE_TIME))
+        let old = self.old.continuity;
+        old.turned_over_at.is_some()
+            && u64::from(old.long_lived) * 2 <= self.old_count()
+            && self.added_revisions() >= self.old_count()
     }
 
     /// Returns whether the cluster lacks writes of the old backup.

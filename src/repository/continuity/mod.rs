@@ -3,9 +3,12 @@
 //! Only `backup` sees the keys before they are encrypted. So it decides once, and all other commands read the decision.
 //! The manifest stores it as a [`Continuity`], and [marks](super::marks) show its consequences in a listing.
 //!
-//! `sample` compares keys, and `judge` weighs that evidence. `past` reads the earlier backups, and `review` works out what
-//! a new backup means for them.
+//! `sample` compares keys, `census` counts deleted ones, and `judge` weighs that evidence. `past` reads the earlier backups,
+//! and `review` works out what a new backup means for them.
+//!
+//! These rules are frozen: add no case without a user's report. See "The key sample" in `docs/development/edge-cases.md`.
 
+mod census;
 mod creations;
 mod judge;
 mod past;
@@ -14,6 +17,7 @@ mod sample;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
+use self::census::Census;
 pub use self::judge::{NewBackup, Observation};
 pub use self::past::Past;
 pub use self::review::Review;
@@ -55,9 +59,9 @@ pub struct Continuity {
     pub course: Course,
     /// The highest revision that was saved before that.
     pub earlier_revision: i64,
-    /// The number of lasting keys that the previous backup had too. Only these are known to be long-lived.
+    /// The number of the sample's lasting keys that the previous backup had too. Only these are known to be long-lived.
     long_lived: u32,
-    /// The last Unix time at which new keys had replaced the oldest ones, as in a cluster that holds only a queue.
+    /// The Unix time of this backup, if the keys before it were short-lived, as in a cluster that holds only a queue.
     turned_over_at: Option<u64>,
     /// The last clusters that had this data, oldest first. The last one is that of this backup.
     turns: Vec<Turn>,
@@ -66,12 +70,19 @@ pub struct Continuity {
     /// A copy of the cluster that uses the repository too.
     pub twin: Option<Twin>,
     sample: KeySample,
+    /// `None` for release 0.5.0.
+    census: Option<Census>,
 }
 
 impl Continuity {
     /// Reads the key of a manifest. A backup must stay usable if a later release has stored it in another form.
     pub fn read_leniently<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<Self>>, D::Error> {
         Ok(serde_json::from_value(serde_json::Value::deserialize(deserializer)?).ok())
+    }
+
+    /// Returns the number of all live keys of the backup.
+    pub fn key_count(&self) -> u64 {
+        self.sample.key_count()
     }
 
     /// Returns the ids of the clusters that have written since the previous turn of this one. In its first turn, that is

@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 
+use super::census::Census;
 use super::judge::Step;
 use super::sample::KeySample;
 use super::{Continuity, Course, NewBackup, Past, Turn, Twin};
@@ -34,6 +35,8 @@ pub struct Review {
     pub warnings: Vec<String>,
     /// The name of the last backup before a new loss.
     lost: Option<String>,
+    /// The backups that are held for deleted keys, each with the number of long-lived keys that were lost after it.
+    ranks: Vec<(String, u64)>,
     /// The names of the losses that end.
     repaired: Vec<String>,
 }
@@ -57,6 +60,7 @@ impl Past {
             turn_began_at: self.now,
             twin: None,
             sample: KeySample::take(new.keys, new.revision),
+            census: Some(Census::take(new.keys, 0)),
         };
         if let Some(previous) = self.previous() {
             self.review_keys(&Step::new(self, previous, new), new, &mut continuity, &mut review);
@@ -77,7 +81,7 @@ impl Past {
             course => course,
         };
         (continuity.course, continuity.earlier_revision) = (course, step.earlier_revision());
-        review.hold(step.old.name, course);
+        review.hold(step, course);
         let is_reported = self.open_losses.iter().any(|loss| loss.before == step.old.name);
         review.lost = (course.is_loss() && !is_reported).then(|| step.old.name.to_owned());
         review.follows_loss |= course.is_loss();
@@ -88,15 +92,15 @@ impl Past {
         }
         if let Some((losses, repair)) = &repair {
             review.is_same_cluster |= repair.has_new_id();
-            review.hold(repair.old.name, repair.course());
-            losses.iter().skip(1).for_each(|later| review.hold(&later.before, Course::Restored));
+            review.hold(repair, repair.course());
+            review.holds.extend(losses.iter().skip(1).map(|later| (later.before.clone(), HoldReason::BeforeRestore)));
             review.repaired = losses.iter().map(|loss| loss.name.clone()).collect();
         }
         if !course.is_loss() {
             let origin = repair.as_ref().map_or(step, |(_, repair)| repair);
             continuity.long_lived = origin.keys.survivors.try_into().unwrap_or(u32::MAX);
-            continuity.turned_over_at =
-                origin.has_turned_over().then_some(self.now).or(origin.old.continuity.turned_over_at);
+            continuity.turned_over_at = origin.has_turned_over().then_some(self.now);
+            continuity.census = Some(Census::take(new.keys, origin.old.continuity.sample.revision.min(new.revision)));
         }
     }
 
@@ -171,18 +175,21 @@ impl Past {
 }
 
 impl Review {
-    fn hold(&mut self, name: &str, course: Course) {
+    fn hold(&mut self, step: &Step<'_>, course: Course) {
+        let name = step.old.name;
         let reason = match course {
             Course::Thinned => HoldReason::KeysDeleted,
             Course::Restored => HoldReason::BeforeRestore,
             _ => return,
         };
         self.holds.push((name.to_owned(), reason));
+        self.ranks.extend((course == Course::Thinned).then(|| (name.to_owned(), step.deletions().lost)));
     }
 
     /// Writes the marks that protect older backups. They must exist before the backup `name` is listed.
     pub fn protect(&self, repository: &Repository, name: &str) -> Result<()> {
         self.lost.iter().try_for_each(|before| repository.link_mark(name, MarkKind::Lost, before))?;
+        self.ranks.iter().try_for_each(|(held, lost)| repository.rank_hold(held, *lost))?;
         self.holds.iter().try_for_each(|(held, reason)| repository.add_mark(held, MarkKind::Held(*reason)))
     }
 

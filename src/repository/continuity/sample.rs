@@ -6,10 +6,12 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 
 use super::creations::Creations;
+use crate::snapshot::file::hash_key;
 use crate::snapshot::verify::HashedEntry;
 
 /// Number of the oldest keys in a sample. They are the most likely to stay.
@@ -24,10 +26,25 @@ const SPREAD: usize = 32;
 /// Least number of keys whose values are summed up. The tag of a single value could tell `true` from `false`.
 const MIN_SUMMED: usize = 16;
 
+/// A number of keys from which no conclusion can be drawn.
+pub(super) const FEW_KEYS: u64 = 10;
+
+/// The hashes of the keys that the API server, k3s and RKE2 write for themselves. They stay when all data is deleted.
+static BOOKKEEPING: LazyLock<[u64; 5]> = LazyLock::new(|| {
+    [
+        "compact_rev_key",
+        "k3s/apiaddresses",
+        "k3s/etcd/learnerProgress",
+        "rke2/apiaddresses",
+        "rke2/etcd/learnerProgress",
+    ]
+    .map(|name| hash_key(name.as_bytes()))
+});
+
 /// A sample of the keys of a backup.
 ///
-/// A key is *lasting* if it has no lease. If the cluster has objects of Kubernetes, only these count: the bookkeeping of the
-/// API server and of k3s stays when all objects are deleted.
+/// A key is *lasting* if it has no lease and is no bookkeeping. The sample of a Kubernetes cluster describes its objects, so
+/// that other keys can't hide their loss. The [census](super::census) covers all keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct KeySample {
     /// The exact revision of the backup.
@@ -52,8 +69,10 @@ struct ValueSum {
 }
 
 impl ValueSum {
-    fn of<'a>(lasting: impl Iterator<Item = &'a HashedEntry>, revision: i64) -> Self {
-        lasting.filter(|key| key.modified <= revision).fold(Self { keys: 0, sum: 0 }, |Self { keys, sum }, key| Self {
+    /// Bookkeeping is part of the sum. All releases must add up the same keys, or they would see a contradiction.
+    fn of(live: &[HashedEntry], is_kubernetes: bool, revision: i64) -> Self {
+        let summed = live.iter().filter(|key| !key.is_leased && (key.is_of_kubernetes || !is_kubernetes));
+        summed.filter(|key| key.modified <= revision).fold(Self { keys: 0, sum: 0 }, |Self { keys, sum }, key| Self {
             keys: keys + 1,
             // A plain sum would lose bits: the same change in each value flips the same bits of each checksum.
             sum: sum.rotate_left(1).wrapping_add(key.value_tag),
@@ -115,11 +134,6 @@ impl Comparison {
         self.count_found(OLDEST) > 0
     }
 
-    /// Returns whether the very oldest key is gone, and most of the next ones are too.
-    pub(super) fn has_lost_oldest(&self) -> bool {
-        self.found.first() == Some(&false) && self.count_found(OLDEST) * 2 < self.found.len().min(OLDEST)
-    }
-
     /// Returns whether the data can be an earlier state of the sampled data: up to its youngest survivor, it has three
     /// quarters of the keys. Two Kubernetes clusters can share half of theirs, because both begin with the same defaults.
     pub(super) fn is_earlier_state(&self) -> bool {
@@ -139,7 +153,9 @@ impl Comparison {
 impl KeySample {
     /// Samples the live keys of a backup, which are in the order of their last writes.
     pub(super) fn take(live: &[HashedEntry], revision: i64) -> Self {
-        let is_kubernetes = live.iter().any(|key| is_lasting(key, true));
+        let [objects, all] = [true, false].map(|only| live.iter().filter(|key| is_lasting(key, only)).count() as u64);
+        // Any application can have a few keys below `/registry/`.
+        let is_kubernetes = objects >= FEW_KEYS || objects * 2 > all;
         let lasting = || live.iter().enumerate().filter(|(_, key)| is_lasting(key, is_kubernetes));
         let count = lasting().count();
         let mut chosen = BTreeMap::from_iter(live.iter().enumerate().next_back());
@@ -155,7 +171,7 @@ impl KeySample {
             next_index = index + 1;
         }
         let tag_sum = sum_tags(lasting().map(|(_, key)| key));
-        let values = (count >= MIN_SUMMED).then(|| ValueSum::of(lasting().map(|(_, key)| key), revision));
+        let values = (count >= MIN_SUMMED).then(|| ValueSum::of(live, is_kubernetes, revision));
         Self {
             revision,
             is_kubernetes,
@@ -165,6 +181,11 @@ impl KeySample {
             creations,
             keys,
         }
+    }
+
+    /// Returns the number of all live keys, with or without a lease.
+    pub(super) fn key_count(&self) -> u64 {
+        self.keys.iter().fold(self.keys.len(), |count, key| count.saturating_add(key.skipped)) as u64
     }
 
     /// Compares the live keys of a later backup with this sample.
@@ -177,7 +198,7 @@ impl KeySample {
         let survivors = || lasting().map(|key| key.created).filter(|created| *created <= self.revision);
         let sampled: BTreeSet<_> = self.keys.iter().filter(|key| key.is_lasting).map(|key| key.id).collect();
         let (count, youngest) = (lasting().count() as u64, survivors().max());
-        let values = ValueSum::of(lasting(), self.revision);
+        let values = ValueSum::of(live, self.is_kubernetes, self.revision);
         let has_unknown_value = self.values.is_some_and(|old| old.keys == values.keys && old.sum != values.sum);
         Comparison {
             is_contradicted: has_unknown_key || has_unknown_value || self.has_unknown_write(live),
@@ -203,8 +224,8 @@ impl KeySample {
     }
 }
 
-fn is_lasting(key: &HashedEntry, is_kubernetes: bool) -> bool {
-    !key.is_leased && (key.is_of_kubernetes || !is_kubernetes)
+pub(super) fn is_lasting(key: &HashedEntry, only_objects: bool) -> bool {
+    !key.is_leased && (key.is_of_kubernetes || !only_objects) && !BOOKKEEPING.contains(&key.key_hash)
 }
 
 fn sum_tags<'a>(keys: impl Iterator<Item = &'a HashedEntry>) -> u64 {
@@ -251,7 +272,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::snapshot::file::hash_key;
 
     /// Returns the live keys after writes of a name and a kind: 0 deletes, and 1 adds a lease. Each revision has two writes.
     fn apply(writes: &[(u8, u8)]) -> Vec<HashedEntry> {

@@ -1,13 +1,17 @@
 //! Decides which backups stay although no rule of `prune` keeps them, because later backups may not replace them.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::Timeline;
 use crate::repository::marks::{HoldReason, Mark, MarkKind};
 
-/// Number of the newest holds that count for each reason. The oldest one and the largest of the others stay too, so that
-/// a series of harmless deletions can't push out the backup before a large one.
+/// Number of the newest holds that count for each reason.
 const NEWEST_HOLDS: usize = 3;
+
+/// Number of older holds that stay because the most long-lived keys were lost after them. So a series of harmless deletions
+/// can't push out the backup before a large one.
+const WORST_HOLDS: usize = 2;
 
 /// Number of backups among which the last one with a sample is searched.
 const MAX_UNSAMPLED: usize = 32;
@@ -25,14 +29,26 @@ impl Timeline {
     /// Returns the backups whose marks for a reason still count, oldest first.
     pub fn held_for(&self, reason: HoldReason) -> Vec<usize> {
         let marks = self.marks.iter().filter(|mark| mark.kind == MarkKind::Held(reason));
-        let mut held: Vec<_> = marks.filter_map(|mark| self.find_backup(mark.backup_name())).collect();
+        let mut lost_keys = BTreeMap::<usize, Option<u64>>::new();
+        for (backup, mark) in marks.filter_map(|mark| Some((self.find_backup(mark.backup_name())?, mark))) {
+            let lost = lost_keys.entry(backup).or_default();
+            *lost = mark.lost_keys().max(*lost);
+        }
+        let mut held: Vec<_> = lost_keys.keys().copied().collect();
         if reason == HoldReason::RecipientDropped && !held.is_empty() {
             let staying: Vec<_> = held.iter().copied().chain(self.newest_with_quorum()).collect();
             held.retain(|old| !staying.iter().any(|later| later > old && self.has_recipients_of(*later, *old)));
         }
         let (older, newest) = held.split_at(held.len().saturating_sub(NEWEST_HOLDS));
-        let largest = older.iter().skip(1).max_by_key(|backup| self.stored(**backup).size);
-        older.first().into_iter().chain(largest).chain(newest).copied().collect()
+        let rank = |backup: &usize| lost_keys.get(backup).copied().flatten();
+        let (mut kept, unranked): (Vec<usize>, Vec<usize>) = older.iter().partition(|backup| rank(backup).is_some());
+        kept.sort_by_key(|backup| Reverse(rank(backup)));
+        kept.truncate(WORST_HOLDS);
+        // Holds for other reasons, and those of release 0.5.0, have no number. The oldest and the largest of them stay.
+        let largest = unranked.iter().skip(1).max_by_key(|backup| self.stored(**backup).size);
+        kept.extend(unranked.first().into_iter().chain(largest).chain(newest));
+        kept.sort_unstable();
+        kept
     }
 
     /// Returns the marks that deleted backups have left, and those of resets that have no backup before them.

@@ -13,19 +13,25 @@ pub(super) struct Cluster {
     pub(super) revision: i64,
     pub(super) raft_index: u64,
     pub(super) raft_term: u64,
+    /// The prefixes of the objects of Kubernetes.
+    objects: &'static [&'static str],
     keys: BTreeMap<String, HashedEntry>,
 }
 
 impl Cluster {
     /// Starts a cluster whose application writes the same `defaults` at each installation.
     pub(super) fn install(id: u64, defaults: u64) -> Self {
-        let mut cluster = Self { id, revision: 1, raft_index: 4, raft_term: 2, keys: BTreeMap::new() };
+        Self::install_with(id, defaults, &["/registry/"])
+    }
+
+    pub(super) fn install_with(id: u64, defaults: u64, objects: &'static [&'static str]) -> Self {
+        let mut cluster = Self { id, revision: 1, raft_index: 4, raft_term: 2, objects, keys: BTreeMap::new() };
         (0..defaults).for_each(|number| cluster.put(&[format!("default/{number}")]));
         cluster
     }
 
     pub(super) fn restore(&self, id: u64, bump: i64) -> Self {
-        Self { revision: self.revision + bump, keys: self.keys.clone(), ..Self::install(id, 0) }
+        Self { revision: self.revision + bump, keys: self.keys.clone(), ..Self::install_with(id, 0, self.objects) }
     }
 
     pub(super) fn restart(&mut self) {
@@ -47,7 +53,7 @@ impl Cluster {
                 value_tag: 0,
                 is_put: true,
                 is_leased,
-                is_of_kubernetes: false,
+                is_of_kubernetes: self.objects.iter().any(|prefix| name.starts_with(prefix)),
             };
             self.keys.insert(name.clone(), entry);
         }

@@ -8,7 +8,7 @@ use dcos_etcd::base::progress::NoProgress;
 use dcos_etcd::commands::check::{MaxAges, accept_reset, check};
 use dcos_etcd::commands::list::ListOptions;
 use dcos_etcd::commands::prune::{KeepRules, PruneOptions, prune};
-use dcos_etcd::repository::continuity::{NewBackup, Observation, Past};
+use dcos_etcd::repository::continuity::{NewBackup, Observation, Past, Review};
 use dcos_etcd::repository::history::{Lineage, Live};
 use dcos_etcd::repository::{ManifestFile, Repository, backup_name};
 use dcos_etcd::snapshot::file::Manifest;
@@ -35,9 +35,13 @@ pub(super) struct Job {
 
 pub(super) struct Outcome {
     pub(super) name: String,
+    pub(super) keys: usize,
     pub(super) is_same_cluster: bool,
+    pub(super) has_new_hold: bool,
     pub(super) kept: Vec<String>,
     pub(super) alarms: Vec<&'static str>,
+    /// The texts of the alerts.
+    pub(super) message: String,
 }
 
 impl Job {
@@ -50,19 +54,30 @@ impl Job {
 
     pub(super) fn run(&mut self, cluster: &Cluster) -> Outcome {
         self.now += 3600;
-        let (name, is_same_cluster) = self.back_up(cluster);
+        let (name, review) = self.back_up(cluster);
+        let (is_same_cluster, has_new_hold) = (review.is_same_cluster, !review.holds.is_empty());
         let options = PruneOptions { rules: self.rules, confirmed: Some(name.clone()), ..PruneOptions::default() };
         let decisions = prune(&self.repository, &options, self.now, &NoProgress).unwrap().decisions;
         let kept = decisions.into_iter().filter(|it| !it.keep.is_empty()).map(|it| it.backup.name).collect();
         let checked = check(&self.repository, &ListOptions::default(), MaxAges::default(), self.now, &NoProgress);
-        Outcome { name, is_same_cluster, kept, alarms: checked.unwrap().alarms.iter().map(|it| it.id).collect() }
+        let alarms = checked.unwrap().alarms;
+        let message = alarms.iter().map(|it| it.message.as_str()).collect();
+        Outcome {
+            name,
+            keys: cluster.live_keys().len(),
+            is_same_cluster,
+            has_new_hold,
+            kept,
+            message,
+            alarms: alarms.iter().map(|it| it.id).collect(),
+        }
     }
 
     pub(super) fn accept(&self, name: &str) {
         accept_reset(&self.repository, name, &ListOptions::default(), self.now, &NoProgress).unwrap();
     }
 
-    fn back_up(&self, cluster: &Cluster) -> (String, bool) {
+    fn back_up(&self, cluster: &Cluster) -> (String, Review) {
         let (repository, &Cluster { revision, raft_index, raft_term, .. }) = (&self.repository, cluster);
         let member = Member { client_urls: vec!["http://localhost:2379".to_owned()], ..Member::default() };
         let made = Manifest::made(String::new(), revision, vec![member], 0, String::new());
@@ -91,6 +106,6 @@ impl Job {
         };
         repository.add_manifest(&path, &file).unwrap();
         review.release(repository, &name).unwrap();
-        (name, review.is_same_cluster)
+        (name, review)
     }
 }

@@ -13,9 +13,13 @@ const MAX_KEPT: usize = 3 + 2 * 5;
 
 const BUMP: i64 = 1_000_000_000;
 
+/// The keys that are objects in a cluster of Kubernetes. The queue, and those below `beside/`, are of other applications.
+const OBJECTS: &[&str] = &["default/", "retired/", "app/", "namespace/", "new/"];
+
 struct Life {
     dice: Dice,
     defaults: u64,
+    objects: &'static [&'static str],
     has_queue: bool,
     cluster: Cluster,
     job: Job,
@@ -27,10 +31,14 @@ impl Life {
     fn begin(seed: u64) -> Self {
         let mut dice = Dice(seed);
         let defaults = dice.pick(&[0, 0, 3, 30]);
-        let mut cluster = Cluster::install(1, defaults);
+        let objects = dice.pick(&[&[][..], &["/registry/"][..], OBJECTS]);
+        let mut cluster = Cluster::install_with(1, defaults, objects);
+        cluster.create("retired/", dice.pick(&[0, 10, 20]), &mut dice);
+        cluster.create("/registry/", dice.number(0..=1), &mut dice);
+        cluster.create("beside/", dice.pick(&[0, 0, 200]), &mut dice);
         cluster.create("app/", defaults + dice.pick(&[12, 40, 200]), &mut dice);
         let (job, has_queue) = (Job::new(1 + dice.index(3)), dice.chance(50));
-        let mut life = Self { dice, defaults, has_queue, cluster, job, story: Vec::new() };
+        let mut life = Self { dice, defaults, objects, has_queue, cluster, job, story: Vec::new() };
         life.next_hour();
         life.next_hour();
         life
@@ -38,6 +46,9 @@ impl Life {
 
     fn next_hour(&mut self) -> Outcome {
         self.cluster.churn(&mut self.dice);
+        if self.objects == OBJECTS {
+            self.cluster.put(&["compact_rev_key".to_owned()]);
+        }
         if self.has_queue {
             self.cluster.work(self.dice.pick(&[0, 10, 100]), self.dice.pick(&[0, 5, 200]), &mut self.dice);
         }
@@ -57,12 +68,21 @@ impl Life {
 
     fn live_healthily(&mut self, hours: u64) -> Result<(), &'static str> {
         for _ in 0..hours {
-            match self.choose(&["idle", "upgrade", "leases", "restore", "new namespace", "deleted namespace"]) {
+            match self.choose(&[
+                "idle",
+                "upgrade",
+                "leases",
+                "restore",
+                "new namespace",
+                "deleted namespace",
+                "clean-up",
+            ]) {
                 "upgrade" => self.cluster.restart(),
                 "leases" => self.cluster.raft_index += 5000,
                 "restore" => self.restore(&self.cluster.clone()),
                 "new namespace" => self.cluster.create("namespace/", 700, &mut self.dice),
                 "deleted namespace" => self.cluster.delete("namespace/"),
+                "clean-up" => self.cluster.delete(self.dice.pick(&["retired/", "retired/", "/registry/"])),
                 _ => {}
             }
             let outcome = self.next_hour();
@@ -77,14 +97,15 @@ impl Life {
     fn lose_data(&mut self, image: Cluster) {
         let (id, revision) = (self.dice.pick(&[self.cluster.id, 1, 2]), self.cluster.revision);
         match self.choose(&["wiped", "emptied", "another cluster's backup", "rolled back"]) {
-            "wiped" => self.cluster = Cluster::install(id, self.defaults),
+            "wiped" => self.cluster = Cluster::install_with(id, self.defaults, self.objects),
+            "emptied" if self.objects == OBJECTS => OBJECTS.iter().for_each(|prefix| self.cluster.delete(prefix)),
             "emptied" => self.cluster.delete(""),
             "rolled back" => {
                 self.cluster = image;
                 self.cluster.restart();
             }
             _ => {
-                let mut other = Cluster::install(3, self.defaults);
+                let mut other = Cluster::install_with(3, self.defaults, self.objects);
                 other.create("app/", self.dice.pick(&[40, 300]), &mut self.dice);
                 self.cluster = other.restore(id, self.dice.pick(&[0, BUMP]));
             }
@@ -123,6 +144,9 @@ fn a_loss_alerts_and_keeps_its_data_until_it_has_ended() {
 
         let after = [(); 4].map(|()| life.next_hour());
         require(after.iter().all(|it| it.kept.contains(&before.name)), "the backup before a loss stays")?;
+        if life.story.contains(&"emptied") && life.objects != OBJECTS && after[0].keys * 2 >= before.keys {
+            return require(after.iter().all(|it| it.alarms.is_empty()), "a refilled cluster has only a hold");
+        }
         require(after.iter().all(|it| it.alarms.contains(&"cluster-reset")), "a loss has an alert")?;
         match life.choose(&["accepted", "repaired"]) {
             "accepted" => life.job.accept(&after[0].name),
@@ -130,6 +154,25 @@ fn a_loss_alerts_and_keeps_its_data_until_it_has_ended() {
         }
         require(life.next_hour().alarms.is_empty(), "the alert ends")?;
         life.live_healthily(4)
+    });
+}
+
+#[test]
+fn short_lived_keys_never_push_out_the_backup_before_a_deletion() {
+    for_each_life(|life| {
+        let prefix = life.choose(&["beside/team/", "namespace/team/"]);
+        life.cluster.create(prefix, 800, &mut life.dice);
+        let [_, before] = [(); 2].map(|()| life.next_hour());
+        life.cluster.delete(prefix);
+        for _ in 0..4 {
+            life.cluster.create("namespace/", life.dice.pick(&[40, 900]), &mut life.dice);
+            life.next_hour();
+            life.cluster.delete("namespace/");
+            let outcome = life.next_hour();
+            require(outcome.alarms.is_empty(), "a partial deletion has no alert")?;
+            require(outcome.kept.contains(&before.name), "the backup before a deletion stays")?;
+        }
+        Ok(())
     });
 }
 
