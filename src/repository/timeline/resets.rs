@@ -116,44 +116,59 @@ impl Timeline {
         before.zip(after).is_some_and(|(before, after)| before.name == after.name && before.revision < after.revision)
     }
 
-    /// Describes the worst reset that a backup follows.
+    /// Describes the worst reset that a backup follows, and the newest one.
     pub fn explain_resets(&self, backup: usize, verb: &str) -> Option<String> {
         let mut resets = self.resets();
         resets.retain(|reset| reset.after <= backup && !self.is_repaired(*reset, backup));
         // After the first stored loss, the cluster has had only what was left, however high its revision is.
         let first = resets.first().filter(|reset| reset.loss.is_some());
         let reset = *first.or(resets.iter().max_by_key(|reset| reset.revision))?;
-        Some(self.describe_reset(reset, self.last_good(reset.before), resets.len(), verb))
+        let last = self.last_good(reset.before);
+        let newest = resets.last().and_then(|newest| self.advise_newest(*newest, last, verb)).unwrap_or_default();
+        Some(self.describe_reset(reset, resets.len(), &(self.advise_reset(reset, last, verb) + &newest)))
     }
 
-    /// Describes one of `count` resets. `last` is the last good backup before it.
-    pub(super) fn describe_reset(&self, reset: Reset, last: Option<usize>, count: usize, verb: &str) -> String {
+    /// Names the backup before the newest loss, unless it is the `named` one. The first loss may have been harmless.
+    fn advise_newest(&self, reset: Reset, named: Option<usize>, verb: &str) -> Option<String> {
+        let last = reset.loss.and_then(|_| self.last_good(reset.before)).filter(|last| Some(*last) != named)?;
+        let count = |backup| Some(format!("{} in {}", self.continuity(backup)?.key_count(), self.stored(backup).name));
+        let counts = named.and_then(count).zip(count(last));
+        Some(format!(
+            ". The newest loss came before the backup of {}. {}{}",
+            format_rfc3339(self.stored(reset.after).created_at),
+            self.advise_reset(reset, Some(last), verb),
+            counts.map(|(first, newest)| format!(". The number of keys is {first}, and {newest}")).unwrap_or_default()
+        ))
+    }
+
+    /// Says how to get the data from before a reset. `last` is the last good backup before it.
+    pub(super) fn advise_reset(&self, reset: Reset, last: Option<usize>, verb: &str) -> String {
+        let Some(last) = last else { return "There is no good backup from before that".to_owned() };
+        // The changes after that backup include the deletion, unless the cluster has begun a new timeline.
+        let has_deletion = reset.loss.is_some() && !self.are_apart(last, reset.after);
+        let whole = Plan { backup: last, revision: None, changes: None, warnings: Vec::new() };
+        let plan = if has_deletion { whole } else { self.plan_end(last) };
+        let (name, advice) = (&self.stored(last).name, self.advise_fixed(&plan, verb));
+        if self.is_bypassed(reset) {
+            return format!(
+                "But it continues an earlier timeline, which the backup {name} had left. So that backup may be \
+                 of a copy of the cluster, or of a restore that was undone. Only if you need its data, {advice}"
+            );
+        }
+        if has_deletion && self.plan_end(last).revision.is_some() {
+            return format!(
+                "The last backup before that is {name}, but later writes were recorded. To get them back too, find \
+                 the deletion with: dcos-etcdctl log {}. For only the data of that backup, {advice}",
+                self.repository.quoted()
+            );
+        }
+        format!("The last backup before that is {name}. For the old data, {advice}")
+    }
+
+    /// Describes one of `count` resets, with the advice `way_back`.
+    pub(super) fn describe_reset(&self, reset: Reset, count: usize, way_back: &str) -> String {
         let after = self.stored(reset.after);
         let course = reset.loss.and_then(|_| self.course(reset.after));
-        let way_back = last.map_or_else(
-            || "There is no good backup from before that".to_owned(),
-            |last| {
-                // The changes after that backup include the deletion, unless the cluster has begun a new timeline.
-                let has_deletion = reset.loss.is_some() && !self.are_apart(last, reset.after);
-                let whole = Plan { backup: last, revision: None, changes: None, warnings: Vec::new() };
-                let plan = if has_deletion { whole } else { self.plan_end(last) };
-                let (name, advice) = (&self.stored(last).name, self.advise_fixed(&plan, verb));
-                if self.is_bypassed(reset) {
-                    return format!(
-                        "But it continues an earlier timeline, which the backup {name} had left. So that backup may be \
-                         of a copy of the cluster, or of a restore that was undone. Only if you need its data, {advice}"
-                    );
-                }
-                if has_deletion && self.plan_end(last).revision.is_some() {
-                    return format!(
-                        "The last backup before that is {name}, but later writes were recorded. To get them back too, find \
-                         the deletion with: dcos-etcdctl log {}. For only the data of that backup, {advice}",
-                        self.repository.quoted()
-                    );
-                }
-                format!("The last backup before that is {name}. For the old data, {advice}")
-            },
-        );
         let end = if self.is_foreign() {
             "move the older backups to another directory".to_owned()
         } else {
