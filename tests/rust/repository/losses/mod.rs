@@ -2,6 +2,7 @@
 
 mod cluster;
 mod job;
+mod situations;
 
 use self::cluster::Cluster;
 use self::job::{Job, Outcome};
