@@ -183,7 +183,10 @@ def write_holds(release: Release, repository: str) -> None:
     put("/app/", 30)
     back_up(f"--recipient={recipient}")
     put("/namespace/", 15)
-    back_up()
+    first = Path(back_up())
+    back_up()  # only keys that two backups have seen cause a hold
+    for file in first.parent.glob(first.name.partition(".")[0] + ".*"):
+        file.unlink()
     release.etcdctl("del", "/namespace/", "--prefix")
     revision = release.note_keys()
     put("/app/", 5)
@@ -194,8 +197,19 @@ def write_holds(release: Release, repository: str) -> None:
     release.cluster.start()
     back_up()
     release.etcdctl("del", "/", "--prefix")
-    put("/other/", 30)
+    put("/other/", 10)
     back_up()
+
+
+def write_mixed(release: Release, repository: str) -> None:
+    """Writes two backups of 20 keys of Kubernetes, its bookkeeping, and 40 other keys."""
+    release.cluster.put("compact_rev_key", "1")
+    for prefix, count in (("/calico/", 40), ("/registry/pods/default/", 20)):
+        for number in range(count):
+            release.cluster.put(f"{prefix}{number}", "value")
+    for _ in range(2):
+        time.sleep(2)  # the names have whole seconds
+        release.run("backup", repository, *release.flags)
 
 
 def main(program: str, etcd_dir: str, directory: str) -> None:
@@ -227,6 +241,8 @@ def main(program: str, etcd_dir: str, directory: str) -> None:
         write_marks(Release(program, cluster), "marks/")
     with Cluster(1, binaries=binaries) as cluster:
         write_holds(Release(program, cluster), "holds/")
+    with Cluster(1, binaries=binaries) as cluster:
+        write_mixed(Release(program, cluster), "mixed/")
 
 
 if __name__ == "__main__":

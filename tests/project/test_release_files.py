@@ -18,7 +18,7 @@ from dcos_etcd._cluster.fleet import wire
 from dcos_etcd._machine import journal
 from dcos_etcd.testing import Cluster, make_snapshot
 from support.etcd.flags import QUICK_START
-from support.etcd.gateway import connect
+from support.etcd.gateway import connect, delete_op
 from support.stores.corruption import flip_bit
 
 RELEASES = Path(__file__).parent / "releases"
@@ -38,6 +38,7 @@ REPOSITORIES = sorted(RELEASES.glob("*/*repository"))
 HISTORIES = sorted(RELEASES.glob("*/histories"))
 MARKS = sorted(RELEASES.glob("*/marks"))
 HOLDS = sorted(RELEASES.glob("*/holds"))
+MIXED = sorted(RELEASES.glob("*/mixed"))
 HASHED = [path for path in REPOSITORIES if (path / "hashes").exists()]
 JOURNALS = sorted(RELEASES.glob("*/journal-*.json"))
 
@@ -233,6 +234,24 @@ def test_a_key_sample_shows_whether_the_keys_were_replaced(path, is_replaced, ho
         repository.backup(recipients=re.findall(r"age1\w+", identity.read_text()), **cluster.access)
 
     assert [backup.held for backup in repository.list() if backup.name == saved.name] == [hold]
+
+
+@pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+@pytest.mark.parametrize("path", MIXED, ids=name_of)
+@pytest.mark.parametrize(
+    ("deleted", "holds"), [(b"/nothing/", []), (b"/calico/", ["keys-deleted"]), (b"/registry/", ["before-reset"])]
+)
+def test_a_key_sample_of_kubernetes_beside_other_keys_keeps_its_effect(path, deleted, holds, tmp_path):
+    repository = dcos_etcd.Repository(shutil.copytree(path, tmp_path / "copy"))
+    cluster = Cluster(1, extra_args=QUICK_START)
+    dcos_etcd.restore(repository.list().snapshots[-1], **cluster.members[0].restore_arguments)
+
+    with cluster:
+        connect(cluster).transact([delete_op(deleted, deleted + b"\xff")])
+        repository.backup(**cluster.access)
+
+    assert [backup.held for backup in repository.list() if backup.held] == holds
+    assert len([*tmp_path.glob("copy/snapshots/*.keys-deleted.40")]) == holds.count("keys-deleted")
 
 
 @pytest.mark.parametrize("path", JOURNALS, ids=name_of)
