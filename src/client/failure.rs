@@ -265,6 +265,7 @@ pub(super) fn server_failure(code: Code, message: &str, connection_state: Connec
         || contains("permission denied")
         || contains("does not have root role")
         || contains("user name not found")
+        || contains("auth: user not found")
     {
         (FailureKind::PermissionDenied, &*format!("use a user that has the role root ({USER})"))
     } else if contains(NO_USER) {
@@ -396,6 +397,7 @@ mod tests {
         for (code, text, kind, advice) in [
             (Code::Unknown, "auth: user name is empty", FailureKind::Denied, "--user"),
             (Code::InvalidArgument, "etcdserver: user name is empty", FailureKind::Denied, "--user"),
+            (Code::Unknown, "auth: user not found", FailureKind::PermissionDenied, "--user"),
             (Code::Unknown, "auth: permission denied", FailureKind::PermissionDenied, "root"),
             (Code::PermissionDenied, "etcdserver: permission denied", FailureKind::PermissionDenied, "root"),
             (Code::Unauthenticated, "etcdserver: invalid auth token", FailureKind::Denied, "again"),

@@ -2,14 +2,19 @@
 
 import json
 import shutil
+from dataclasses import replace
+
+import pytest
+import trustme
 
 import dcos_etcd
-from dcos_etcd.testing import Cluster
-from safeguards.sites import find_side, list_risks
+from dcos_etcd.testing import Certificates, Cluster
+from safeguards.sites import Site, find_side, list_risks
 from support.command_line import call_main
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 from support.faults.agent_calls import answering, intercept, kill_at
+from support.local_docker import local_docker
 
 
 def test_no_member_is_left_serving_the_old_data(site):
@@ -68,6 +73,38 @@ def test_a_result_that_could_not_be_proven_is_refused(single, tmp_path):
     for user in (None, ("root", "wrong")):
         with single.refuses("the result could not be checked"):
             single.plan(path=backup.path, user=user)
+
+
+@pytest.mark.parametrize("name", ["node", None])
+def test_a_stopped_member_needs_a_login_unless_its_certificate_is_root(tmp_path, name):
+    files, authority = Certificates.create(tmp_path / "pki"), trustme.CA()
+    files = replace(files, client_cert=files.server_cert, client_key=files.server_key)
+    authority.cert_pem.write_to_path(files.ca)
+
+    def issue(user):
+        issued = authority.issue_cert("127.0.0.1", common_name=user)
+        issued.cert_chain_pems[0].write_to_path(files.server_cert)
+        issued.private_key_pem.write_to_path(files.server_key)
+
+    def as_older_agent(send):
+        survey = send()
+        return replace(survey, status=replace(survey.status, cert_names=()))
+
+    issue(None)
+    with Cluster(1, tls=files, extra_args=QUICK_START) as cluster, local_docker(tmp_path) as docker:
+        site = Site(cluster, docker, tmp_path)
+        cluster.enable_auth()
+        site.backup = dcos_etcd.backup(tmp_path / "auth.tar.zst", **cluster.access).path
+        cluster.stop()
+        issue(name)
+
+        with site.refuses("is not for a user with the role root"):
+            site.plan()
+        assert site.plan(user=cluster.user).ok
+        issue("root")
+        with intercept("survey", as_older_agent):
+            assert site.plan().ok
+        assert site.plan().apply().outcome == "recovered"
 
 
 def test_a_survivor_that_lacks_writes_is_named(site):

@@ -31,7 +31,11 @@ _STATUS_TIMEOUT = 2.0
 
 _MAX_TERMS = 10_000
 
-_COMMON_NAME = re.compile(rb"\x06\x03\x55\x04\x03[\x0c\x13\x14\x16]([\x00-\x7f])")
+_SUBJECT = re.compile(rb"(?:[\x17\x18][\x0d\x0f]\d{12,14}Z){2}\x30([\x00-\x7f]|\x81.|\x82..)", re.DOTALL)
+"""In DER: the two times of the validity, and the length of the subject that follows them."""
+
+_COMMON_NAME_ID = b"\x06\x03\x55\x04\x03"
+_COMMON_NAME = re.compile(_COMMON_NAME_ID + rb"[\x0c\x13\x14\x16]([\x00-\x7f])")
 """In DER: the id of a common name, the type of its text, and its length."""
 
 LATE_WRITES = (
@@ -46,7 +50,8 @@ class Status:
 
     Attributes:
         denied: True if it has rejected the certificate or the user.
-        cert_names: The common names in the certificate, if etcd accepts it but denies its user.
+        cert_names: The user in the certificate, for a plan without a login. Empty if it is unknown. An agent of
+            version 0.5.0 or older sends it only after a denial, together with the issuer's name.
     """
 
     answers: bool
@@ -358,9 +363,9 @@ def take_survey(
 
 def _check_root(setup: MemberSetup, status: Status) -> Status:
     """Any valid certificate gets the status, but only that of a user with the role root gets the hash for the proof."""
-    if not status.answers or setup.tls is None or setup.tls.cert is None:
+    if setup.tls is None or setup.tls.cert is None:
         return status
-    if not status.denied:
+    if status.answers and not status.denied:
         try:
             # etcd checks the user before it rejects the revision, so nothing is hashed.
             access = local_access(setup, None, _STATUS_TIMEOUT)
@@ -368,14 +373,19 @@ def _check_root(setup: MemberSetup, status: Status) -> Status:
         except EtcdError as error:
             if isinstance(error, AccessDeniedError):
                 status = replace(status, denied=True, error=f"{setup.tls.cert} is not for a user with the role root")
-    return replace(status, cert_names=_read_names(str(setup.tls.cert))) if status.denied else status
+    return replace(status, cert_names=_read_names(str(setup.tls.cert)))
 
 
 def _read_names(path: str) -> tuple[str, ...]:
-    """Return the common names in a certificate. That of its subject is etcd's user, and another is its issuer's."""
+    """Return etcd's user: the last common name of the subject, or `""`. An unreadable certificate gives no item."""
     der = next(iter(_core.read_certificates(path)), b"")
-    names = (der[found.end() : found.end() + found[1][0]] for found in _COMMON_NAME.finditer(der))
-    return tuple(name.decode(errors="replace") for name in names)
+    if not (start := _SUBJECT.search(der)):
+        return ()
+    subject = der[start.end() :][: int.from_bytes(start[1][1:] or start[1], "big")]
+    names = [subject[found.end() :][: found[1][0]] for found in _COMMON_NAME.finditer(subject)]
+    if not names:
+        return () if _COMMON_NAME_ID in subject else ("",)
+    return (names[-1].decode(errors="replace"),)
 
 
 def _examine(setup: MemberSetup, own: Evidence, data: DataDirInspection | None, *, is_for_plan: bool) -> Evidence:

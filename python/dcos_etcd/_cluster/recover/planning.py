@@ -387,7 +387,7 @@ class _Planner:
         failures: dict[str, str] = {}
         for host, survey in self._surveys.items():
             setup, status = survey.setup, survey.status
-            is_accepted = not status.denied or not roots.isdisjoint(status.cert_names)
+            is_accepted = not roots.isdisjoint(status.cert_names) if status.cert_names else not status.denied
             has_name = setup.tls is not None and setup.tls.cert is not None and is_accepted
             if survey.free_space is not None and survey.free_space < needed:
                 failures[host] = (
@@ -395,9 +395,12 @@ class _Planner:
                     f"old data, and {format_size(survey.free_space)} are free; free some space or enlarge the volume"
                 )
             elif export.auth_enabled and self._fleet.access.login is None and not has_name:
+                reason = status.error if status.denied else "etcd needs a user"
+                if setup.tls and status.cert_names:
+                    reason = f"{setup.tls.cert} is not for a user with the role root in the restored data"
                 failures[host] = (
-                    f"the result could not be checked, because {status.error if status.denied else 'etcd needs a user'}"
-                    f"; give {option('user')} with the role root, or restore with {switch('disable_auth')}"
+                    f"the result could not be checked, because {reason}; give {option('user')} with the role root, or "
+                    f"restore with {switch('disable_auth')}"
                 )
             elif status.denied and not status.answers:
                 failures[host] = (
