@@ -44,6 +44,7 @@ use crate::repository::history::{HistoryId, Lineage};
 use crate::repository::marks::HoldReason;
 use crate::repository::{Pin, Purpose, Repository, resolve_url};
 use crate::snapshot::file::{Codec, Manifest, SnapshotFileFormat, member_dir};
+use crate::snapshot::verify::Needs;
 use crate::storage::encryption::{Recipients, check_name, strip_age};
 use crate::storage::{Location, PendingFile};
 
@@ -130,6 +131,8 @@ pub struct BackupReport {
     pub pin: Option<String>,
     /// The names of the older backups that `prune` keeps from now on, because this one may not replace them.
     pub held: Vec<(String, HoldReason)>,
+    /// What a restored cluster needs besides the data. `None` for a corrupt or unchecked database.
+    pub needs: Option<Needs>,
     /// Duration of the backup in seconds, including the sync of the archive to disk.
     pub duration_seconds: f64,
     /// Warnings about the cluster or the snapshot. The backup is valid in spite of the warnings.
@@ -259,6 +262,7 @@ async fn attempt(
         history: None,
         pin: None,
         held: Vec::new(),
+        needs: None,
         duration_seconds: 0.0,
         warnings,
     };

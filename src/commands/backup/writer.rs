@@ -120,6 +120,7 @@ impl BackupFileWriter {
         }
         report.manifest.sha256 = computed;
         let mut received = ReceivedDatabase::new(check, &report.path, database_bytes, &UntilCancelled(state))?;
+        report.needs = received.needs.take();
         let defects = mem::take(&mut received.defects);
         if !defects.is_empty() && !*keeps_corrupt {
             return Err(Error::Corrupt { path: report.path.clone(), defects });

@@ -15,7 +15,7 @@ use crate::base::size::format_size;
 use crate::snapshot::calico;
 use crate::snapshot::extend::read_bucket;
 use crate::snapshot::schema::buckets;
-use crate::snapshot::verify::{DatabaseSummary, VerifiedSnapshot};
+use crate::snapshot::verify::{DatabaseSummary, Needs, VerifiedSnapshot};
 use crate::storage::disk::while_syncing;
 
 /// The part of a snapshot that is restored. It is the same for all members.
@@ -96,6 +96,13 @@ impl Content<'_> {
     pub(super) fn rollback_warning(&self, outcome: Option<&RewriteOutcome>) -> Option<String> {
         let restored = outcome.map_or(self.snapshot.contents(), |outcome| &outcome.contents);
         restored.has_ipam_keys.then(|| calico::ROLLBACK_WARNING.to_owned())
+    }
+
+    /// Returns what the restored cluster needs besides its data.
+    pub(super) fn needs(&self, outcome: Option<&RewriteOutcome>) -> Needs {
+        let mut needs = outcome.map_or(self.snapshot.contents(), |outcome| &outcome.contents).needs.clone();
+        needs.root_login &= !self.options.removals.disable_auth;
+        needs
     }
 
     /// Returns warnings about the restored content, for example about a prefix that matches no key.

@@ -12,7 +12,7 @@ use crate::repository::changes::BuiltDatabaseFacts;
 use crate::snapshot::file::Salvage;
 use crate::snapshot::raft::snap;
 use crate::snapshot::schema::{DEFAULT_QUOTA, Revision, StoredMember, USUAL_BUMP};
-use crate::snapshot::verify::VerifiedSnapshot;
+use crate::snapshot::verify::{Needs, VerifiedSnapshot};
 
 use super::inputs::RestoreInputs;
 use super::leased::LeasedKeys;
@@ -99,6 +99,8 @@ pub struct RestoreReport {
     pub salvage: Option<Salvage>,
     /// The restored keys that have a lease, by prefix.
     pub leased_keys: Vec<LeasedKeys>,
+    /// What a restored cluster needs besides the data.
+    pub needs: Needs,
 }
 
 /// Describes the database that a restore has rebuilt, for example because of `--prefix`.
@@ -165,6 +167,7 @@ pub(super) fn build_report(
         data_time: verified.manifest.filter(|_| is_whole_file).map(|manifest| manifest.created_at),
         salvage: snapshot.salvage().cloned(),
         leased_keys: plan.leased.counts.clone(),
+        needs: plan.content().needs(rewritten),
     }
 }
 

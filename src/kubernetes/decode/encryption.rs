@@ -25,42 +25,21 @@ use crate::base::error::{Error, Result};
 use crate::base::option::ENCRYPTION_CONFIG;
 use crate::base::{text, yaml};
 use crate::kubernetes::{Layout, ObjectKey};
+use crate::snapshot::schema::Encrypted;
 use crate::storage::disk::read_key_file;
-
-pub(super) const PREFIX: &[u8] = b"k8s:enc:";
 
 /// The providers whose keys are in the configuration, and the lengths that a key can have.
 const PROVIDERS: [(&str, &[usize]); 3] = [("aescbc", &[16, 24, 32]), ("aesgcm", &[16, 24, 32]), ("secretbox", &[32])];
 
-/// Maximum length of the name of a provider or a key in messages.
-const MAX_NAME: usize = 253;
-
-/// An encrypted value.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Encrypted<'a> {
-    /// Such as `aescbc` or `kms`.
-    pub provider: &'a str,
-    /// The version of the provider, such as `v1`.
-    pub version: &'a str,
-    /// The name of the key, or of the KMS provider. See `find_name` for names with a colon.
-    pub name: &'a str,
-    /// All that follows the version: the whole name, a colon and the content.
-    pub rest: &'a [u8],
-}
-
 impl<'a> Encrypted<'a> {
     /// Splits a value. Returns `None` if it is not encrypted.
     pub fn parse(value: &'a [u8]) -> std::result::Result<Option<Self>, Failure> {
-        let split = |bytes: &'a [u8]| {
-            let end = bytes.iter().take(MAX_NAME + 1).position(|byte| *byte == b':')?;
-            Some((std::str::from_utf8(bytes.get(..end)?).ok()?, bytes.get(end + 1..)?))
-        };
-        let Some(header) = value.strip_prefix(PREFIX) else { return Ok(None) };
-        let parsed = split(header).and_then(|(provider, rest)| {
-            let (version, rest) = split(rest)?;
-            Some(Self { provider, version, name: find_name(provider, version, rest).unwrap_or(split(rest)?.0), rest })
-        });
-        parsed.map(Some).ok_or_else(|| Failure::Damaged("the header of its encryption is invalid".to_owned()))
+        if !value.starts_with(Self::PREFIX) {
+            return Ok(None);
+        }
+        Self::split(value)
+            .map(Some)
+            .ok_or_else(|| Failure::Damaged("the header of its encryption is invalid".to_owned()))
     }
 
     /// Returns what `decode` makes of the decrypted value. Several keys can have the same name, so all are tried.
@@ -107,21 +86,6 @@ impl<'a> Encrypted<'a> {
         }
         Err(first.unwrap_or_else(|| fail(KmsFailure::NoProvider)))
     }
-}
-
-/// Returns the name at the start of `rest`, if the form of the content shows which colon ends it. The content of the
-/// other providers begins with random bytes and has any length, so their names are cut at the first colon.
-fn find_name<'a>(provider: &str, version: &str, rest: &'a [u8]) -> Option<&'a str> {
-    let text = rest.iter().take(MAX_NAME + 1).take_while(|byte| !byte.is_ascii_control());
-    let mut colons = text.enumerate().filter(|(_, byte)| **byte == b':').map(|(position, _)| position);
-    let end = match (provider, version) {
-        // The IV and the data are whole blocks.
-        ("aescbc", _) => colons.find(|end| (rest.len() - end - 1).is_multiple_of(16)),
-        // The content begins with the high byte of a small length, which is no text.
-        ("kms", "v1") => colons.last(),
-        _ => None,
-    };
-    str::from_utf8(rest.get(..end?)?).ok()
 }
 
 /// All keys of a configuration. They are tried for every resource, because the rules may have changed since the backup.

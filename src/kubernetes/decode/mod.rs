@@ -19,11 +19,12 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-pub use self::encryption::{Encrypted, Keys};
+pub use self::encryption::Keys;
 pub use self::failure::{Failure, KmsFailure};
 pub use self::print::Style;
 use self::versions::Served;
 use crate::base::budget::Budget;
+pub use crate::snapshot::schema::Encrypted;
 
 /// Maximum size of a stored object in bytes. etcd accepts 1.5 MiB by default, and advises at most 10 MiB.
 pub const MAX_LEN: usize = 16 << 20;
@@ -51,7 +52,7 @@ impl Form {
             (protobuf::PREFIX, Self::Protobuf),
             (b"{", Self::Json),
             (cbor::PREFIX, Self::Cbor),
-            (encryption::PREFIX, Self::Encrypted),
+            (Encrypted::PREFIX, Self::Encrypted),
         ];
         prefixes.into_iter().find(|(prefix, _)| value.starts_with(prefix)).map(|(_, form)| form)
     }

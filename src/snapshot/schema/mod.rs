@@ -10,6 +10,7 @@
 
 pub mod buckets;
 mod cluster_data;
+mod encrypted;
 mod key_bucket;
 mod meta;
 pub mod proto;
@@ -18,6 +19,7 @@ pub use cluster_data::{
     Lease, StoredAlarm, StoredMember, StoredPermission, StoredRole, StoredUser, StoredUserOptions, UNKNOWN_LEASE_TTL,
     is_lock_key, parse_member_id, to_go_json,
 };
+pub use encrypted::Encrypted;
 pub use key_bucket::{KeyBucketEntry, KeyValue, KeyVersion, Revision, RevisionKey, folder};
 pub use meta::{KeySpace, MetaBucketContents, NEWEST_STORAGE_VERSION, conf_state_json, open_key_space, parse_u64};
 

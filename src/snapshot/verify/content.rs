@@ -18,6 +18,7 @@ use crate::snapshot::schema::{
 use super::crc::combine_crcs;
 use super::digest::{Digest, ValueFacts};
 use super::live_key_counter::{HashedKeyOperation, LiveKeyCounter, MAX_LEASES, OperationHasher};
+use super::needs::Needs;
 
 /// Maximum number of defects of a database that are listed. Further defects are only counted.
 const MAX_DEFECTS: usize = 10_000;
@@ -75,6 +76,8 @@ pub struct DatabaseSummary {
     pub wrong_mod_revisions: u64,
     /// True if a downgrade of the cluster was in progress.
     pub downgrade: bool,
+    /// What a restored cluster needs besides this database.
+    pub needs: Needs,
 }
 
 impl DatabaseSummary {
@@ -262,6 +265,11 @@ impl EntryChecker {
         self.contents.total_key = self.counter.live_key_count();
         self.contents.keys_with_missing_lease = self.counter.missing_leases();
         self.contents.leases_unchecked = self.contents.leases > MAX_LEASES as u64;
+        self.contents.needs = Needs {
+            encryption_keys: self.counter.encryption_keys(),
+            kubernetes_pki: self.counter.has_kubernetes_keys(),
+            root_login: self.contents.auth_enabled,
+        };
         (self.contents, self.defects)
     }
 
@@ -491,7 +499,7 @@ impl KeyBucketChecker {
         }
         self.has_kubernetes_keys |= facts.is_of_kubernetes;
         self.has_ipam_keys |= facts.is_ipam;
-        Ok(hasher.operation(facts.key_hash, facts.lease, tombstone))
+        Ok(hasher.classify(&facts, tombstone))
     }
 }
 

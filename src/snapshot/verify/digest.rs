@@ -3,6 +3,7 @@
 use bbolt::{Digester, EntryRef};
 
 use super::crc::combine_crcs;
+use super::needs::label;
 use crate::snapshot::calico;
 use crate::snapshot::file::hash_key;
 use crate::snapshot::schema::{KeyValue, Malformed, RevisionKey};
@@ -10,7 +11,7 @@ use crate::snapshot::schema::{KeyValue, Malformed, RevisionKey};
 /// What the rules need of the value of an entry.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
-pub(super) struct ValueFacts {
+pub(super) struct ValueFacts<'a> {
     pub(super) key_hash: u64,
     pub(super) lease: i64,
     /// How far `mod_revision` is ahead of the revision under which a put is stored. It is 0 in a correct entry.
@@ -21,11 +22,13 @@ pub(super) struct ValueFacts {
     pub(super) has_empty_key: bool,
     pub(super) is_of_kubernetes: bool,
     pub(super) is_ipam: bool,
+    /// The [`label`] of the key that has encrypted the value.
+    pub(super) label: &'a [u8],
 }
 
-impl ValueFacts {
+impl<'a> ValueFacts<'a> {
     /// Reads the facts from a value or from its digest. `hash` is applied to the key in a value.
-    pub(super) fn read(at: RevisionKey, entry: &EntryRef<'_>, hash: impl Fn(&[u8]) -> u64) -> Result<Self, Malformed> {
+    pub(super) fn read(at: RevisionKey, entry: &EntryRef<'a>, hash: impl Fn(&[u8]) -> u64) -> Result<Self, Malformed> {
         match Digest::of(entry) {
             None => Self::parse(at, entry.value, hash),
             Some(Digest { facts, .. }) if facts.is_valid => Ok(facts),
@@ -33,7 +36,7 @@ impl ValueFacts {
         }
     }
 
-    fn parse(at: RevisionKey, value: &[u8], hash: impl Fn(&[u8]) -> u64) -> Result<Self, Malformed> {
+    fn parse(at: RevisionKey, value: &'a [u8], hash: impl Fn(&[u8]) -> u64) -> Result<Self, Malformed> {
         let kv = KeyValue::parse_message(value)?;
         // Two kinds of entries have no `mod_revision` and are correct: deletions, and the entry with an empty value
         // that `--bump-revision` adds.
@@ -47,14 +50,15 @@ impl ValueFacts {
             has_empty_key: kv.key.is_empty(),
             is_of_kubernetes: kv.is_of_kubernetes(),
             is_ipam: calico::is_ipam_key(kv.key),
+            label: label(kv.value),
         })
     }
 }
 
 /// What an outline has in place of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Digest {
-    pub(super) facts: ValueFacts,
+pub(super) struct Digest<'a> {
+    pub(super) facts: ValueFacts<'a>,
     /// CRC-32C of the key and the value of the entry.
     pub(super) crc: u32,
     /// Length of the key and the value in bytes.
@@ -63,25 +67,42 @@ pub(super) struct Digest {
 
 const DIGEST_LEN: usize = 41;
 
-impl Digest {
+/// An encoded [`Digest`]. Only one with a label needs an allocation.
+pub(super) enum DigestBytes {
+    Plain([u8; DIGEST_LEN]),
+    Labelled(Vec<u8>),
+}
+
+impl AsRef<[u8]> for DigestBytes {
+    fn as_ref(&self) -> &[u8] {
+        match self {
+            Self::Plain(bytes) => bytes,
+            Self::Labelled(bytes) => bytes,
+        }
+    }
+}
+
+impl<'a> Digest<'a> {
     /// Returns `None` if the entry has its real value.
-    pub(super) fn of(entry: &EntryRef<'_>) -> Option<Self> {
+    pub(super) fn of(entry: &EntryRef<'a>) -> Option<Self> {
         let (key_hash, rest) = entry.is_digest.then_some(entry.value)?.split_first_chunk()?;
         let (lease, rest) = rest.split_first_chunk()?;
         let (lead, rest) = rest.split_first_chunk()?;
         let (age, rest) = rest.split_first_chunk()?;
         let (crc, rest) = rest.split_first_chunk()?;
         let (len, rest) = rest.split_first_chunk()?;
-        let flags = rest.first()?;
+        let (flags, label) = rest.split_first()?;
         let [is_valid, has_empty_key, is_of_kubernetes, is_ipam] = [8, 4, 2, 1].map(|bit| flags & bit != 0);
         let key_hash = u64::from_le_bytes(*key_hash);
         let [lease, lead, age] = [*lease, *lead, *age].map(i64::from_le_bytes);
-        let facts = ValueFacts { key_hash, lease, lead, age, is_valid, has_empty_key, is_of_kubernetes, is_ipam };
+        let facts =
+            ValueFacts { key_hash, lease, lead, age, is_valid, has_empty_key, is_of_kubernetes, is_ipam, label };
         Some(Self { facts, crc: u32::from_le_bytes(*crc), len: u32::from_le_bytes(*len) })
     }
 
-    fn to_bytes(self) -> [u8; DIGEST_LEN] {
-        let ValueFacts { key_hash, lease, lead, age, is_valid, has_empty_key, is_of_kubernetes, is_ipam } = self.facts;
+    fn to_bytes(self) -> DigestBytes {
+        let ValueFacts { key_hash, lease, lead, age, is_valid, has_empty_key, is_of_kubernetes, is_ipam, label } =
+            self.facts;
         let flags = [is_valid, has_empty_key, is_of_kubernetes, is_ipam];
         let mut bytes = [0; DIGEST_LEN];
         bytes[..8].copy_from_slice(&key_hash.to_le_bytes());
@@ -91,7 +112,11 @@ impl Digest {
         bytes[32..36].copy_from_slice(&self.crc.to_le_bytes());
         bytes[36..40].copy_from_slice(&self.len.to_le_bytes());
         bytes[40] = flags.into_iter().fold(0, |bits, flag| bits << 1 | u8::from(flag));
-        bytes
+        if label.is_empty() {
+            DigestBytes::Plain(bytes)
+        } else {
+            DigestBytes::Labelled([bytes.as_slice(), label].concat())
+        }
     }
 
     /// Returns what `crc` becomes if the key and the value of the entry are appended to its data.
@@ -111,7 +136,7 @@ pub(super) fn crc_of(key: &[u8], value: &[u8]) -> u32 {
 pub(super) struct RevisionDigester;
 
 impl Digester for RevisionDigester {
-    type Digest = [u8; DIGEST_LEN];
+    type Digest = DigestBytes;
 
     fn selects(&self, first_key: &[u8]) -> bool {
         RevisionKey::parse(first_key).is_ok()

@@ -10,8 +10,10 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use bbolt::{Database, DatabaseVisitor, Defect, EntryRef, ReadAt};
-use hashbrown::HashSet;
+use hashbrown::{HashMap, HashSet};
 
+use super::digest::ValueFacts;
+use super::needs::Labels;
 use crate::base::error::Result;
 use crate::base::progress::{Progress, check_database};
 use crate::snapshot::schema::{KeyValue, RevisionKey, buckets};
@@ -27,6 +29,9 @@ pub(super) struct HashedKeyOperation {
     is_put: bool,
     /// True for a put whose lease is missing from the database.
     has_missing_lease: bool,
+    is_of_kubernetes: bool,
+    /// The id in [`Labels`], for the put of an encrypted value.
+    label: Option<u8>,
 }
 
 /// Hashes the keys of puts and deletions, and checks whether the leases of the keys exist. Each thread has its own
@@ -37,6 +42,7 @@ pub(super) struct OperationHasher {
     random_state: RandomState,
     /// Sorted ids of the leases in the database. `None` means that the leases of keys are not checked.
     leases: Option<Arc<[i64]>>,
+    labels: Arc<Labels>,
 }
 
 impl OperationHasher {
@@ -50,7 +56,16 @@ impl OperationHasher {
             key_hash,
             is_put: !is_tombstone,
             has_missing_lease: !is_tombstone && lease_id != 0 && !is_lease_stored(),
+            is_of_kubernetes: false,
+            label: None,
         }
+    }
+
+    /// Like [`Self::operation`], with the facts about Kubernetes.
+    pub(super) fn classify(&self, facts: &ValueFacts<'_>, is_tombstone: bool) -> HashedKeyOperation {
+        let label = (!is_tombstone && !facts.label.is_empty()).then(|| self.labels.id(facts.label));
+        let is_of_kubernetes = facts.is_of_kubernetes || label.is_some();
+        HashedKeyOperation { is_of_kubernetes, label, ..self.operation(facts.key_hash, facts.lease, is_tombstone) }
     }
 }
 
@@ -58,7 +73,10 @@ impl OperationHasher {
 #[derive(Debug)]
 pub(super) struct LiveKeyCounter {
     hasher: OperationHasher,
-    live: HashSet<u64>,
+    /// Each live key is either here or in `others`.
+    of_kubernetes: HashSet<u64>,
+    others: HashSet<u64>,
+    encrypted: HashMap<u64, u8>,
     with_missing_lease: HashSet<u64>,
 }
 
@@ -70,8 +88,14 @@ impl LiveKeyCounter {
             leases.sort_unstable();
             leases.into()
         });
-        let hasher = OperationHasher { random_state: RandomState::new(), leases };
-        Self { hasher, live: HashSet::default(), with_missing_lease: HashSet::default() }
+        let hasher = OperationHasher { random_state: RandomState::new(), leases, labels: Arc::default() };
+        Self {
+            hasher,
+            of_kubernetes: HashSet::default(),
+            others: HashSet::default(),
+            encrypted: HashMap::default(),
+            with_missing_lease: HashSet::default(),
+        }
     }
 
     pub(super) fn hasher(&self) -> &OperationHasher {
@@ -80,11 +104,20 @@ impl LiveKeyCounter {
 
     /// Applies the operation of the next entry. Entries must come in order of revision.
     pub(super) fn apply(&mut self, operation: HashedKeyOperation) {
-        let HashedKeyOperation { key_hash, is_put, has_missing_lease } = operation;
-        for (keys, contains_key) in [(&mut self.live, is_put), (&mut self.with_missing_lease, has_missing_lease)] {
+        let HashedKeyOperation { key_hash, is_put, has_missing_lease, is_of_kubernetes, label } = operation;
+        if let Some(label) = label {
+            self.encrypted.insert(key_hash, label);
+        } else if !self.encrypted.is_empty() {
+            self.encrypted.remove(&key_hash);
+        }
+        for (keys, contains_key) in [
+            (&mut self.of_kubernetes, is_put && is_of_kubernetes),
+            (&mut self.others, is_put && !is_of_kubernetes),
+            (&mut self.with_missing_lease, has_missing_lease),
+        ] {
             if contains_key {
                 keys.insert(key_hash);
-            } else {
+            } else if !keys.is_empty() {
                 keys.remove(&key_hash);
             }
         }
@@ -92,7 +125,16 @@ impl LiveKeyCounter {
 
     /// Returns the number of live keys.
     pub(super) fn live_key_count(&self) -> u64 {
-        self.live.len() as u64
+        (self.of_kubernetes.len() + self.others.len()) as u64
+    }
+
+    pub(super) fn has_kubernetes_keys(&self) -> bool {
+        !self.of_kubernetes.is_empty()
+    }
+
+    /// Returns the names of the keys that have encrypted the live values.
+    pub(super) fn encryption_keys(&self) -> Vec<String> {
+        self.hasher.labels.names(&self.encrypted.values().copied().collect())
     }
 
     /// Returns the number of live keys whose lease is missing from the database.

@@ -9,7 +9,8 @@
 //! # Guarantees
 //!
 //! No input causes a panic. Memory is limited to the limits of [`bbolt`] and [`file`](super::file), plus
-//! 10 to 20 bytes for each live key, 16 MiB for lease ids, 16 MiB for the results of the threads, and 10,000 defects.
+//! 10 to 20 bytes for each live key, 20 to 40 more if it is encrypted at rest, 16 MiB for lease ids,
+//! 16 MiB for the results of the threads, and 10,000 defects.
 //! If a snapshot is accepted, [`read`](super::read) can read all of its data, it can be restored, and etcd starts
 //! with the restored data.
 
@@ -23,6 +24,7 @@ mod free_list;
 mod hashed;
 mod live_key_counter;
 mod loss;
+mod needs;
 mod received;
 mod report;
 mod sha256;
@@ -39,6 +41,7 @@ pub use content::{DatabaseSummary, NO_KEYS_WARNING, PERMANENT};
 pub use entries::{EntryList, HashedEntry};
 pub use hashed::{check_archive, check_file_hash, extract_to_temp};
 pub(crate) use live_key_counter::count_matching;
+pub use needs::Needs;
 pub use received::ReceivedDatabase;
 pub use report::{SnapshotStatus, VerifyReport};
 pub use status::{StatusReport, file_status, snapshot_status};

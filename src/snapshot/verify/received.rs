@@ -5,7 +5,7 @@ use std::path::Path;
 use bbolt::{Database, Defect, Outline};
 
 use super::checked::SummarizedDatabase;
-use super::{EntryList, NO_KEYS_WARNING, StreamCheck, free_list, loss};
+use super::{EntryList, NO_KEYS_WARNING, Needs, StreamCheck, free_list, loss};
 use crate::base::error::{OVER_LIMIT, Result};
 use crate::base::facts::Member;
 use crate::base::progress::Progress;
@@ -23,6 +23,8 @@ pub struct ReceivedDatabase {
     pub warnings: Vec<String>,
     /// The members that the database lists, by their ids. Empty if they can't be read.
     pub members: Vec<Member>,
+    /// `None` for a corrupt or unchecked database.
+    pub needs: Option<Needs>,
     /// `None` unless all keys have passed the check.
     outline: Option<Database<Outline>>,
 }
@@ -66,6 +68,7 @@ impl ReceivedDatabase {
         self.warnings.extend(proof.map(|proof| loss::warning(path, &proof)));
         self.warnings.extend((key_count == 0).then(|| NO_KEYS_WARNING.to_owned()));
         self.outline = Some(database);
+        self.needs = Some(contents.needs);
         Ok(())
     }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use super::Needs;
 use crate::snapshot::file::Manifest;
 
 /// The values that `etcdutl snapshot status` prints for a snapshot.
@@ -51,6 +52,8 @@ pub struct VerifyReport {
     pub pages_free: u64,
     /// The revision up to which Gardener's `Incr` files after the snapshot were checked too.
     pub incr_revision: Option<i64>,
+    /// What a restored cluster needs besides the data.
+    pub needs: Needs,
     /// Warnings about the snapshot that an operator should read before a restore.
     pub warnings: Vec<String>,
 }

@@ -335,6 +335,7 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
             pages: self.page_usage.pages,
             pages_free: self.page_usage.pages_free,
             incr_revision: None,
+            needs: self.contents.needs.clone(),
             warnings,
         }
     }

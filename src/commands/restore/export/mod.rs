@@ -27,7 +27,7 @@ use crate::base::progress::Progress;
 use crate::repository::{Policy, Request, Selection, Source, choose};
 use crate::snapshot::file::Salvage;
 use crate::snapshot::schema::{StoredMember, StoredUser, buckets};
-use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
+use crate::snapshot::verify::{Needs, VerifiedSnapshot, with_temp_file};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
@@ -90,6 +90,8 @@ pub struct Export {
     pub salvage_warning: Option<String>,
     /// The keys that have a lease, by prefix.
     pub leased_keys: Vec<LeasedKeys>,
+    /// What a restored cluster needs besides the data.
+    pub needs: Needs,
     /// The first of them that can be locks and are text.
     pub holders: Vec<Holder>,
     /// The warning that only a snapshot gets, because the data of a member is current.
@@ -189,6 +191,7 @@ fn describe(
         login_error: login.transpose()?.flatten(),
         highest_revision: Some(last_revision),
         leased_keys: leased.counts.clone(),
+        needs: content.needs(outcome.as_ref()),
         holders: leased.list_holders(),
         rollback_warning: content.rollback_warning(outcome.as_ref()),
         warnings,
