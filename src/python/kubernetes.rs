@@ -15,6 +15,7 @@ use super::read::PySnapshotReader;
 use super::results::dict;
 use super::work::PyStartableTask;
 use crate::base::error::{Error, Result};
+use crate::base::text;
 use crate::kubernetes::{
     self, Decoder, Failure, Form, Keys, Layout, Object, ObjectKey, Style, all_roots, is_usual_root, resources,
 };
@@ -29,6 +30,18 @@ impl PyDecoder {
     fn new(py: Python<'_>, config: Option<PathBuf>) -> Result<Self> {
         let keys = py.detach(|| config.as_deref().map(Keys::read).transpose())?;
         Ok(Self(Decoder::new(keys).into()))
+    }
+
+    /// Takes the content of a configuration. Returns `None` if it is invalid, because the reason could quote it.
+    #[staticmethod]
+    fn parse(config: &[u8]) -> Option<Self> {
+        Keys::parse(&text::decode(config)).ok().map(|keys| Self(Decoder::new(Some(keys)).into()))
+    }
+
+    /// Decodes a value and drops the object. Returns the code and the message of a failure, and [`Failure::lacks_kms`].
+    fn probe(&self, py: Python<'_>, key: &[u8], value: &[u8]) -> Option<(&'static str, String, bool)> {
+        let failure = py.detach(|| self.0.decode(key, value, 0).err())?;
+        Some((failure.code(), failure.to_string(), failure.lacks_kms()))
     }
 
     fn for_cluster(&self, api_services: Vec<String>) -> Self {

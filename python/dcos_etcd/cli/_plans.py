@@ -69,7 +69,10 @@ def print_backup(flags: argparse.Namespace, plan: dict[str, Any], *, is_recordin
 def print_drill(flags: argparse.Namespace) -> None:
     """Choose the data as a drill does, and print the choice."""
     members = check_integer("--members", flags.members, minimum=1)
-    drill = Drill(flags.path, members, flags.at, flags.revision, flags.identity)
+    drill = Drill(
+        flags.path, members, flags.at, flags.revision, flags.identity, encryption_config=flags.encryption_config
+    )
+    drill.read_config()
     repository, source = run_blocking(choose(drill))
     if not _core.is_object_url(source.path):
         os.stat(source.path)  # noqa: PTH116 - only a missing file matters

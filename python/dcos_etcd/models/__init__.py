@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from dcos_etcd.models.diagnosis import Diagnosis, Finding
     from dcos_etcd.models.export import ExportReport
     from dcos_etcd.models.job import FailedStep, JobReport
+    from dcos_etcd.models.needs import RestoreNeeds
     from dcos_etcd.models.problem import Problem
     from dcos_etcd.models.put_back import (
         PlannedKeyChange,
@@ -142,6 +143,7 @@ __all__ = [
     "RepositoryCheck",
     "RepositoryVerification",
     "RestorableRange",
+    "RestoreNeeds",
     "RestoreReport",
     "RevertReport",
     "RevertStep",
@@ -186,6 +188,7 @@ _NAMES_OF_MODULE = {
     "models.diagnosis": ("Diagnosis", "Finding"),
     "models.export": ("ExportReport",),
     "models.job": ("FailedStep", "JobReport"),
+    "models.needs": ("RestoreNeeds",),
     "models.problem": ("Problem",),
     "models.put_back": (
         "PlannedKeyChange",

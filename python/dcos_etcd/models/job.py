@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from dcos_etcd._base.output.formats import format_count, format_size
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
+from dcos_etcd.models.needs import needs_fields
 from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.repository import PruneReport, RepositoryCheck
 from dcos_etcd.models.snapshot import BackupReport
@@ -104,6 +105,7 @@ class JobReport(TabularReport):
             ("backup", str(self.backup.path)),
             ("database", str(self.backup.manifest.check)),
             ("stored", f"{format_size(self.backup.archive_size)}, {encryption}, {confirmation}"),
+            *needs_fields(self.backup.needs),
             *self.backup._describe_kept(),
         ]
 

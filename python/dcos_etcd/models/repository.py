@@ -16,6 +16,7 @@ from dcos_etcd._base.output.formats import (
 from dcos_etcd._base.output.options import either, option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportBlock, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay, TabularReport
+from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.snapshot import HOLD_DESCRIPTIONS, DatabaseCheck
 
@@ -144,6 +145,10 @@ class DrillResult(ReportDisplay):
         warnings: Checks that were skipped, and a failure to store the result, each with the reason.
         etcd_version: The version of the etcd in the test. It is `None` if the test needed no etcd for its verdict, and
             in results that were read from a repository, which does not store it.
+        needs: What a restored cluster needs besides the data. A repository stores neither this nor the following.
+        decrypted: The number of values that are encrypted at rest, and were decrypted and decoded.
+        decrypted_with: The encryption configuration that has opened them, or several if no single one opens all.
+        unproven: What was not tested for lack of an encryption configuration or a KMS, or `None`. It is a warning too.
     """
 
     backup: str | None
@@ -154,6 +159,10 @@ class DrillResult(ReportDisplay):
     failure: str | None
     warnings: tuple[str, ...] = ()
     etcd_version: str | None = field(default=None, compare=False)
+    needs: RestoreNeeds | None = field(default=None, compare=False)
+    decrypted: int = field(default=0, compare=False)
+    decrypted_with: tuple[str, ...] = field(default=(), compare=False)
+    unproven: str | None = field(default=None, compare=False)
     _is_listed: bool = field(default=False, repr=False, compare=False, metadata={"json": False})
 
     @property
@@ -173,15 +182,19 @@ class DrillResult(ReportDisplay):
         return self.backup or f"revision {self.revision}"
 
     def _printable(self) -> PrintableReport:
+        opened = f"{format_count(self.decrypted, 'value')} with {', '.join(self.decrypted_with)}"
+        success = f"can be restored, but it is unproven {self.unproven}" if self.unproven else "can be restored"
         pairs = [
             *([("backup", self.backup)] if self.backup else []),
             ("revision", self.revision),
             ("members", self.members),
             *([("etcd", self.etcd_version)] if self.etcd_version else []),
+            *needs_fields(self.needs),
+            *([("opened", opened)] if self.decrypted else []),
             ("duration", f"{self.seconds:.1f} s"),
-            ("verdict", f"can't be restored: {self.failure}" if self.failure else "can be restored"),
+            ("verdict", f"can't be restored: {self.failure}" if self.failure else success),
         ]
-        fields = FieldList(pairs, highlight="critical" if self.failure else "good")
+        fields = FieldList(pairs, highlight="critical" if self.failure else "warning" if self.unproven else "good")
         return PrintableReport("Test restore", (fields,), self.warnings)
 
 

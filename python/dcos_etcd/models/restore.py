@@ -16,6 +16,7 @@ from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.exceptions import DataDefect
 from dcos_etcd.models._caches import RESTART_CACHES
 from dcos_etcd.models.cluster import Member
+from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.salvage import Salvage
 
 
@@ -94,6 +95,7 @@ class RestoreReport(TabularReport):
         leased_keys: The restored keys that have a lease, by prefix.
         data_time: The time of the backup, or of the last recorded change that was added to it. `None` if the time of
             the data is not known, as for a `.db` file, or for an earlier revision within a backup.
+        needs: What a restored cluster needs besides the data.
     """
 
     path: Path
@@ -120,6 +122,7 @@ class RestoreReport(TabularReport):
     salvage: Salvage | None = None
     leased_keys: tuple[LeasedKeys, ...] = ()
     data_time: datetime | None = None
+    needs: RestoreNeeds | None = None
 
     @property
     def ok(self) -> bool:
@@ -151,6 +154,7 @@ class RestoreReport(TabularReport):
                 ("restored size", format_bytes(database.database_size)),
             ]
         pairs += leased_fields(self.leased_keys)
+        pairs += needs_fields(self.needs)
         if not self.dry_run:
             pairs += [*(("changed", change) for change in self.changes), ("afterwards", RESTART_CACHES)]
             return PrintableReport("Restore", (FieldList(pairs),), self.warnings)

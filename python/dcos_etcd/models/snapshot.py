@@ -14,6 +14,7 @@ from dcos_etcd._base.output.formats import (
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay, TabularReport
 from dcos_etcd.models.cluster import Member
+from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.problem import Problem
 
 HOLD_DESCRIPTIONS = {
@@ -159,6 +160,7 @@ class BackupReport(TabularReport):
         held: The older backups that `Repository.prune` keeps from now on, because this one may not replace them. Each
             has its name, and a value of `StoredBackup.held`.
         named_warnings: The warnings that have an id, and so reach the monitors of a job.
+        needs: What a restored cluster needs besides the data. `None` for a corrupt or unchecked database.
     """
 
     path: Path
@@ -176,6 +178,7 @@ class BackupReport(TabularReport):
     pin: str | None = None
     held: tuple[tuple[str, str], ...] = ()
     named_warnings: tuple[Problem, ...] = ()
+    needs: RestoreNeeds | None = None
 
     @property
     def revision(self) -> int:
@@ -207,6 +210,7 @@ class BackupReport(TabularReport):
             ("members", len(manifest.members)),
             ("revision", f"{manifest.revision} (when the backup started)"),
             *([("database", str(manifest.check))] if manifest.check else []),
+            *needs_fields(self.needs),
             *self._describe_kept(),
             ("duration", f"{self.duration_seconds:.1f} s"),
         ]
@@ -234,6 +238,7 @@ class VerifyReport(ReportDisplay):
         entry: The name of the database in another tool's archive or in a data directory, or `None`.
         incr_revision: For a directory of Gardener, the revision up to which the `Incr` files after the snapshot were
             checked too. Otherwise `None`.
+        needs: What a restored cluster needs besides the data.
     """
 
     path: Path
@@ -249,6 +254,7 @@ class VerifyReport(ReportDisplay):
     warnings: tuple[str, ...]
     entry: str | None = None
     incr_revision: int | None = None
+    needs: RestoreNeeds | None = None
 
     def __fspath__(self) -> str:
         """Return the path or URL of the backup, so that `open`, `verify` and `restore` accept this object."""
@@ -277,7 +283,7 @@ class VerifyReport(ReportDisplay):
                 ("created", f"{to_json_value(manifest.created_at)} by {manifest.tool} from {manifest.endpoint}"),
                 ("cluster", f"{manifest.cluster_id} (etcd {manifest.etcd_version}, {members})"),
             ]
-        fields = FieldList([*pairs, ("verdict", "valid")], highlight="good")
+        fields = FieldList([*pairs, *needs_fields(self.needs), ("verdict", "valid")], highlight="good")
         return PrintableReport("Verified snapshot", (fields,), self.warnings)
 
 

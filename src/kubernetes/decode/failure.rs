@@ -147,6 +147,12 @@ impl Failure {
         }
     }
 
+    /// Returns whether no KMS could be asked, so that the value may well be readable.
+    pub fn lacks_kms(&self) -> bool {
+        let Self::Kms { cause, .. } = self else { return false };
+        matches!(**cause, KmsFailure::Version(_) | KmsFailure::Unreachable { .. } | KmsFailure::TimedOut { .. })
+    }
+
     pub(super) fn too_deep() -> Self {
         Self::Damaged(format!("it is nested more than {} levels deep", super::MAX_DEPTH))
     }

@@ -53,6 +53,7 @@ SECTIONS = {
         "models.verification": "Verified backups",
         "models.restore": "Restores",
         "models.export": "Exports",
+        "models.needs": "What else a restore needs",
         "models.salvage": "Salvages",
         "models.recovery": "Recoveries",
         "models.cluster": "Clusters",

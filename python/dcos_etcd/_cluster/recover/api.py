@@ -32,6 +32,7 @@ from dcos_etcd.models.advice import (
     Advice,
     join,
 )
+from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.recovery import RecoveryMember, RecoveryRisk, lost_field, recovery_fields, recovery_table
 from dcos_etcd.models.restore import LeasedKeys, leased_fields
 
@@ -72,6 +73,8 @@ class RecoveryPlan(TabularReport):
         leased_keys: The keys of a new recovery that have a lease, by prefix.
         changes: A line for each option that changes the data of a new recovery.
         dropped_keys: The number of its keys that `prefix` and `exclude_prefix` leave out.
+        needs: What a restored cluster needs besides the data. `None` unless the recovery is new, and for the data
+            of a member with version 0.5.0 or older.
     """
 
     action: Literal["recover", "resume", "undo"]
@@ -90,6 +93,7 @@ class RecoveryPlan(TabularReport):
     leased_keys: tuple[LeasedKeys, ...] = ()
     changes: tuple[str, ...] = ()
     dropped_keys: int = 0
+    needs: RestoreNeeds | None = None
     _work: Callable[[Caller], RecoveryReport] = field(repr=False, compare=False, metadata={"json": False})
 
     @property
@@ -121,6 +125,7 @@ class RecoveryPlan(TabularReport):
             *(("change", line) for line in self.changes),
             *([("dropped keys", self.dropped_keys)] if self.dropped_keys else []),
             *leased_fields(self.leased_keys),
+            *needs_fields(self.needs),
             ("target", ", ".join(member.host for member in self.members)),
             ("plan", self.summary),
             *(stopping if any(member.dependents for member in self.members) else ()),
@@ -400,6 +405,7 @@ def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
         changes=tuple(changes.describe(request.changes)),
         dropped_keys=selection.dropped,
         salvage=draft.export.salvage,
+        needs=draft.export.needs,
         leased_keys=draft.export.leased_keys,
     )
 

@@ -14,7 +14,7 @@ from dcos_etcd._calls.moments import Revision, Time, choose_moment
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import StartableTask
 from dcos_etcd.exceptions import SnapshotWarning
-from dcos_etcd.models import LeasedKeys, Member, Salvage
+from dcos_etcd.models import LeasedKeys, Member, RestoreNeeds, Salvage
 from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
@@ -52,6 +52,7 @@ class Export:
         salvage_warning: The one of the `warnings` which reports the salvage. Use `find_salvage_warning`.
         leased_keys: The keys that have a lease, by prefix.
         holders: The first of them that can be locks.
+        needs: What a restored cluster needs besides the data. `None` from an agent of version 0.5.0 or older.
     """
 
     path: str
@@ -73,6 +74,7 @@ class Export:
     salvage_warning: str | None = None
     leased_keys: tuple[LeasedKeys, ...] = ()
     holders: tuple[Holder, ...] = ()
+    needs: RestoreNeeds | None = None
 
     @property
     def ids(self) -> tuple[str, ...]:

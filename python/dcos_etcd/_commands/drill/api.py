@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-from dataclasses import replace
 from datetime import datetime, timezone
 from typing import TYPE_CHECKING
 
@@ -34,6 +33,7 @@ def drill(
     revision: Revision = None,
     identity: IdentityFiles = None,
     skip_hash_check: bool = False,
+    encryption_config: StrPath | None = None,
     progress: ProgressArgument = None,
 ) -> Task[DrillResult]:
     """Test whether a backup can be restored. The result is stored in its repository, if it has one.
@@ -53,6 +53,10 @@ def drill(
 
     With `at` or `revision`, the recorded data is tested instead, as it was at this moment.
 
+    Each live value that Kubernetes has encrypted at rest is decrypted with the encryption configurations that the
+    backup includes. If they do not open a value, the test fails, but the result is not stored, because the backup is
+    intact. Without a configuration, or without the KMS, the test passes, and `DrillResult.unproven` says so.
+
     Data that can't be restored does not raise an exception. The result contains the reason. An exception means that the
     test itself was not possible. Then no result is stored.
 
@@ -64,6 +68,7 @@ def drill(
         revision: Test the data as it was at this revision. `"latest"` is the same as `at="now"`.
         identity: The file with the private key, if the backup is encrypted.
         skip_hash_check: Accept a snapshot without a SHA-256, such as a data directory or an archive of one.
+        encryption_config: The API server's `--encryption-provider-config`, to use instead of the included ones.
         progress: See `dcos_etcd.api`.
 
     Raises:
@@ -72,7 +77,7 @@ def drill(
         OSError: The repository can't be read, or storing the result has failed. Then a note has the verdict.
         NoDiskSpaceError: The directory for temporary files has too little free space.
     """
-    return _DrillTask(Drill(path, members, at, revision, identity, progress, skip_hash_check))
+    return _DrillTask(Drill(path, members, at, revision, identity, progress, skip_hash_check, encryption_config))
 
 
 class _DrillTask(Task[DrillResult]):
@@ -95,6 +100,7 @@ async def run_drill(drill: Drill) -> DrillResult:
     drill.members = check_integer("members", drill.members, minimum=1)
     if drill.members > _MAX_MEMBERS:
         raise InvalidArgumentError(f"members: {drill.members} servers are too many for one machine; use 1, 3 or 5")
+    await drill.call(drill.read_config)
     repository, source = await choose(drill)
     drill.identity = read_identities(drill.identity)
     if drill.skip_hash_check:
@@ -102,7 +108,11 @@ async def run_drill(drill: Drill) -> DrillResult:
     started = clock.monotonic()
     revision, failure = await judge(drill, source)
     seconds = round(clock.monotonic() - started, 3)
-    if repository is not None:
+    finished_at = datetime.now(timezone.utc).replace(microsecond=0)
+    if repository is not None and drill.unreadable:
+        # After a stored failure, restores would skip a backup that the right key opens, and `prune` would delete it.
+        drill.warnings.append(NOT_STORED.format("the data is intact, and stays available for the right key"))
+    elif repository is not None:
         core_task = _core.add_drill_result(
             core_path(repository),
             failure=failure,
@@ -113,8 +123,7 @@ async def run_drill(drill: Drill) -> DrillResult:
             members=drill.members,
         )
         try:
-            stored = await drill.run_task(model_task(DrillResult, core_task))
-            return replace(stored, etcd_version=drill.etcd_version)
+            finished_at = (await drill.run_task(model_task(DrillResult, core_task))).finished_at
         except OSError as error:
             # A user may only have the right to read the repository, or the single archive whose path was given.
             is_read_only = isinstance(error, PermissionError) or error.errno == errno.EROFS
@@ -123,14 +132,17 @@ async def run_drill(drill: Drill) -> DrillResult:
                 add_note(error, f"the result was not stored, but the test has ended: {source.name} {verdict}")
                 raise
             drill.warnings.append(NOT_STORED.format(error))
-    finished_at = datetime.now(timezone.utc).replace(microsecond=0)
     return DrillResult(
         finished_at=finished_at,
-        failure=failure,
+        failure=failure or drill.unreadable,
         warnings=tuple(drill.warnings),
         backup=source.backup,
         revision=revision,
         seconds=seconds,
         members=drill.members,
         etcd_version=drill.etcd_version,
+        needs=drill.needs,
+        decrypted=drill.decrypted,
+        decrypted_with=drill.decrypted_with,
+        unproven=drill.unproven,
     )

@@ -15,6 +15,7 @@ from dcos_etcd._calls.tasks import task_factory
 from dcos_etcd._commands import read
 from dcos_etcd._commands.drill.checks import RestoredClusterError, check_hash, check_keys, check_version, check_write
 from dcos_etcd._commands.drill.choice import Source
+from dcos_etcd._commands.drill.decryption import check_decryption
 from dcos_etcd._commands.drill.leftovers import DIRECTORY_PREFIX, delete_leftovers
 from dcos_etcd._commands.drill.runner import Drill
 from dcos_etcd._commands.restore import restore
@@ -64,11 +65,12 @@ async def try_restore(drill: Drill, source: Source) -> int:
         for member in cluster.members:
             arguments: dict[str, Any] = {**member.restore_arguments, "initial_cluster_token": None}
             with log.timed("drill", f"restoring {member.name}"):
-                await drill.run_task(create(**arguments))
+                drill.needs = (await drill.run_task(create(**arguments))).needs
         # The warnings about the data belong in the result, so the task issues no Python warnings.
         opening = task_factory(read.open)(source.path, **moment)
         opening = replace(opening, build_result=partial(read.Snapshot, path=str(source.path)))
         with await drill.run_task(opening) as snapshot:
+            drill.needs = drill.needs and replace(drill.needs, root_login=snapshot.auth_enabled)
             # The version is checked first, because an old etcd can be the reason for a failed start.
             check_version(drill, cluster, snapshot)
             with log.timed("drill", f"starting etcd {cluster.binaries.version} from {cluster.binaries.etcd}"):
@@ -89,6 +91,9 @@ async def try_restore(drill: Drill, source: Source) -> int:
                 if isinstance(cause, (CompactedError, FutureRevisionError, RequestRefusedError)):
                     raise RestoredClusterError(f"the restored cluster rejects a request: {cause}") from error
                 raise
+            if drill.needs and drill.needs.encryption_keys:
+                with log.timed("drill", "decrypting the values"):
+                    await check_decryption(drill, snapshot, drill.configs)
             return snapshot.revision
 
 

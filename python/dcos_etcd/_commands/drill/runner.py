@@ -13,13 +13,14 @@ if TYPE_CHECKING:
 
     from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
     from dcos_etcd._calls.moments import Revision, Time
+    from dcos_etcd.models import RestoreNeeds
 
 R = TypeVar("R")
 
 
 @dataclass
 class Drill:
-    """One test restore: the arguments of `drill`, the warnings so far, and the version of the chosen etcd.
+    """One test restore: the arguments of `drill`, and the fields of its `DrillResult` so far.
 
     Its methods run all slow tasks, and block the calling thread. `AwaitingDrill` awaits them.
     """
@@ -31,8 +32,22 @@ class Drill:
     identity: IdentityFiles | _core.Identities = None
     progress: ProgressArgument = None
     skip_hash_check: bool = False
+    encryption_config: StrPath | None = None
     warnings: list[str] = field(default_factory=list[str])
     etcd_version: str | None = None
+    needs: RestoreNeeds | None = None
+    decrypted: int = 0
+    decrypted_with: tuple[str, ...] = ()
+    unproven: str | None = None
+    unreadable: str | None = None
+    """The failure if the data is intact, but the encryption configurations do not open it."""
+    configs: dict[str, _core.KubernetesDecoder] = field(default_factory=dict[str, _core.KubernetesDecoder])
+    """The content of `encryption_config`, by its path."""
+
+    def read_config(self) -> None:
+        """Read `encryption_config`, so that a wrong path ends the drill before any work."""
+        if self.encryption_config is not None:
+            self.configs = {str(self.encryption_config): _core.KubernetesDecoder(self.encryption_config)}
 
     async def run_task(self, task: StartableTask[R]) -> R:
         """Block the thread until the task has ended, and return its result."""

@@ -3,6 +3,7 @@
 import argparse
 
 from dcos_etcd._commands.drill.api import drill
+from dcos_etcd.cli._objects import add_encryption_flag
 from dcos_etcd.cli._output import print_json, print_quiet_failure, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
@@ -29,6 +30,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_revision_flag(parser, "test the data as it was")
     shared.add_identity_flag(parser)
     shared.add_hash_flag(parser)
+    add_encryption_flag(parser)
     add_ping_flag(parser)
     shared.add_output_flags(parser, "table", "json")
 
@@ -47,6 +49,7 @@ def _run(flags: argparse.Namespace) -> str | None:
         revision=flags.revision,
         identity=flags.identity,
         skip_hash_check=flags.skip_hash_check,
+        encryption_config=flags.encryption_config,
         progress=flags.progress,
     )
     print_warnings(result.warnings)

@@ -1,0 +1,115 @@
+"""Reports name what a restore needs besides the data, and `drill` proves that encrypted values can be read."""
+
+import base64
+import json
+
+import pytest
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+
+import dcos_etcd
+from dcos_etcd import RestoreNeeds
+from dcos_etcd.testing import make_snapshot
+from support.command_line import call_main
+from support.etcd.gateway import connect
+from support.kubernetes.kms import Seed, run_plugin
+from support.kubernetes.values import json_value
+
+KEY = "/registry/secrets/shop/db"
+SECRET = json_value("v1", "Secret", "db", "shop").encode()
+OLD, NEW = b"o" * 32, b"n" * 32
+
+
+def seal(name, secret=OLD, plain=SECRET):
+    padding = 16 - len(plain) % 16
+    cipher = Cipher(algorithms.AES(secret), modes.CBC(bytes(16))).encryptor()
+    return f"k8s:enc:aescbc:v1:{name}:".encode() + bytes(16) + cipher.update(plain + bytes([padding]) * padding)
+
+
+def write_config(path, **secrets):
+    keys = [{"name": name, "secret": base64.b64encode(secret).decode()} for name, secret in secrets.items()]
+    rule = {"resources": ["secrets"], "providers": [{"aescbc": {"keys": keys}}]}
+    path.parent.mkdir(exist_ok=True)
+    path.write_text(json.dumps({"kind": "EncryptionConfiguration", "resources": [rule]}))
+    return path
+
+
+def test_each_report_has_the_line(single, tmp_path):
+    for name in ("retired", "current"):
+        connect(single.cluster).put(KEY.encode(), seal(name, plain=SECRET + b" " * 5000))
+    single.cluster.enable_auth()
+    line = "the encryption key aescbc:v1:current; the Kubernetes PKI; etcd's root login"
+
+    backup = dcos_etcd.backup(tmp_path / "sealed.tar.zst", **single.cluster.access)
+
+    for report in (
+        backup,
+        dcos_etcd.JobReport(backup=backup),
+        dcos_etcd.verify(backup),
+        dcos_etcd.drill(backup, members=1),
+        dcos_etcd.restore(backup, data_dir=tmp_path / "restored"),
+        single.plan(path=backup.path, user=single.cluster.user),
+        single.plan(from_member="a", user=single.cluster.user),
+    ):
+        assert line in " ".join(str(report).split())
+    reduced = single.plan(path=backup.path, disable_auth=True, exclude_prefix="/registry/")
+    assert (reduced.needs, "needs:" in str(reduced)) == (RestoreNeeds(), False)
+
+
+def test_only_the_values_of_the_restored_revision_count(tmp_path):
+    make_snapshot(path := tmp_path / "etcd.db", {KEY: [seal("old"), seal("new", NEW), SECRET, None], "other": "x"})
+    config = write_config(tmp_path / "config", new=NEW)
+
+    needs = [dcos_etcd.restore(path, data_dir=tmp_path / "m", revision=at, dry_run=True).needs for at in (2, 3, 4)]
+
+    assert [one.encryption_keys for one in needs] == [("aescbc:v1:old",), ("aescbc:v1:new",), ()]
+    assert dcos_etcd.verify(path).needs == RestoreNeeds()
+    drills = [dcos_etcd.drill(path, members=1, revision=at, encryption_config=config) for at in (2, 3)]
+    assert [(one.ok, one.decrypted, one.unproven) for one in drills] == [(False, 0, None), (True, 1, None)]
+
+
+def test_names_are_escaped_and_limited(tmp_path):
+    make_snapshot(odd := tmp_path / "odd.db", {"a": seal("\x1b[2J\n"), "b": seal("a:b"), "c": seal("x" * 200)})
+    make_snapshot(many := tmp_path / "many.db", {f"{KEY}{number}": seal(number) for number in range(300)})
+
+    names = [name.removeprefix("aescbc:v1:") for name in dcos_etcd.verify(odd).needs.encryption_keys]
+    needs = dcos_etcd.verify(many).needs
+
+    assert names == [r"\x1b[2J\n", "a:b", "x" * 70 + "..."]
+    assert (needs.encryption_keys[255:], str(needs).count("aescbc")) == (("...",), 8)
+
+
+def test_a_wrong_key_fails_the_drill_but_does_not_condemn_the_backup(single, tmp_path):
+    connect(single.cluster).put(KEY.encode(), seal("key"))
+    repository = dcos_etcd.Repository(path := tmp_path / "repository")
+    repository.backup(**single.cluster.access)
+
+    wrong = call_main("drill", path, "--members=1", "--encryption-config", write_config(tmp_path / "config", key=NEW))
+
+    assert (wrong.returncode, "has another secret" in wrong.stdout) == (1, True)
+    assert repository.list().drills == ()
+    without = call_main("drill", path, "--members=1")
+    assert (without.returncode, "but it is unproven that 1 value" in without.stdout) == (0, True)
+
+
+def test_every_value_must_decode_and_valid_padding_is_no_proof(tmp_path):
+    keys = {f"{KEY}{number}": seal("key") for number in range(1100)} | {f"{KEY}z": seal("key", plain=b"{noise")}
+    make_snapshot(path := tmp_path / "etcd.db", keys)
+
+    result = dcos_etcd.drill(path, members=1, encryption_config=write_config(tmp_path / "config", key=OLD))
+
+    assert (result.decrypted, f"{KEY}z" in result.failure) == (1100, True)
+
+
+@pytest.mark.parametrize(
+    ("state", "outcome"), [("up", (True, 1, False)), ("down", (True, 0, True)), ("absent", (False, 0, False))]
+)
+def test_only_a_kms_that_cannot_be_asked_leaves_values_unproven(tmp_path, state, outcome):
+    make_snapshot(path := tmp_path / "etcd.db", {KEY: Seed().encrypt(KEY, SECRET)})
+    with run_plugin() as plugin:
+        if state == "down":
+            plugin.kill()
+        config = write_config(tmp_path / "config", key=OLD) if state == "absent" else plugin.config()
+
+        result = dcos_etcd.drill(path, members=1, encryption_config=config)
+
+    assert (result.ok, result.decrypted, bool(result.unproven)) == outcome
