@@ -285,3 +285,18 @@ def test_each_selector_is_checked(day):
     assert ("typo" in namespace, "svc" in kind) == (True, True)
     assert day.plan(object=f"cm/{day.space}/app", deleted=True).apply().ok
     assert list_writes(day.plan(prefix="/registry/configmaps/imported/", delete_created=True)) == {"new"}
+
+
+def test_a_name_that_fits_in_several_namespaces_lifts_no_guard(day):
+    other = Day(day.plane, f"{day.space}-other")
+    sets = {home: home.add_set("twice") for home in (day, other)}
+    day.begin()
+    for home, found in sets.items():
+        home.scale_up(found)
+
+    def list_scaled(**choice):
+        return [step.namespace for step in day.plan(**choice).steps if step.action == "update"]
+
+    assert list_scaled(kind="sts", name="twice", namespace=None) == []
+    assert list_scaled(object=["sts/twice", f"sts/{day.space}/twice"]) == [day.space]
+    assert list_scaled(kind="sts", name="twice") == [day.space]

@@ -136,7 +136,8 @@ class Casebook:
         if is_asked and dict(self._connect().read([case.ref]))[case.ref] is None:
             self.settled.append(case.step("blocked", f"it is missing, but is not created because it is {reason}"))
             return
-        way = "; to create it anyway, choose it by its name" * (reason == _core.FINISHED and case.old is not None)
+        name = "name and namespace" if case.ref.namespace else "name"
+        way = f"; to create it anyway, choose it by its {name}" * (reason == _core.FINISHED and case.old is not None)
         self.settled.append(case.step("skip", reason + way * case.is_deleted))
         self.dependents += [case] * (case.is_deleted and reason != _core.FINISHED)
 

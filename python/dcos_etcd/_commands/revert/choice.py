@@ -31,6 +31,11 @@ class Choice:
         for given in request.objects:
             for resource in kinds[given[0]]:
                 self._objects.setdefault((resource, *given[1:]), []).append(given)
+        self._homes: dict[object, set[str]] = {}
+        for case in cases:
+            if case.ref.namespace and (names := self._list_names(case)) and self._matches(case):
+                for name in names:
+                    self._homes.setdefault(name, set()).add(case.ref.namespace)
 
     def _select(self, kind: str) -> set[str]:
         try:
@@ -40,9 +45,11 @@ class Choice:
             raise with_hints(error, hint, f"with --dry-run, {hint}") from None
 
     def is_named(self, case: Case) -> bool:
+        """Return whether the user means this very object. A bare name that fits in several namespaces names none."""
         request = self._request
         has_key = case.key in request.exact_keys or case.key in request.prefixes
-        return has_key or (self._has_name(case) and self._matches(case))
+        is_clear = any(request.namespaces or len(self._homes.get(name, ())) <= 1 for name in self._list_names(case))
+        return has_key or (is_clear and self._matches(case))
 
     def list_selectors(self, case: Case) -> list[tuple[str, object]]:
         """Return the selectors that fit an object, each as the name of its argument and its value."""
@@ -57,8 +64,8 @@ class Choice:
         places = ((case.resource.name, namespace, case.ref.name) for namespace in (case.ref.namespace, None))
         return [given for place in places for given in self._objects.get(place, ())]
 
-    def _has_name(self, case: Case) -> bool:
-        return case.ref.name in self._request.names or bool(self._find_objects(case))
+    def _list_names(self, case: Case) -> list[object]:
+        return [*[case.ref.name] * (case.ref.name in self._request.names), *self._find_objects(case)]
 
     def choose(self) -> Iterator[Case]:
         chosen = {case for case in self._cases if self._matches(case)}
@@ -76,7 +83,7 @@ class Choice:
         request = self._request
         return (
             (not self._kinds or any(case.resource.name in resources for resources in self._kinds.values()))
-            and (not (request.names or request.objects) or self._has_name(case))
+            and (not (request.names or request.objects) or bool(self._list_names(case)))
             and (not request.namespaces or (case.home or _find_claim_namespace(case)) in request.namespaces)
         )
 
