@@ -300,3 +300,22 @@ def test_a_name_that_fits_in_several_namespaces_lifts_no_guard(day):
     assert list_scaled(kind="sts", name="twice", namespace=None) == []
     assert list_scaled(object=["sts/twice", f"sts/{day.space}/twice"]) == [day.space]
     assert list_scaled(kind="sts", name="twice") == [day.space]
+
+
+def test_a_deleted_owner_brings_its_claims(day):
+    (_, database), stateful_set = add_database(day), day.add_set("db")
+    day.patch(stateful_set, spec={"persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"}})
+    direct = day.add_claim("data-db-0", day.add_volume("direct", "Retain"), stateful_set)
+    indirect = day.add_claim("wal", day.add_volume("indirect", "Retain"), day.add_map("between", database))
+    unrelated = day.add_claim("unrelated")
+    day.begin()
+    for found in (database, stateful_set, unrelated):
+        day.delete(found)
+    wait_until(lambda: not day.has(direct) and not day.has(indirect))
+    day.delete(day.find_volume(indirect))
+
+    [warning] = day.plan(exact_key=f"/registry/statefulsets/{day.space}/db").warnings
+    assert "data-db-0" in follow(warning, "--dry-run").stdout
+    assert day.plan(object=[f"sts/{day.space}/db", f"databases.{day.space}.example/{day.space}/db"]).apply().ok
+    assert [day.read(claim)["status"]["phase"] for claim in (direct, indirect)] == ["Bound", "Bound"]
+    assert not day.has(unrelated)

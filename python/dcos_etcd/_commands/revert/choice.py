@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dcos_etcd._commands.revert.cases import NAMESPACES, VOLUMES, name_workload
+from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES, name_workload
+from dcos_etcd._commands.revert.owners import list_owned_claims
 from dcos_etcd.exceptions import InvalidArgumentError, ObjectDecodeError
 from dcos_etcd.kubernetes._errors import with_hints
 from dcos_etcd.kubernetes._field import Field
@@ -72,12 +73,23 @@ class Choice:
         if self._objects or (self._request.names and self._request.state is not None):
             parents = {(one.resource.name, one.ref.name) for one in chosen if one.is_deleted}
             chosen |= {one for one in self._cases if one.is_deleted and not parents.isdisjoint(_list_parents(one))}
+        chosen |= self._find_storage(chosen)
         owners = {(one.ref.namespace, one.resource.kind, one.ref.name) for one in chosen}
         needed = {parent for one in chosen if one.old and one.is_deleted for parent in _list_parents(one, claims=False)}
         for case in self._cases:
             is_needed = case.is_deleted and (case.resource.name, case.ref.name) in needed
             if case in chosen or is_needed or not owners.isdisjoint(_list_owners(case)):
                 yield case
+
+    def _find_storage(self, chosen: set[Case]) -> set[Case]:
+        """Return the deleted claims of deleted owners, and their volumes. An owner would start on an empty disk."""
+        rest = [case for case in self._cases if case.is_deleted and case not in chosen]
+        claims = {(case.ref.namespace, case.ref.name): case for case in rest if case.resource.name == CLAIMS}
+        owned = dict(list_owned_claims(self._store, claims, {case.key for case in chosen if case.is_deleted}))
+        volumes = set(owned.values())
+        return {claims[place] for place in owned} | {
+            case for case in rest if case.resource.name == VOLUMES and case.ref.name in volumes
+        }
 
     def _matches(self, case: Case) -> bool:
         request = self._request

@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING
 from dcos_etcd._base.output.commands import flag
 from dcos_etcd._base.output.formats import escape_bytes
 from dcos_etcd._base.output.options import option
-from dcos_etcd._commands.revert.cases import NAMESPACES
+from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES
+from dcos_etcd._commands.revert.kubectl import Api, Ref
+from dcos_etcd._commands.revert.owners import list_owned_claims
 from dcos_etcd.exceptions import ObjectNotFoundError
 from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS
@@ -59,6 +61,25 @@ def check_related(request: Request, steps: Sequence[RevertStep], book: Casebook)
         yield (
             "objects outside of this choice were not compared, such as the ClusterRoles of a namespace or Helm "
             f"release, and the objects of a CRD in other namespaces; this lists them: {command}"
+        )
+
+
+def check_claims(request: Request, steps: Sequence[RevertStep], book: Casebook, api: Api) -> Iterator[str]:
+    """Yield a warning if an owner returns without its claims, because the chosen keys or revisions lack them."""
+    store, resource = book.store, book.store.resource(CLAIMS)
+    if not (created := {step.key: step.namespace for step in steps if step.action in ("create", "wait")}):
+        return
+    homes = set(created.values())
+    places = (store.split_key(resource, key) for key in store.snapshot._keys(resource.prefix) if key not in book.keys)
+    owned = list_owned_claims(store, (place for place in places if homes & {None, place[0]}), set(created))
+    found = api.read([Ref("v1", CLAIMS, *place) for place, _ in owned])
+    if missing := sorted(f"{ref.namespace}/{ref.name}" for ref, live in found if live is None):
+        command = request.widen(
+            store.revision + 1, *(word for name in missing for word in flag("--object", f"pvc/{name}"))
+        )
+        yield (
+            f"an owner returns without its deleted PVCs ({list_some(missing)}), and can START ON AN EMPTY DISK. To "
+            f"bring them back, first run: {command}"
         )
 
 

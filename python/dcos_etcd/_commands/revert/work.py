@@ -12,7 +12,7 @@ from dcos_etcd._base.output.formats import format_large_count
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._commands.revert.casebook import Casebook
-from dcos_etcd._commands.revert.coverage import check_related, check_selectors
+from dcos_etcd._commands.revert.coverage import check_claims, check_related, check_selectors
 from dcos_etcd._commands.revert.dependents import is_expected
 from dcos_etcd._commands.revert.edges import Edges
 from dcos_etcd._commands.revert.keys import add_values, apply_keys, plan_keys
@@ -128,7 +128,11 @@ class Work:
             self.revision = scene.read_revision() if span.properties()["is_open"] else None
             self.objects, protected, obstacles = scene.plan()
             self.steps += protected
-            self.warnings += [*doubts, *obstacles]
+            self.warnings += [
+                *doubts,
+                *obstacles,
+                *check_claims(self.request, [*self.objects.values()], book, scene.api),
+            ]
         self.steps += (
             self.objects[case] for case in sorted(self.objects, key=lambda one: (rank(one.resource), one.key))
         )
