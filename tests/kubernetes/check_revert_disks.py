@@ -319,3 +319,25 @@ def test_a_deleted_owner_brings_its_claims(day):
     assert day.plan(object=[f"sts/{day.space}/db", f"databases.{day.space}.example/{day.space}/db"]).apply().ok
     assert [day.read(claim)["status"]["phase"] for claim in (direct, indirect)] == ["Bound", "Bound"]
     assert not day.has(unrelated)
+
+
+def test_a_disk_that_was_imported_again_gets_no_second_volume(day):
+    def import_disk(volume, name):
+        twin = make.volume(f"{day.space}-{name}", day.space)
+        twin["spec"]["csi"] = volume["spec"]["csi"] | {"fsType": "ext4"}
+        return day.create(twin)
+
+    moved, shared = day.add_volume("moved", "Retain"), day.add_volume("shared", "Retain")
+    claims = [day.add_claim("moved", moved), day.add_claim("shared", shared)]
+    import_disk(shared, "reader")
+    day.begin()
+    for claim in claims:
+        day.delete_storage(claim)
+    imported = import_disk(moved, "imported")
+
+    left = day.plan().apply().left
+
+    assert (day.has(moved), day.has(shared)) == (False, True)
+    assert [f"belongs to the volume {day.space}-imported" in step.detail for step in left] == [True, True]
+    day.add_claim("moved", imported)
+    assert "delete this PVC" not in find(day.plan().steps, claims[0]).detail

@@ -16,15 +16,16 @@ from dcos_etcd.kubernetes._field import Field
 
 if TYPE_CHECKING:
     from dcos_etcd._commands.revert.cases import Case
+    from dcos_etcd._commands.revert.volumes import Imports
     from dcos_etcd.models import RevertStep
 
 _POLICY = "spec.persistentVolumeReclaimPolicy"
 
 
-def hold_back(case: Case, step: RevertStep, live: Field, *, is_other_cluster: bool) -> RevertStep:
+def hold_back(case: Case, step: RevertStep, live: Field, imports: Imports, *, is_other_cluster: bool) -> RevertStep:
     """Return `step`, or the step that leaves its object alone."""
     if case.resource.name == VOLUMES and step.action == "create":
-        return _judge_deleted_volume(case, step, is_other_cluster=is_other_cluster)
+        return _judge_deleted_volume(case, step, imports, is_other_cluster=is_other_cluster)
     is_different = step.action in ("create", "wait", "update", "delete") or step.detail == describe_creation()
     if case.request.state is None or case.is_named or not is_different:
         return step
@@ -55,10 +56,12 @@ def _find_effect(case: Case, step: RevertStep, live: Field) -> str | None:
     return None
 
 
-def _judge_deleted_volume(case: Case, step: RevertStep, *, is_other_cluster: bool) -> RevertStep:
+def _judge_deleted_volume(case: Case, step: RevertStep, imports: Imports, *, is_other_cluster: bool) -> RevertStep:
     policy = Field(case.read(case.old))[_POLICY].text
     if is_other_cluster:
         doubt, condition = "its disk belongs to the other cluster", "that cluster no longer uses the disk"
+    elif rival := imports.describe(Field(case.read(case.old))):
+        doubt, condition = rival, "two volumes may share the disk"
     elif policy != "Retain" and case.request.state is not None:
         doubt, condition = f"it had the policy {policy}, so ITS DATA IS PROBABLY GONE", "the disk still exists"
     else:

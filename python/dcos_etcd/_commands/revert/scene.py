@@ -104,9 +104,9 @@ class Scene:
 
     def survey(self, cases: Iterable[Case]) -> Iterator[tuple[Case, RevertStep, Object]]:
         """Yield each object with its next step, and its live version, which is empty if there is none."""
-        guard = ClaimGuard(self.api, self._doomed)
+        guard, imports = ClaimGuard(self.api, self._doomed), volumes.Imports(self.api, self.book.store)
         for case, needed, live in self._compare(cases):
-            step = hold_back(case, needed, Field(live), is_other_cluster=self.is_other_cluster)
+            step = hold_back(case, needed, Field(live), imports, is_other_cluster=self.is_other_cluster)
             if step.action == "update" and case.resource.name in (CLAIMS, VOLUMES):
                 step = volumes.check_binding(self.api, self.book.store, case, live) or step
             yield case, guard.check(self.without_heartbeats(case, live) if live else case, step, Field(live)), live

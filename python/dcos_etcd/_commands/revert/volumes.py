@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
     from dcos_etcd.kubernetes._store import Store
 
 _RETAIN = {"spec": {"persistentVolumeReclaimPolicy": "Retain"}}
+_ACCESS = ("fsType", "readOnly", "secretRef")
+"""The fields of a volume source that do not say which disk it is."""
 
 
 def _locate(claim: Object) -> Ref:
@@ -48,16 +51,56 @@ def _was_retained(store: Store, volume: Ref) -> bool:
     return advice.read(store, VOLUMES, None, volume.name or "")["spec.persistentVolumeReclaimPolicy"].text == "Retain"
 
 
+def _identify_disk(volume: Field) -> object:
+    spec = volume["spec"]
+    if spec["csi"]:
+        return spec["csi.driver"].text, spec["csi.volumeHandle"].text
+    ignored = ("capacity", "claimRef", *["nodeAffinity"] * (not spec["local"] and not spec["hostPath"]))
+    return {
+        kind: {name: value for name, value in source.items() if value and name not in _ACCESS}
+        for kind, source in (spec.value or {}).items()
+        if isinstance(source, dict) and kind not in ignored
+    }
+
+
+class Imports:
+    """Finds the disks of deleted volumes under other names, by one reading of the live volumes."""
+
+    def __init__(self, api: Api, store: Store) -> None:
+        self._api, self._store = api, store
+
+    @cached_property
+    def _disks(self) -> dict[str, object]:
+        found = map(Field, self._api.list(Ref("v1", VOLUMES, None, None)))
+        return {volume["metadata.name"].text: _identify_disk(volume) for volume in found}
+
+    def describe(self, old: Field) -> str | None:
+        """Name the volume that has got the disk of `old`. Volumes that shared it in the backup may do so again."""
+        wanted = _identify_disk(old)
+        try:
+            names = [name for name, disk in self._disks.items() if disk == wanted]
+        except RefusedError as error:
+            return f"it is unknown whether another volume has its disk: {error}"
+        for name in names:
+            if _identify_disk(advice.read(self._store, VOLUMES, None, name)) != wanted:
+                return f"its disk now belongs to the volume {name}"
+        return None
+
+
 def warn_about_lost(api: Api, store: Store, steps: dict[Case, RevertStep], *, is_other_cluster: bool) -> None:
     """Name its volume in the step of each claim that is created."""
     coming = {case.ref for case, step in steps.items() if step.action == "create"}
     claims = _list_bound(case for case, step in steps.items() if step.action in ("create", "link"))
+    imports = Imports(api, store)
     for ref, live in api.read(claims):
         case = claims[ref]
         if isinstance(live, RefusedError):
             detail = f"its volume {ref.name} may be gone, and can't be read: {live}"
         elif live or ref in coming:
             detail = _describe_holder(Field(live), case.read(case.old)) or f"it gets its volume {ref.name}"
+        elif rival := imports.describe(advice.read(store, VOLUMES, None, ref.name or "")):
+            steps[case] = case.step("blocked", f"its volume {ref.name} was deleted, and {rival}")
+            continue
         elif _was_retained(store, ref) and not is_other_cluster:
             detail = f"its volume {ref.name} was deleted too, but has kept its disk; undo that deletion as well"
         else:
@@ -73,6 +116,8 @@ def check_binding(api: Api, store: Store, case: Case, live: Object) -> RevertSte
     if not old.name or not new.name or old == new:
         return None
     start, volume = f"it was created again, with the volume {new.name}", dict(api.read([old]))[old]
+    if volume is None and (rival := Imports(api, store).describe(advice.read(store, VOLUMES, None, old.name))):
+        return case.step("conflict", f"{start}. The volume {old.name} was deleted, and {rival}")
     if volume is None and not _was_retained(store, old):
         return case.step(
             "conflict", f"{start}. This cluster has no volume {old.name}, so ITS OLD DATA IS PROBABLY GONE"
