@@ -341,3 +341,13 @@ def test_a_disk_that_was_imported_again_gets_no_second_volume(day):
     assert [f"belongs to the volume {day.space}-imported" in step.detail for step in left] == [True, True]
     day.add_claim("moved", imported)
     assert "delete this PVC" not in find(day.plan().steps, claims[0]).detail
+
+
+def test_a_claim_returns_twice_from_one_backup(day):
+    claim = day.add_claim("data", day.add_volume("disk", "Retain"))
+    day.begin()
+
+    for _ in range(2):
+        day.delete(claim)
+        assert day.plan().apply().ok
+        assert day.find_volume(claim)["spec"]["claimRef"]["uid"] == day.read(claim)["metadata"]["uid"]

@@ -174,7 +174,12 @@ def release(api: Api, old_claim: Object) -> None:
     """Let the volume of a deleted claim accept a new claim of the same name, unless it has another one now."""
     ref = _locate(old_claim)
     volume = Field(api.get(ref) if ref.name else None)
-    if volume and volume["spec.claimRef.uid"].text == uid(old_claim):
+    holder = volume["spec.claimRef.uid"].text
+    if not holder or _describe_holder(volume, old_claim):
+        return
+    # The holder can also be a claim that an earlier revert has created, and that was deleted again.
+    claim = Ref("v1", CLAIMS, old_claim["metadata"]["namespace"], old_claim["metadata"]["name"])
+    if holder != uid(api.get(claim) or {}):
         api.send(
             "PATCH", ref, advice.RELEASE | {"metadata": {"resourceVersion": volume["metadata.resourceVersion"].text}}
         )
