@@ -351,3 +351,20 @@ def test_a_claim_returns_twice_from_one_backup(day):
         day.delete(claim)
         assert day.plan().apply().ok
         assert day.find_volume(claim)["spec"]["claimRef"]["uid"] == day.read(claim)["metadata"]["uid"]
+
+
+def test_a_claim_template_with_a_recreated_owner_gets_a_warning(day):
+    owner = day.add_map("owner")
+    metadata = {"name": "data", "ownerReferences": day.add_map("owned", owner)["metadata"]["ownerReferences"]}
+    templates = [{"metadata": metadata, "spec": make.claim_spec(day.space)}]
+    found = day.create(
+        make.workload("StatefulSet", f"{day.space}/db", replicas=0, volumeClaimTemplates=templates), owner
+    )
+    day.begin()
+    assert day.plan().warnings == ()
+    day.delete(owner)
+    wait_until(lambda: not day.has(found))
+
+    [warning] = day.plan().warnings
+
+    assert f"DELETE EACH NEW PVC of the StatefulSet {day.space}/db" in warning

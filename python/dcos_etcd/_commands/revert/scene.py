@@ -22,7 +22,7 @@ from dcos_etcd._commands.revert.served import choose_versions
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests import advice, rules
-from dcos_etcd.models.revert import advise_repeating
+from dcos_etcd.models.revert import FAULTS, advise_repeating
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -204,7 +204,28 @@ class Scene:
                 steps[case] = case.step("skip", "KUBERNETES CAN DELETE THESE, because their owner was named")
         waiting = [case for case in dying if case.key not in rescued]
         protected = [step for step, _ in volumes.list_endangered(self.api, self.book.store, steps, waiting)]
-        return steps, protected, [*filter(None, [obstacle])]
+        return steps, protected, [*filter(None, [obstacle]), *self._check_templates(steps)]
+
+    def _check_templates(self, steps: dict[Case, RevertStep]) -> Iterator[str]:
+        """Warn of claim templates whose owner is gone. They are immutable, so no later step can link them."""
+        for case, step in steps.items():
+            if case.resource.name != "statefulsets.apps" or step.action in FAULTS:
+                continue
+            templates = Field(case.read(case.new or case.old))["spec.volumeClaimTemplates"]
+            owners = {
+                ref: owner
+                for template in templates
+                for owner in template["metadata.ownerReferences"]
+                if (ref := self.book.locate(owner, case.ref.namespace))
+            }
+            for ref, live in self.api.read(owners):
+                if not isinstance(live, RefusedError) and uid(live or {}) != owners[ref]["uid"].text:
+                    yield (
+                        f"KUBERNETES WILL DELETE EACH NEW PVC of the StatefulSet {case.home}/{case.ref.name}, because "
+                        f"its volumeClaimTemplates have the old UID of their owner, the {owners[ref]['kind'].text} "
+                        f"{ref.name}. Before you scale it up, delete it with 'kubectl delete --cascade=orphan', and "
+                        "create it with the new UID, or let its operator do that"
+                    )
 
     def _find_definitions(self) -> list[Case]:
         """Return the CRDs that deleted objects need, if the span does not have them and they are missing."""
