@@ -368,3 +368,44 @@ def test_a_claim_template_with_a_recreated_owner_gets_a_warning(day):
     [warning] = day.plan().warnings
 
     assert f"DELETE EACH NEW PVC of the StatefulSet {day.space}/db" in warning
+
+
+def test_a_named_job_that_is_never_written_gets_a_next_step(day):
+    finished = day.start_job("migrate")
+    template = {"spec": {"template": {"spec": finished["spec"]["template"]["spec"]}}}
+    spec = {"schedule": "@daily", "suspend": True, "jobTemplate": template}
+    owner = day.create(make.manifest("batch/v1", "CronJob", f"{day.space}/bill", spec=spec))
+    scheduled = day.create(make.manifest("batch/v1", "Job", f"{day.space}/bill-1", **template), owner)
+    day.patch(finished, spec={"ttlSecondsAfterFinished": None, "activeDeadlineSeconds": 1})
+    day.plane.kubectl("wait", "job/migrate", "-n", day.space, "--for=condition=Failed", "--timeout=2m")
+    day.begin()
+    day.delete(finished)
+    day.delete(scheduled)
+
+    report = day.plan(kind="job", name=["migrate", "bill-1"]).apply()
+
+    assert "apply its manifest" in find(report.left, finished).detail
+    day.plane.kubectl(*shlex.split(find(report.left, scheduled).detail.split("`")[1])[1:])
+    assert day.has(scheduled)
+
+
+def test_no_repetition_is_advised_if_it_cannot_help(day):
+    release = make.manifest("v1", "Secret", f"{day.space}/sh.helm.release.v1.app.v1", type="helm.sh/release.v1")
+    release["metadata"]["labels"] = {"owner": "helm", "name": "app", "status": "deployed"}
+    day.create(release)
+    claim = day.add_claim("data")
+    day.begin()
+    day.patch(release, metadata={"labels": {"status": "superseded"}})
+
+    report = day.plan().apply()
+
+    assert (report.ok, "to finish" in str(report)) == (False, False)
+    day.delete_storage(claim)
+    assert "to finish" in str(day.plan().apply())
+
+
+def test_selectors_that_contradict_each_other_are_named(day):
+    day.begin()
+
+    with pytest.raises(dcos_etcd.ObjectNotFoundError, match="must match both"):
+        day.plan(object=f"cm/{day.space}/app", namespace="default")

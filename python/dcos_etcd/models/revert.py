@@ -40,6 +40,9 @@ WRITES = ("rescue", "protect", "wait", "create", "update", "link", "delete")
 FAULTS = ("conflict", "blocked")
 """The actions of what can't be undone."""
 
+KEEP_OBJECT = "Keep the object as it is: replacing it could destroy its data"
+NO_REPEAT = "Another run with the same choice can't change this"
+"""A step whose detail ends with this, or with `KEEP_OBJECT`, is left for good."""
 _DISKS = ("persistentvolumes", "persistentvolumeclaims")
 _ROUTINE = ("managed by ", "created with every namespace", "only controllers ")
 """The starts of the details of skipped objects that Kubernetes looks after."""
@@ -140,10 +143,9 @@ class RevertReport(ReportDisplay):
         """After a plan with the steps `shown`, only what is left of disks is repeated."""
         verdict = f"{len(self.done):,} restored and read back from the cluster"
         if not self.complete:
-            verdict = (
-                f"INCOMPLETE: {len(self.left):,} could not be restored, and {len(self.done):,} were. Apply the fixes "
-                f"above; {advise_repeating(*self.revisions)}"
-            )
+            verdict = f"INCOMPLETE: {len(self.left):,} could not be restored, and {len(self.done):,} were"
+            if not all(step.detail.endswith((KEEP_OBJECT, NO_REPEAT)) for step in self.left):
+                verdict += f". Apply the fixes above; {advise_repeating(*self.revisions)}"
         elif not self.done:
             verdict = "nothing had to be written"
         if self.nearby:

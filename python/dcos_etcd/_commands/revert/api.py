@@ -201,8 +201,8 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         kind: Undo only objects of these types, such as `deploy,svc`.
         name: Undo only the objects of `kind` with this name, or with one of a list.
         object: Undo only this object, or a list, as `KIND/NAME` or `KIND/NAMESPACE/NAME`. A deleted namespace or
-            CRD brings its content. A return to a state writes Jobs, owned pods and existing volumes, and creates or
-            deletes Nodes, only if they are named.
+            CRD brings its content. A return to a state writes running Jobs, owned pods and existing volumes, and
+            creates or deletes Nodes, only if they are named.
         delete_created: Also delete what was created in the span. Namespaces and CRDs are kept, and so are objects
             whose deletion could delete a disk, such as bound PVCs, their volumes, and their unnamed owners.
         force: Also restore a key that the span has overwritten with another lease. It keeps the new lease, so never

@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._commands.read import SnapshotAtRevision
 from dcos_etcd._commands.revert import fields, state
@@ -20,6 +21,7 @@ from dcos_etcd.kubernetes._managers import is_rollback
 from dcos_etcd.kubernetes._manifests import advice, rules
 from dcos_etcd.kubernetes._resources import Resource, from_definition
 from dcos_etcd.kubernetes._store import Store
+from dcos_etcd.models.revert import NO_REPEAT
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -134,7 +136,10 @@ class Casebook:
     def _skip(self, case: Case, reason: str) -> None:
         is_asked = case.is_named and self._request.state is not None and not is_expected(case)
         if is_asked and dict(self._connect().read([case.ref]))[case.ref] is None:
-            self.settled.append(case.step("blocked", f"it is missing, but is not created because it is {reason}"))
+            detail = f"it is missing, but is not created because it is {reason}"
+            if case.resource.name == "jobs.batch":
+                detail += f". To run it again, {_advise_new_job(case)}. {NO_REPEAT}"
+            self.settled.append(case.step("blocked", detail))
             return
         name = "name and namespace" if case.ref.namespace else "name"
         way = f"; to create it anyway, choose it by its {name}" * (reason == _core.FINISHED and case.old is not None)
@@ -153,7 +158,10 @@ class Casebook:
         if advice.is_release(Field(new)) and not self._request.delete_created:
             way = f"{switch('delete_created')} deletes that revision too"
             if self._request.state is not None:
-                way = f"run 'helm rollback', and then choose what is still wrong with {option('object')}"
+                way = (
+                    "run 'helm rollback' if you have not yet, and then choose what is still wrong with "
+                    f"{option('object')}. {NO_REPEAT}"
+                )
             return case.step("blocked", f"Helm keeps its newest revision; {way}")
         # A span of time moves on, and can then have only the writes of an earlier revert.
         if self._request.is_by_time and is_rollback(old, new):
@@ -188,6 +196,13 @@ class Casebook:
             if (one.group, one.kind) == (group, kind):
                 return Ref(api_version, one.plural, namespace if one.namespaced else None, owner["name"].text)
         return None
+
+
+def _advise_new_job(case: Case) -> str:
+    if case.owner and case.owner[0] == "CronJob":
+        source = (f"--from=cronjob/{case.owner[1]}", f"--namespace={case.home}", *case.request.kubectl.flags)
+        return f"use `{Command('kubectl', 'create', 'job', case.ref.name or '', *source)}`"
+    return "apply its manifest with kubectl; 'dcos-etcdctl objects' shows the old spec"
 
 
 def _is_unfinished_release(secret: Field) -> bool:

@@ -32,8 +32,17 @@ def check_selectors(request: Request, steps: Sequence[RevertStep], book: Caseboo
     matched = book.selectors if book else set()
     names = [escape_bytes(key) for key in sorted(request.exact_keys - keys)]
     names += (name for name in request.names if ("name", name) not in matched)
-    names += ("/".join(filter(None, parts)) for parts in request.objects if ("object", parts) not in matched)
-    if names and request.state is not None and not request.delete_created:
+    is_strict = request.state is not None and not request.delete_created
+    for parts in (parts for parts in request.objects if ("object", parts) not in matched):
+        name = "/".join(filter(None, parts))
+        if request.namespaces and parts[1] not in (None, *request.namespaces):
+            fault = f"{name} is outside of {option('namespace')}, and an object must match both; leave out one of them"
+            if is_strict or not keys:
+                raise ObjectNotFoundError(fault)
+            yield fault
+        else:
+            names.append(name)
+    if names and is_strict:
         raise ObjectNotFoundError(
             f"the backup has no {list_some(names)} to restore; 'keys' and 'objects' list what it has"
         )

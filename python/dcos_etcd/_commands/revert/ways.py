@@ -15,6 +15,7 @@ from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
 from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS
+from dcos_etcd.models.revert import KEEP_OBJECT
 
 if TYPE_CHECKING:
     from dcos_etcd._commands.revert.cases import Case
@@ -46,7 +47,7 @@ def _find_way(scene: Scene, case: Case, step: RevertStep, error: RefusedError) -
 
 def _replace(scene: Scene, case: Case) -> str:
     if case.resource.name in (CLAIMS, VOLUMES, NAMESPACES, DEFINITIONS) or case.resource.definition:
-        return "Kubernetes can't undo this change. Keep the object as it is: replacing it could destroy its data"
+        return f"Kubernetes can't undo this change. {KEEP_OBJECT}"
     orphan = ["--cascade=orphan"] * (case.resource.name == "statefulsets.apps")
     delete = Command("kubectl", "delete", *_locate(case), *orphan, *scene.request.kubectl.flags)
     return f"If it can't be changed, replace it: {delete} && {case.widen()}"
