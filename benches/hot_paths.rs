@@ -146,6 +146,7 @@ fn create_sample_manifest(database_size: u64) -> Manifest {
         size: database_size,
         sha256: String::new(),
         check: None,
+        included: None,
     }
 }
 

@@ -29,6 +29,7 @@ from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries
 sys.path.insert(0, str(Path(__file__).parent.parent / "tests"))
 
 from support.etcd.gateway import connect, delete_op, put_op
+from support.included import add_files, make_entry
 from support.kubernetes.stored_cluster import DIRECTORY, StoredCluster
 from support.stores.gardener import compress_lzw
 from support.stores.other_tools import pack_tar, pack_zip
@@ -153,6 +154,9 @@ def create_archive_files(cluster: Cluster, scratch: Path, name: str) -> Iterator
         archive = scratch / f"{name}.{suffix}"
         dcos_etcd.backup(archive, **cluster.access)
         yield "archive", f"{name}.{suffix}", archive.read_bytes()
+    # A backup with files is always encrypted, which would keep the mutations away from them.
+    files = [make_entry("etc/ca.key", b"key"), make_entry("n" * 120)]
+    yield "archive", f"{name}-files.tar.gz", gzip.compress(add_files(scratch / f"{name}.tar.gz", files))
 
 
 def create_foreign_files(database: bytes, data_dir: Path, name: str) -> Iterator[tuple[str, str, bytes]]:

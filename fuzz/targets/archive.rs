@@ -4,6 +4,7 @@
 #![no_main]
 
 use std::fs;
+use std::path::{Component, Path};
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 
@@ -24,8 +25,13 @@ fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, seed: u32| {
 fuzz_target!(|bytes: &[u8]| {
     let path = temp_files::write_temp_file("archive", bytes);
     // The limit is the memory that the documentation of `archive` allows.
-    memory_limit::set_memory_limit(bytes, 160 << 20, 16);
+    memory_limit::set_memory_limit(bytes, 352 << 20, 16);
     let Ok(file) = SnapshotFile::open(&Location::local(&path), &IDENTITIES) else { return };
+    for included in &file.included(&NoProgress).unwrap_or_default().saved {
+        assert!(Path::new(included.relative_path()).components().all(|part| matches!(part, Component::Normal(_))));
+        assert!(included.mode <= 0o777);
+        assert_eq!(included.size, included.content.len() as u64);
+    }
     let target = temp_files::create_temp_file("database");
     let extracted = file.extract(&target, &channel().0, &NoProgress);
     // Holes and bzip2 expand a small input to more than the memory limit.

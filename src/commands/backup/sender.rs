@@ -305,5 +305,6 @@ fn draft_manifest(
         size: stream.database_len(),
         sha256: String::new(),
         check: None,
+        included: None,
     }
 }

@@ -5,6 +5,7 @@
 
 use std::io::{self, Read};
 use std::ops::Range;
+use std::sync::Arc;
 
 use bbolt::{Defect, ReadAt};
 use flate2::bufread::DeflateDecoder;
@@ -12,9 +13,11 @@ use flate2::{Decompress, FlushDecompress, Status};
 use zstd::bulk::Decompressor as ZstdDecompressor;
 
 use super::codec::Codec;
+use super::included::{Included, MAX_TAR_LEN};
 use super::key_revisions;
 use super::layout::{
-    GZIP_FOOTER_END, GZIP_FOOTER_START, GZIP_HEADER, MANIFEST_ENTRY, TAR_BLOCK, TAR_BLOCK_U64, ZSTD_FOOTER_START,
+    GZIP_FOOTER_END, GZIP_FOOTER_START, GZIP_HEADER, INCLUDED_ENTRY, MANIFEST_ENTRY, TAR_BLOCK, TAR_BLOCK_U64,
+    ZSTD_FOOTER_START,
 };
 use super::manifest::{self, BlockTable, Manifest};
 use super::tar_header;
@@ -34,6 +37,8 @@ const FOOTER_DATA_LEN: usize = 8 + blake3::OUT_LEN;
 pub(super) struct BlockIndex {
     codec: Codec,
     table: BlockTable,
+    /// The files after the manifest, which match their hashes.
+    pub(super) included: Arc<Included>,
 }
 
 /// Whether a program that reads the archive from start to end gets past a block whose content is correct.
@@ -93,29 +98,40 @@ pub(super) fn read_index(source: &dyn ReadAt, codec: Codec) -> io::Result<Option
     if blake3::hash(&section).as_bytes() != hash {
         return Err(damaged("the end of the archive is corrupt: the manifest has another hash"));
     }
-    let (manifest, table) = parse_section(codec, &section)?;
-    let index = BlockIndex { codec, table };
+    let (manifest, table, included) = parse_section(codec, &section)?;
+    let index = BlockIndex { codec, table, included: Arc::new(included) };
     if !index.is_plausible(manifest_offset) || read_range(source, 0..index.first_offset())? != index.preamble() {
         return Err(damaged("the list of blocks in the manifest does not match the archive"));
     }
     Ok(Some((manifest, index)))
 }
 
-fn parse_section(codec: Codec, compressed_section: &[u8]) -> Result<(Manifest, BlockTable), Defect> {
+fn parse_section(codec: Codec, compressed_section: &[u8]) -> Result<(Manifest, BlockTable, Included), Defect> {
     let mut tar: Box<dyn Read + '_> = match codec {
         Codec::Gzip => Box::new(DeflateDecoder::new(compressed_section)),
         Codec::Zstd => Box::new(zstd::Decoder::with_buffer(compressed_section).map_err(|error| bad_manifest(&error))?),
         _ => Box::new(compressed_section),
     };
+    let text = read_entry(&mut tar, MANIFEST_ENTRY, manifest::MAX_LEN)?;
+    let (manifest, mut files) = (manifest::parse_manifest(&text)?, Vec::new());
+    if manifest.included.is_some() {
+        tar.read_exact(&mut vec![0; text.len().wrapping_neg() % TAR_BLOCK]).map_err(|error| bad_manifest(&error))?;
+        files = read_entry(&mut tar, INCLUDED_ENTRY, MAX_TAR_LEN)?;
+    }
+    let included = Included::parse(&manifest, &text, &files)?;
+    Ok((manifest, manifest::parse_block_table(&text)?, included))
+}
+
+fn read_entry(tar: &mut dyn Read, name: &str, max_len: u64) -> Result<Vec<u8>, Defect> {
     let mut header = [0; TAR_BLOCK];
     tar.read_exact(&mut header).map_err(|error| bad_manifest(&error))?;
     let header = tar_header::parse_header(&header).map_err(|message| Defect::new("tar-header", message))?;
-    if header.name != MANIFEST_ENTRY.as_bytes() {
-        return Err(Defect::new("archive-end", "the last entry of the archive is not the manifest"));
+    if header.name != name.as_bytes() {
+        return Err(Defect::new("archive-end", format!("the end of the archive lacks {name}")));
     }
-    let mut text = Vec::new();
-    tar.take(header.size.min(manifest::MAX_LEN)).read_to_end(&mut text).map_err(|error| bad_manifest(&error))?;
-    Ok((manifest::parse_manifest(&text)?, manifest::parse_block_table(&text)?))
+    let mut content = Vec::new();
+    tar.take(header.size.min(max_len)).read_to_end(&mut content).map_err(|error| bad_manifest(&error))?;
+    Ok(content)
 }
 
 fn bad_manifest(error: &io::Error) -> Defect {

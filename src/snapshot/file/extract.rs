@@ -12,6 +12,7 @@ use bbolt::ReadAt;
 use super::blocks::{BlockDecompressor, BlockEnd, BlockIndex};
 use super::codec::Codec;
 use super::decompressed_reader::DecompressedReader;
+use super::included::Included;
 use super::layout::{HASH_LEN, PAGE_UNIT, has_hash_trailer};
 use super::size_limit::{check_len, check_ratio, needed_len};
 use super::snapshot_file::{Layout, SnapshotFile, SnapshotFileInfo, read_trailer};
@@ -37,6 +38,19 @@ impl SnapshotFile {
         self.read_blocks(index, None, &mut |_| {}, progress).map(|_| true)
     }
 
+    /// Returns the included files, which match their hashes. Nothing is written to a disk.
+    ///
+    /// They are already in memory, unless the archive has no block index. Such an archive is read to its end.
+    pub fn included(&self, progress: &dyn Progress) -> Result<Arc<Included>> {
+        match &self.blocks {
+            Some((_, index)) => Ok(Arc::clone(&index.included)),
+            None if self.layout == Layout::Archive => {
+                Ok(self.read_snapshot(None, &channel().0, &mut |_| {}, progress)?.0.included)
+            }
+            None => Ok(Arc::default()),
+        }
+    }
+
     /// Passes the database to `observe`, without writing a file. The result is that of [`Self::extract`].
     ///
     /// This works for the formats that `backup` writes, except for a file that can be read in place. Returns `None` for
@@ -57,7 +71,7 @@ impl SnapshotFile {
             tail.extend(rest.iter().take(32 - tail.len()));
         };
         let (extracted, ends) = self.read_snapshot(None, &channel().0, &mut split, progress)?;
-        let Extracted { snapshot_len, manifest, text_after, has_other_files } = extracted;
+        let Extracted { snapshot_len, manifest, text_after, has_other_files, .. } = extracted;
         if snapshot_len != self.snapshot_len || !text_after.is_empty() || has_other_files || ends != BlockEnd::Intact {
             return Ok(None);
         }
@@ -97,7 +111,7 @@ impl SnapshotFile {
         if matches!(self.layout, Layout::Packed { .. }) {
             return self.unpacked(progress)?.extract_observed(target, hashable_len, observe, progress);
         }
-        let (Extracted { snapshot_len, manifest, text_after, has_other_files }, ends) =
+        let (Extracted { snapshot_len, manifest, text_after, has_other_files, .. }, ends) =
             self.read_snapshot(Some(target), hashable_len, observe, progress)?;
         if has_other_files {
             self.require_single(progress)?;
@@ -148,7 +162,8 @@ impl SnapshotFile {
         };
         let ends = self.read_blocks(index, target, observe, progress)?;
         let (snapshot_len, manifest) = (index.snapshot_len(), Some(manifest.clone()));
-        Ok((Extracted { snapshot_len, manifest, text_after: Vec::new(), has_other_files: false }, ends))
+        let included = Arc::clone(&index.included);
+        Ok((Extracted { snapshot_len, manifest, included, text_after: Vec::new(), has_other_files: false }, ends))
     }
 
     /// Reads, checks and writes all blocks on several threads. The threads take turns, so that `observe` gets the blocks
@@ -248,6 +263,7 @@ impl SnapshotFile {
                 return Ok(Extracted {
                     snapshot_len: reader.position(),
                     manifest: None,
+                    included: Arc::default(),
                     text_after,
                     has_other_files: false,
                 });

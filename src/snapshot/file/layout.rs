@@ -9,6 +9,9 @@ pub const MANIFEST_ENTRY: &str = "manifest.json";
 /// Name of the tar entry that contains the newest revisions of each key.
 pub(super) const KEY_REVISIONS_ENTRY: &str = "key_revisions.bin";
 
+/// Name of the tar entry that contains the included files.
+pub(super) const INCLUDED_ENTRY: &str = "included_files.tar";
+
 /// Length in bytes of the SHA-256 that etcd appends to a snapshot.
 pub const HASH_LEN: u64 = 32;
 

@@ -7,6 +7,7 @@ use chrono::{DateTime, Datelike};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::included::{Included, IncludedSummary};
 use crate::base::budget::Budget;
 use crate::base::facts::Member;
 
@@ -50,6 +51,9 @@ pub struct Manifest {
     pub sha256: String,
     /// What the backup has found in the database. Releases up to 0.4.0 stored none, and neither does an export.
     pub check: Option<DatabaseCheck>,
+    /// `None` if the backup was not asked to include files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub included: Option<IncludedSummary>,
 }
 
 /// The result of the check that a backup makes of all pages and entries.
@@ -100,6 +104,7 @@ impl Manifest {
             size,
             sha256,
             check: None,
+            included: None,
         }
     }
 }
@@ -135,9 +140,17 @@ struct ManifestBlocksOnly {
 
 /// Converts a manifest and its block table to JSON. The block table is on one line, because it can have thousands of
 /// numbers.
-pub(super) fn render_manifest(manifest: &Manifest, block_table: &BlockTable) -> io::Result<Vec<u8>> {
+pub(super) fn render_manifest(
+    manifest: &Manifest,
+    block_table: &BlockTable,
+    included: &Included,
+) -> io::Result<Vec<u8>> {
     let mut text = serde_json::to_string_pretty(manifest)?;
     text.truncate(text.len() - "\n}".len());
+    if manifest.included.is_some() {
+        text.push_str(",\n  \"files\": ");
+        text.push_str(&serde_json::to_string(included)?);
+    }
     text.push_str(",\n  \"blocks\": ");
     text.push_str(&serde_json::to_string(block_table)?);
     text.push_str("\n}\n");
@@ -170,7 +183,7 @@ pub(super) fn parse_block_table(bytes: &[u8]) -> Result<BlockTable, Defect> {
     parse_json(bytes).map(|ManifestBlocksOnly { blocks }| blocks)
 }
 
-fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Defect> {
+pub(super) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Defect> {
     Budget::for_file()
         .parse_json(bytes)
         .map_err(|error| Defect::new("manifest-syntax", format!("manifest.json is not valid: {error}")))
@@ -213,6 +226,7 @@ pub(super) mod tests {
             size: 1 << 40,
             sha256: "00".repeat(32),
             check: None,
+            included: None,
         }
     }
 
@@ -226,7 +240,7 @@ pub(super) mod tests {
             offsets,
             blake3: vec!["00".repeat(32)],
         };
-        let text = render_manifest(&example_manifest(), &blocks).unwrap();
+        let text = render_manifest(&example_manifest(), &blocks, &Included::default()).unwrap();
         assert!(text.ends_with(b"}\n"));
         assert_eq!(example_manifest(), parse_manifest(&text).unwrap());
         assert_eq!(blocks, parse_block_table(&text).unwrap());

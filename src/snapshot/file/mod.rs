@@ -19,6 +19,8 @@
 //! etcd. The archive ends with a footer that has the file offset of the manifest, and a hash of all bytes between this
 //! offset and the footer. The footer is an empty gzip member or a skippable zstd frame, so other tools ignore it.
 //!
+//! An archive with [`Included`] files has the further entry `included_files.tar`.
+//!
 //! # Formats that can be read
 //!
 //! - Archives with a footer: several threads extract the blocks in any order and compare their hashes.
@@ -38,7 +40,7 @@
 //!   zeros after its end. Other archives can unpack to 1 GiB plus 100 times their size, apart from databases.
 //! - The memory is limited, even if a file contains wrong lengths: 8 threads with a block of up to 4 MiB each, a window of
 //!   128 MiB for each compression, 1 MiB of PAX records, a manifest of 64 MiB, a zip directory of 16 MiB, and 32 MiB of
-//!   cached blocks for random access.
+//!   cached blocks for random access. Included files add a tar of 64 MiB, and a copy of its contents.
 //! - An archive without its footer is read like an archive of another tool. Then the SHA-256 of the database shows
 //!   whether the database is damaged. The caller shows the warning [`SnapshotFileInfo::footer_warning`].
 
@@ -50,6 +52,7 @@ mod decompressed_reader;
 mod encoder;
 mod extract;
 mod format;
+mod included;
 mod key_revisions;
 mod layout;
 mod mangled;
@@ -73,6 +76,7 @@ mod writer;
 pub use codec::Codec;
 pub use decoder::{Decoder, decompress};
 pub use format::SnapshotFileFormat;
+pub use included::{Included, IncludedFile, IncludedSummary};
 pub use key_revisions::{KeyRevisionCollector, hash_key};
 pub use layout::{BLOCK_LEN, HASH_LEN, MANIFEST_ENTRY, SNAPSHOT_ENTRY};
 pub use mangled::IgnoredText;

@@ -1,10 +1,13 @@
 //! Reads the entries of a tar archive from start to end. Only the entries that a backup writes are allowed.
 
+use std::sync::Arc;
+
 use tar::{EntryType, PaxExtensions};
 
 use super::decompressed_reader::DecompressedReader;
+use super::included::{Included, MAX_TAR_LEN};
 use super::key_revisions;
-use super::layout::{KEY_REVISIONS_ENTRY, MANIFEST_ENTRY, SNAPSHOT_ENTRY, TAR_BLOCK, TAR_BLOCK_U64};
+use super::layout::{INCLUDED_ENTRY, KEY_REVISIONS_ENTRY, MANIFEST_ENTRY, SNAPSHOT_ENTRY, TAR_BLOCK, TAR_BLOCK_U64};
 use super::mangled::text::{MAX_TEXT_LEN, is_text};
 use super::manifest::{self, Manifest};
 use super::tar_header::{self, MAX_PAX_LEN, TarHeader};
@@ -28,6 +31,7 @@ pub(super) type EntrySink<'a> = dyn FnMut(&[u8]) -> Result<()> + 'a;
 pub(super) struct Extracted {
     pub(super) snapshot_len: u64,
     pub(super) manifest: Option<Manifest>,
+    pub(super) included: Arc<Included>,
     /// Text after the end of the tar, and after the compressed data.
     pub(super) text_after: Vec<u8>,
     /// True if other files follow the snapshot, as in a tar that somebody has made by hand. They were not read.
@@ -38,7 +42,7 @@ pub(super) struct Extracted {
 /// Errors contain an offset in the uncompressed tar.
 pub(super) fn read_tar(reader: &mut DecompressedReader<'_>, sink: &mut EntrySink<'_>) -> Result<Extracted> {
     let (mut snapshot_len, mut manifest, mut pax_size) = (None, None, None);
-    let mut has_key_revisions = false;
+    let (mut has_key_revisions, mut json, mut files) = (false, Vec::new(), None::<Vec<u8>>);
     for _ in 0..MAX_HEADERS {
         let offset = reader.position();
         let Some(block) = reader.read_tar_block()? else {
@@ -48,7 +52,13 @@ pub(super) fn read_tar(reader: &mut DecompressedReader<'_>, sink: &mut EntrySink
             let text_after = [check_end(reader)?.as_slice(), reader.text_after()].concat();
             let reason = format!("the tar does not contain {SNAPSHOT_ENTRY}");
             let snapshot_len = snapshot_len.ok_or(Error::NotASnapshot { path: reader.path.to_owned(), reason })?;
-            return Ok(Extracted { snapshot_len, manifest, text_after, has_other_files: false });
+            let has_other_files = manifest.is_none() && files.is_some();
+            let included =
+                manifest.as_ref().map(|manifest| Included::parse(manifest, &json, &files.unwrap_or_default()));
+            let included =
+                included.transpose().map_err(|defect| reader.corrupt_error(defect.code, defect.message, offset))?;
+            let included = Arc::new(included.unwrap_or_default());
+            return Ok(Extracted { snapshot_len, manifest, included, text_after, has_other_files });
         }
         let mut header =
             tar_header::parse_header(&block).map_err(|message| reader.corrupt_error("tar-header", message, offset))?;
@@ -56,6 +66,7 @@ pub(super) fn read_tar(reader: &mut DecompressedReader<'_>, sink: &mut EntrySink
         let by_hand = bare_len.map(|snapshot_len| Extracted {
             snapshot_len,
             manifest: None,
+            included: Arc::default(),
             text_after: Vec::new(),
             has_other_files: true,
         });
@@ -73,14 +84,16 @@ pub(super) fn read_tar(reader: &mut DecompressedReader<'_>, sink: &mut EntrySink
             copy_entry(reader, &header, sink)?;
             snapshot_len = Some(header.size);
         } else if header.entry_type.is_file() && name == MANIFEST_ENTRY.as_bytes() && manifest.is_none() {
-            let text = read_entry(reader, &header, manifest::MAX_LEN)?;
-            let parsed = manifest::parse_manifest(&text);
+            json = read_entry(reader, &header, manifest::MAX_LEN)?;
+            let parsed = manifest::parse_manifest(&json);
             manifest = Some(parsed.map_err(|defect| reader.corrupt_error(defect.code, defect.message, offset))?);
         } else if header.entry_type.is_file() && name == KEY_REVISIONS_ENTRY.as_bytes() && !has_key_revisions {
             // The key revision table is skipped, because only random access needs it.
             check_size(reader, &header, key_revisions::MAX_LEN)?;
             copy_entry(reader, &header, &mut |_| Ok(()))?;
             has_key_revisions = true;
+        } else if header.entry_type.is_file() && name == INCLUDED_ENTRY.as_bytes() && files.is_none() {
+            files = Some(read_entry(reader, &header, MAX_TAR_LEN)?);
         } else {
             let is_snapshot_archive = snapshot_len.is_some() || manifest.is_some();
             let by_hand = by_hand.filter(|_| is_ordinary(&header, name));

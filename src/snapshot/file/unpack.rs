@@ -122,6 +122,11 @@ impl SnapshotFile {
         entry.map_or_else(|| self.path.clone(), |entry| self.path.join(entry))
     }
 
+    /// Returns whether the database was copied out of another tool's archive, or out of further layers.
+    pub fn is_packed(&self) -> bool {
+        self.is_copy() && self.origin.kind != DIRECTORY
+    }
+
     /// Returns whether [`Self::plain_file`] is a temporary copy, and not the user's file.
     pub fn is_copy(&self) -> bool {
         self.layout == Layout::Copy

@@ -4,8 +4,9 @@ use std::io::{self, Write};
 
 use super::codec::Codec;
 use super::encoder::BlockEncoder;
+use super::included::Included;
 use super::key_revisions::{KeyRevisionCollector, RECORD_LEN};
-use super::layout::{KEY_REVISIONS_ENTRY, MANIFEST_ENTRY, SNAPSHOT_ENTRY, TAR_BLOCK, TAR_BLOCK_U64};
+use super::layout::{INCLUDED_ENTRY, KEY_REVISIONS_ENTRY, MANIFEST_ENTRY, SNAPSHOT_ENTRY, TAR_BLOCK, TAR_BLOCK_U64};
 use super::manifest::{self, BlockTable, Manifest};
 use super::pool::CompressionPool;
 use super::tar_header;
@@ -15,6 +16,7 @@ use super::tar_header;
 /// After an error the archive is incomplete and must be deleted. All later writes return an error.
 pub struct ArchiveWriter<W: Write> {
     encoder: BlockEncoder<W>,
+    codec: Codec,
     /// Number of bytes of the snapshot that were not written to the archive yet.
     remaining_len: u64,
     snapshot_len: u64,
@@ -40,7 +42,7 @@ impl<W: Write> ArchiveWriter<W> {
         let mut encoder = BlockEncoder::new(out, codec, pool, snapshot_len)?;
         encoder.append(&tar_header::render_header(SNAPSHOT_ENTRY, snapshot_len, mtime)?)?;
         encoder.end_block()?;
-        Ok(Self { encoder, remaining_len: snapshot_len, snapshot_len, key_revision_table_bytes: 0, mtime })
+        Ok(Self { encoder, codec, remaining_len: snapshot_len, snapshot_len, key_revision_table_bytes: 0, mtime })
     }
 
     /// Writes the next bytes of the snapshot to the archive.
@@ -89,7 +91,12 @@ impl<W: Write> ArchiveWriter<W> {
     ///
     /// # Errors
     /// `InvalidInput` if the snapshot is shorter than announced, and write errors of `W`.
-    pub fn finish(mut self, manifest: &Manifest) -> io::Result<W> {
+    pub fn finish(self, manifest: &Manifest) -> io::Result<W> {
+        self.finish_with(manifest, &Included::default())
+    }
+
+    /// Does the same as [`Self::finish`], and adds the included files.
+    pub fn finish_with(mut self, manifest: &Manifest, included: &Included) -> io::Result<W> {
         if self.remaining_len > 0 {
             let message = format!("{} of the {} snapshot bytes are missing", self.remaining_len, self.snapshot_len);
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
@@ -97,11 +104,19 @@ impl<W: Write> ArchiveWriter<W> {
         let table = self.encoder.flush_blocks()?.clone();
         let table = BlockTable { key_revisions_size: self.key_revision_table_bytes, ..table };
         self.encoder.begin_manifest()?;
-        let text = manifest::render_manifest(manifest, &table)?;
-        let len = text.len() as u64;
-        self.encoder.append(&tar_header::render_header(MANIFEST_ENTRY, len, self.mtime)?)?;
-        self.encoder.append(&text)?;
-        self.pad(len)?;
+        let manifest = Manifest { included: included.summary(), ..manifest.clone() };
+        let mut entries = vec![(MANIFEST_ENTRY, manifest::render_manifest(&manifest, &table, included)?)];
+        if manifest.included.is_some() {
+            // Release 0.5.0 accepts an unknown entry only directly after the snapshot of an uncompressed archive, and only
+            // after the manifest of a compressed one.
+            entries.insert(usize::from(self.codec != Codec::None), (INCLUDED_ENTRY, included.to_tar(self.mtime)?));
+        }
+        for (name, content) in entries {
+            let len = content.len() as u64;
+            self.encoder.append(&tar_header::render_header(name, len, self.mtime)?)?;
+            self.encoder.append(&content)?;
+            self.pad(len)?;
+        }
         self.encoder.append(&[0; 2 * TAR_BLOCK])?;
         self.encoder.finish()
     }

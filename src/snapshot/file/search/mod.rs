@@ -30,7 +30,7 @@ use self::tar_entries::TarEntries;
 use super::codec::Codec;
 use super::content::{Content, HEAD_LEN, SQLITE_MAGIC, describe, find_advice};
 use super::decompressed_reader::{DecompressedReader, SourceReader, from_io_error};
-use super::layout::{KEY_REVISIONS_ENTRY, MANIFEST_ENTRY, SNAPSHOT_ENTRY, has_hash_trailer};
+use super::layout::{INCLUDED_ENTRY, KEY_REVISIONS_ENTRY, MANIFEST_ENTRY, SNAPSHOT_ENTRY, has_hash_trailer};
 use super::mangled::hides_snapshot;
 use super::mangled::text::leading_len;
 use super::size_limit::{TOO_LARGE, check_len, check_ratio, needed_len};
@@ -182,6 +182,8 @@ impl Search<'_, '_> {
             let inner = Place { name, len: Some(entry.len), ..*place };
             match entry.link {
                 Some(target) => self.add_link(name, &join(place.name, &target))?,
+                // An included file is never the snapshot, and must not reach a temporary file.
+                None if entry.name == INCLUDED_ENTRY.as_bytes() => {}
                 None if entry.is_sparse => self.read_entry(Ok(&mut self.meter.wrap(&mut tar)), &inner)?,
                 None => self.read_entry(Ok(&mut tar), &inner)?,
             }
