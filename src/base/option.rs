@@ -134,6 +134,8 @@ options! {
     PIN = "--pin", "pin";
     PREFIX = "--prefix", "prefix";
     READ_ALL = "--read-all", "read_all=True";
+    INCLUDE = "--include", "include";
+    EXTRACT = "--extract", "extract";
     RECIPIENT = "--recipient", "recipients";
     RECIPIENTS_FILE = "--recipients-file", "recipients_file";
     REPLACE = "--replace", "existing=\"keep\"";

@@ -12,6 +12,7 @@ pub mod diagnose;
 pub mod drill;
 #[cfg(feature = "client")]
 pub mod export;
+pub mod files;
 pub mod list;
 pub mod log;
 #[cfg(feature = "client")]

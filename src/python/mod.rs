@@ -20,6 +20,7 @@ mod discovery;
 mod drill;
 mod error;
 mod files;
+mod included;
 mod kubernetes;
 mod location;
 mod log;
@@ -69,6 +70,8 @@ mod _core {
         discard_side, find_lock_holder, find_nearby, find_users, inspect_member_dir, is_mount_point, member_inode,
         place_member, read_small_file, replace_file,
     };
+    #[pymodule_export]
+    use super::included::{list_included, read_included};
     #[pymodule_export]
     use super::kubernetes::{
         PyDecoder, PyObject, find_kubernetes_roots, format_kubernetes, kubernetes_form, kubernetes_resources,

@@ -18,6 +18,7 @@ use crate::commands::compare::{Comparison, KeyDiffCounts, KeyDifference};
 use crate::commands::diagnose::Diagnosis;
 use crate::commands::drill::DrillPlan;
 use crate::commands::export::ExportReport;
+use crate::commands::files::BackupFiles;
 use crate::commands::list::Listing;
 use crate::commands::prune::{PruneDecision, PruneReport};
 use crate::commands::put_back::{KeyConflict, PlannedChange, PutBackPlanCounts, PutBackReport};
@@ -84,6 +85,10 @@ into_python!(RestoreReport, |py, report| {
 });
 into_python!(ExportReport, |py, report| {
     fill_dict(&report, dict!(py, path: report.path.as_os_str(), source: report.data.source.as_os_str()))?
+});
+into_python!(BackupFiles, |py, found| {
+    let (files, missed) = (pythonize(py, &found.included.saved)?, &found.included.missed);
+    dict!(py, path: found.path.as_os_str(), files: files, missed: missed, warnings: found.warnings)
 });
 into_python!(MemberInspection, |py, found| {
     let (data_dir, wal_dir) = (found.data_dir.as_os_str(), found.wal_dir.as_os_str());
