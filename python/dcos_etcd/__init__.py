@@ -7,6 +7,7 @@
 
 - `backup` saves a cluster to one archive. `verify` and `status` check a snapshot file.
 - `restore` creates a data directory from a snapshot. `export` writes the same data as a snapshot for other tools.
+- `files` lists or extracts the files that a backup includes, such as certificates.
 - `diagnose` and `member_list` query a live cluster. `defrag` makes its databases smaller.
 - `open` reads the keys of a snapshot. `compare` finds differences between snapshots or clusters. `put_back` writes keys
   of a snapshot to a live cluster.
@@ -77,6 +78,7 @@ _MODULE_OF_NAME = {
     "__version__": "_core",
     **dict.fromkeys(("backup", "defrag", "diagnose", "export", "member_list", "restore", "status", "verify"), "api"),
     **dict.fromkeys(("Snapshot", "SnapshotAtRevision", "open"), "reader"),
+    "files": "api",
     "log": "change_log",
     "compare": "comparing",
     **dict.fromkeys(("diagnose_member", "discover_access", "discover_member"), "discovery"),

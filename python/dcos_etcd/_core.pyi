@@ -98,6 +98,7 @@ __all__ = [
     "kubernetes_form",
     "kubernetes_resources",
     "list_changes",
+    "list_included",
     "list_logins",
     "list_repository",
     "locate_source",
@@ -123,6 +124,7 @@ __all__ = [
     "read_certificates",
     "read_expiries",
     "read_identities",
+    "read_included",
     "read_recipients",
     "read_small_file",
     "read_stored_members",
@@ -264,6 +266,7 @@ def back_up_cluster(
     kind: str | None,
     recipients: list[str],
     allow_other_cluster: bool,
+    include: list[str] = ...,
     pin: str | None = None,
     dry_run: Literal[False] = False,
 ) -> StartableTask[Data[models.BackupReport]]: ...
@@ -277,6 +280,7 @@ def back_up_cluster(
     kind: str | None,
     recipients: list[str],
     allow_other_cluster: bool,
+    include: list[str] = ...,
     pin: str | None = None,
     dry_run: Literal[True],
 ) -> StartableTask[BackupPlan]: ...
@@ -450,6 +454,12 @@ def list_logins(access: ClusterAccess) -> StartableTask[tuple[str, list[str], li
 def read_identities(paths: list[str]) -> Identities: ...
 def check_json_size(text: str) -> None: ...
 def read_recipients(path: str) -> tuple[list[str], list[str]]: ...
+def list_included(
+    path: _Source, *, at: int | None, revision: int | None, identities: Identities, target: str | None, dry_run: bool
+) -> StartableTask[Data[models.FilesReport]]: ...
+def read_included(
+    path: _Source, *, at: int | None, revision: int | None, identities: Identities
+) -> StartableTask[dict[str, bytes]]: ...
 def read_small_file(path: str) -> tuple[bytes, int, tuple[int, int]]: ...
 def record_changes(
     path: str,
@@ -458,6 +468,7 @@ def record_changes(
     stall_timeout: float,
     max_rate: int | None,
     recipients: list[str],
+    include: list[str],
     allow_other_cluster: bool,
     max_delay: float,
     backup_interval: float,

@@ -108,6 +108,8 @@ class BackupPlan(TypedDict):
     skipped: list[SkippedEndpoint]
     revision: int
     size: int
+    included_files: int
+    include_error: str | None
     warnings: list[str]
 
 class ComparisonResult(TypedDict):

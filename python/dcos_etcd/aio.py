@@ -63,6 +63,7 @@ __all__ = [
     "diagnose_member",
     "drill",
     "export",
+    "files",
     "log",
     "member_list",
     "ping",
@@ -119,6 +120,7 @@ verify: Final = _make_async(api.verify)
 status: Final = _make_async(api.status)
 restore: Final = _make_async(api.restore)
 export: Final = _make_async(api.export)
+files: Final = _make_async(api.files)
 defrag: Final = _make_async(api.defrag)
 diagnose: Final = _make_async(api.diagnose)
 diagnose_all_members: Final = _make_async(recovering.diagnose_all_members)
@@ -190,6 +192,7 @@ class Repository(repository.RepositoryPath):
     unpin: Final = repository.as_method(_make_async(repository.unpin_backup))
     log: Final = repository.as_method(log, repository.LOG_DOCUMENTATION)
     drill: Final = repository.as_method(drill, repository.DRILL_DOCUMENTATION)
+    files: Final = repository.as_method(files, repository.FILES_DOCUMENTATION)
     restore: Final = repository.as_method(restore, repository.RESTORE_DOCUMENTATION)
 
     # A released name, which programs may still use.

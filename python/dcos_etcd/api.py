@@ -1,4 +1,4 @@
-"""The functions `backup`, `verify`, `status`, `restore`, `export`, `defrag`, `diagnose` and `member_list`.
+"""The functions `backup`, `verify`, `status`, `restore`, `export`, `files`, `defrag`, `diagnose` and `member_list`.
 
 Each function blocks until it is complete. It releases the GIL in the meantime, and Ctrl-C stops it at once. In a
 coroutine these functions block the event loop; use the functions with the same names in `dcos_etcd.aio` instead.
@@ -47,7 +47,8 @@ from dcos_etcd._cluster.defrag.api import defrag
 from dcos_etcd._cluster.diagnose.endpoints import diagnose, member_list
 from dcos_etcd._commands.backup import backup
 from dcos_etcd._commands.export import export
+from dcos_etcd._commands.files import files
 from dcos_etcd._commands.restore import restore
 from dcos_etcd._commands.verify import status, verify
 
-__all__ = ["backup", "defrag", "diagnose", "export", "member_list", "restore", "status", "verify"]
+__all__ = ["backup", "defrag", "diagnose", "export", "files", "member_list", "restore", "status", "verify"]

@@ -563,6 +563,8 @@ class RecoveryError(EtcdError, RuntimeError):
 class JobError(EtcdError, RuntimeError):
     """The backup of a job is saved, but it may be stale, a later step has failed, or the repository has an alert.
 
+    Any backup raises it if the data is saved, but a path of `include` is not.
+
     Attributes:
         report: The `JobReport` with the result of each step.
     """

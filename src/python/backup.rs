@@ -21,7 +21,7 @@ pub(super) const CLEANUP_TIME: Duration = Duration::MAX;
 
 /// Creates a task that saves a snapshot of a running cluster to a file. With `dry_run`, it only makes the checks.
 #[pyfunction]
-#[pyo3(signature = (path, *, access, stall_timeout, max_rate, kind, recipients, allow_other_cluster, pin = None, dry_run = false))]
+#[pyo3(signature = (path, *, access, stall_timeout, max_rate, kind, recipients, allow_other_cluster, include = Vec::new(), pin = None, dry_run = false))]
 #[expect(clippy::too_many_arguments, reason = "each by its name")]
 pub(super) fn back_up_cluster(
     path: PathBuf,
@@ -31,6 +31,7 @@ pub(super) fn back_up_cluster(
     kind: Option<&str>,
     recipients: Vec<String>,
     allow_other_cluster: bool,
+    include: Vec<PathBuf>,
     pin: Option<&str>,
     dry_run: bool,
 ) -> Result<PyStartableTask> {
@@ -38,7 +39,8 @@ pub(super) fn back_up_cluster(
     let access = access.into_access()?;
     let format = kind.map(SnapshotFileFormat::from_kind).transpose()?;
     let pin = pin.map(Pin::new).transpose()?;
-    let options = BackupOptions { access, stall_timeout, max_rate, format, recipients, allow_other_cluster, pin };
+    let options =
+        BackupOptions { access, stall_timeout, max_rate, format, recipients, include, allow_other_cluster, pin };
     if dry_run {
         let work = |_: Arc<TaskReporter>| async move {
             crate::commands::backup::plan(&Location::parse(&path)?, &options).await

@@ -18,7 +18,8 @@ use crate::storage::Location;
 #[pyfunction]
 #[expect(clippy::too_many_arguments, reason = "each by its name")]
 #[pyo3(signature = (
-    path, *, access, stall_timeout, max_rate, recipients, allow_other_cluster, max_delay, backup_interval, has_job
+    path, *, access, stall_timeout, max_rate, recipients, include, allow_other_cluster, max_delay, backup_interval,
+    has_job
 ))]
 pub(super) fn record_changes(
     path: PathBuf,
@@ -26,6 +27,7 @@ pub(super) fn record_changes(
     stall_timeout: f64,
     max_rate: Option<u64>,
     recipients: Vec<String>,
+    include: Vec<PathBuf>,
     allow_other_cluster: bool,
     max_delay: f64,
     backup_interval: f64,
@@ -40,6 +42,7 @@ pub(super) fn record_changes(
             max_rate,
             format: None,
             recipients,
+            include,
             allow_other_cluster,
             pin: None,
         },

@@ -44,6 +44,8 @@ pub enum HoldReason {
     BeforeRestore,
     /// The next backup is not encrypted for one of its recipients.
     RecipientDropped,
+    /// It includes files, and the next backup includes none, or has missed some.
+    FilesDropped,
     /// The next backup could not be compared with it.
     NotCompared,
     /// The cluster has lost its data after it. This follows from the reset, and has no mark of its own.
@@ -51,8 +53,8 @@ pub enum HoldReason {
 }
 
 impl HoldReason {
-    pub(super) const MARKED: [Self; 4] =
-        [Self::NotCompared, Self::KeysDeleted, Self::BeforeRestore, Self::RecipientDropped];
+    pub(super) const MARKED: [Self; 5] =
+        [Self::FilesDropped, Self::NotCompared, Self::KeysDeleted, Self::BeforeRestore, Self::RecipientDropped];
 }
 
 impl From<HoldReason> for &str {
@@ -61,6 +63,7 @@ impl From<HoldReason> for &str {
             HoldReason::KeysDeleted => "keys-deleted",
             HoldReason::BeforeRestore => "before-restore",
             HoldReason::RecipientDropped => "recipient-dropped",
+            HoldReason::FilesDropped => "files-dropped",
             HoldReason::NotCompared => "not-compared",
             HoldReason::BeforeReset => "before-reset",
         }

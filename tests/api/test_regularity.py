@@ -154,6 +154,7 @@ CALLS = {
     "compare": ({}, lambda found: found.counts.removed == 1),
     "drill": ({"members": 1}, lambda result: result.revision == 5),
     "export": ({"file": "new.db"}, lambda report: report.revision == 5),
+    "files": ({}, lambda report: report.path.parent.name == "snapshots"),
     "log": ({}, lambda log: log.has_times),
     "open": ({}, lambda snapshot: snapshot.revision == 5),
     "plan_put_back": ({"prefix": ""}, lambda plan: len(plan) == 1),

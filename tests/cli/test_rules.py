@@ -32,6 +32,7 @@ CASES = {
     "replace-member": "m1 --hosts m2 --ssh false --yes",
     "restore": "a.db --data-dir new",
     "export": "a.db new.db",
+    "files": "a.db",
     "defrag": "CLUSTER --yes",
     "log": "a.db",
     "revert": "repo/ --revisions 3 CLUSTER --yes",

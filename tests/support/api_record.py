@@ -17,6 +17,7 @@ from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main, cluster_flags
 from support.etcd.gateway import connect, delete_op
 from support.kubernetes.values import config_map
+from support.stores.age import KEYS
 from support.waiting import wait_until
 
 SPECIAL_METHODS = {
@@ -143,6 +144,12 @@ def list_situations(cluster, directory):
     yield "no server", "backup", directory / "other.tar.gz", "--endpoints=http://127.0.0.1:1"
     yield "unknown flag", "backup", archive, "--unknown"
     yield "job with an alert", "backup", f"{directory}/job/", "--keep-last=1", "--max-drill-age=1d", *access
+    key, with_files = KEYS[0].write(directory / "files.key"), f"{directory}/files/"
+    include = (with_files, f"--recipient={KEYS[0].public}", f"--include={archive}", *access)
+    yield "with files", "backup", *include
+    yield "extracted", "files", with_files, "--identity", key, "--extract", directory / "extracted"
+    yield "no files", "files", archive, "--extract", directory / "none"
+    yield "missed path", "backup", *include, "--include", directory / "missing"
     for command in ("verify", "status", "keys", "stats"):
         yield "valid", command, archive
         yield "no file", command, directory / "missing.db"

@@ -43,6 +43,7 @@ OUTCOMES = {
     "replace-member": (2, "name them with --hosts"),
     "restore": (0, "restored default to default.etcd"),
     "export": (0, "new.db (db)"),
+    "files": (0, "files:  none"),
     "defrag": (0, "to carry out this plan, add --yes"),
     "log": (0, "/app/name created"),
     "revert": (2, "choose the changes with --revisions or --since"),

@@ -23,6 +23,8 @@ from dcos_etcd.models import (
     Entry,
     ExportReport,
     FailedStep,
+    FilesReport,
+    IncludedFile,
     JobReport,
     KeyDifference,
     KeyWithValueSize,
@@ -247,6 +249,9 @@ REPORTS: dict[str, Any] = {
         warnings=(),
         revisions=(5, 7),
         nearby=(NearbyChanges(first_revision=4, last_revision=4, summary="/<b> changed", keys=(b"/<b>",)),),
+    ),
+    "files": FilesReport(
+        path=Path("<b>\x1b.age"), files=(IncludedFile(path="/<b>", mode=0o600, size=1, sha256="00"),), missed=()
     ),
     "export": ExportReport(
         path=Path("<b>\x1b.db"),

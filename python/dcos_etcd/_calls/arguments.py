@@ -122,6 +122,12 @@ def read_recipients(
     return keys, warnings
 
 
+def list_includes(include: StrPath | Iterable[StrPath]) -> list[str]:
+    """Return absolute paths, so that a service saves the same files after a change of the working directory."""
+    # An empty path stays empty, and is reported. It must not mean the working directory.
+    return [path and str(Path(path).absolute()) for path in list_identities(include)]
+
+
 def as_local_path(path_or_url: StrPath) -> Path | None:
     """Return the path of a local snapshot, or None if the snapshot is in an object store."""
     text = resolve_path(path_or_url)

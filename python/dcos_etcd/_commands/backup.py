@@ -14,16 +14,18 @@ from dcos_etcd._calls.arguments import (
     STALL_TIMEOUT,
     ClusterAccess,
     core_path,
+    list_includes,
     read_recipients,
     to_rate,
     to_seconds,
 )
 from dcos_etcd._calls.results import issue_warnings
+from dcos_etcd._calls.steps import Steps
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.retention import Retention
 from dcos_etcd._commands.route import Route
-from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.exceptions import InvalidArgumentError, JobError
 from dcos_etcd.models import BackupReport
 from dcos_etcd.models._convert import build_model
 
@@ -31,6 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from dcos_etcd._calls.arguments import Duration, ProgressArgument, Rate, StrPath
+    from dcos_etcd._calls.steps import Runner
     from dcos_etcd.models import JobReport, Tls
 
 
@@ -53,6 +56,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     as_database: bool = False,
     recipients: str | Iterable[str] = (),
     recipients_file: StrPath | Iterable[StrPath] | None = None,
+    include: StrPath | Iterable[StrPath] = (),
     allow_other_cluster: bool = False,
     pin: str | None = None,
     every: Duration | None = None,
@@ -108,6 +112,8 @@ def backup(  # noqa: PLR0913 - one argument for each flag
         recipients: Encrypt the file for the owners of these public keys of `age` or SSH, such as `age1...`. The name
             of the file must end with `.age`, for example `monday.tar.zst.age`.
         recipients_file: A file with more public keys, one in each line, or a list of such files.
+        include: Files and folders of this machine to save in the archive, such as certificates. It needs `recipients`.
+            Links are followed. The limits are 32 MiB and 10,000 files. `dcos_etcd.files` gets them back.
         allow_other_cluster: Accept a repository whose backups are of a cluster with other keys and other members. Use
             one repository for each cluster, because `Repository.prune` does not distinguish them.
         pin: A reason to keep this backup, such as `"before the upgrade"`. See `Repository.pin`.
@@ -132,7 +138,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     Raises:
         ArchiveExistsError: `path` already exists.
         JobError: The backup of a job is saved, but a step has failed, the repository has an alert, or a strict job
-            has a warning.
+            has a warning. Any backup raises it if the data is saved, but a path of `include` is not.
         SnapshotTransferError: The connection ended too early, or the SHA-256 of the received data is wrong.
         StalledError: The server stopped sending data.
 
@@ -146,6 +152,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
         raise InvalidArgumentError(f"kind: {kind!r} can't be combined with as_database")
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     route = Route(access, containers, statefulset, context, image)
+    paths = list_includes(include)
 
     @cache
     def read_keys() -> list[str]:
@@ -161,6 +168,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
             max_rate=to_rate(max_rate),
             kind="db" if as_database else kind,
             recipients=read_keys(),
+            include=paths,
             allow_other_cluster=allow_other_cluster,
             pin=pin,
         )
@@ -175,7 +183,22 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     if every is not None or not job.is_set:
         read_keys()
     if every is None and not job.is_set:
-        return route.run(partial(back_up, path))
+        task = route.run(partial(back_up, path))
+        return Steps(partial(_back_up_all, task)) if paths else task
     from dcos_etcd._commands.job.schedule import schedule  # noqa: PLC0415 - a plain backup starts faster
 
     return schedule(path, lambda repository: route.run(partial(back_up, repository)), job, every)
+
+
+async def _back_up_all(task: Task[BackupReport], run: Runner) -> BackupReport:
+    return require_files(await run(task))
+
+
+def require_files(report: BackupReport) -> BackupReport:
+    """Raise `JobError` if a backup has missed an included path."""
+    if error := report.include_error:
+        from dcos_etcd.models import FailedStep, JobReport  # noqa: PLC0415 - a plain backup starts faster
+
+        job = JobReport(backup=report, failed_steps=(FailedStep(step="include", message=error),))
+        raise JobError(f"the data is saved, but {error}", report=job)
+    return report

@@ -25,6 +25,7 @@ from dcos_etcd._commands import read
 from dcos_etcd._commands.backup import backup
 from dcos_etcd._commands.check import check_backups
 from dcos_etcd._commands.drill.api import drill
+from dcos_etcd._commands.files import files
 from dcos_etcd._commands.log.api import log
 from dcos_etcd._commands.prune import prune_backups
 from dcos_etcd._commands.record import BACKGROUND_DOC, as_context, record_changes_and_back_up_regularly
@@ -207,6 +208,7 @@ def unpin_backup(path: StrPath, name: StrPath, *, dry_run: bool = False) -> Star
 BACKUP_DOCUMENTATION = "Add a backup. The arguments are those of `dcos_etcd.backup` after the path."
 DRILL_DOCUMENTATION = "Test a restore. The arguments are those of `dcos_etcd.drill` after the path."
 LOG_DOCUMENTATION = "List what has changed. The arguments are those of `dcos_etcd.log` after the path."
+FILES_DOCUMENTATION = "List or extract the included files. The arguments are those of `dcos_etcd.files` after the path."
 RESTORE_DOCUMENTATION = """Restore the newest backup. The arguments are those of `dcos_etcd.restore` after the path.
 
 With the changes that `record` has saved, `at` and `revision` restore the data of any time or revision. If you
@@ -247,6 +249,7 @@ class Repository(RepositoryPath):
     verify: Final = as_method(verify_backups)
     log: Final = as_method(log, LOG_DOCUMENTATION)
     drill: Final = as_method(drill, DRILL_DOCUMENTATION)
+    files: Final = as_method(files, FILES_DOCUMENTATION)
     restore: Final = as_method(restore, RESTORE_DOCUMENTATION)
     open: Final = as_method(
         read.open, "Open the newest backup for reading. The arguments are those of `dcos_etcd.open` after the path."

@@ -6,12 +6,13 @@ from functools import partial
 from typing import Any
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.formats import escape_line, format_size
+from dcos_etcd._base.output.formats import escape_line, format_count, format_size
 from dcos_etcd._calls.arguments import (
     DEFAULT_ENDPOINTS,
     ClusterAccess,
     check_integer,
     core_path,
+    list_includes,
     read_identities,
     to_rate,
 )
@@ -22,7 +23,8 @@ from dcos_etcd._commands.drill.damage import shows_damage
 from dcos_etcd._commands.drill.runner import Drill
 from dcos_etcd._commands.route import Route
 from dcos_etcd.cli._output import print_json, print_stderr, print_warnings, would
-from dcos_etcd.exceptions import EtcdError, SnapshotError
+from dcos_etcd.exceptions import EtcdError, JobError, SnapshotError
+from dcos_etcd.models import FailedStep, JobReport
 
 
 def plan_backup(path: str, options: dict[str, Any], connection: dict[str, Any]) -> dict[str, Any]:
@@ -36,6 +38,7 @@ def plan_backup(path: str, options: dict[str, Any], connection: dict[str, Any]) 
         max_rate=to_rate(options["max_rate"]),
         kind="db" if options.get("as_database") else None,
         recipients=options["recipients"],
+        include=list_includes(options["include"]),
         allow_other_cluster=options["allow_other_cluster"],
         pin=options.get("pin"),
         dry_run=True,
@@ -46,6 +49,9 @@ def plan_backup(path: str, options: dict[str, Any], connection: dict[str, Any]) 
         plan["warnings"].append("the right to write to the object store was not checked")
     print_warnings(f"{one['endpoint']} would be skipped: {one['reason']}" for one in plan["skipped"])
     print_warnings(plan["warnings"])
+    if error := plan.pop("include_error"):
+        report = JobReport(failed_steps=(FailedStep(step="include", message=error),))
+        raise JobError(f"the data would be saved, but {error}", report=report)
     return {**plan, "encrypted": bool(options["recipients"])}
 
 
@@ -56,6 +62,8 @@ def print_backup(flags: argparse.Namespace, plan: dict[str, Any], *, is_recordin
     form = f"{plan['kind']}, {'encrypted' if plan['encrypted'] else 'not encrypted'}"
     if getattr(flags, "pin", None) and in_repository:
         form += ", pinned"
+    if plan["included_files"]:
+        form += f", with {format_count(plan['included_files'], 'file')}"
     if is_recording:
         action = f"record the changes and regular backups of {source} in the repository {flags.path}"
     elif flags.path == "-":

@@ -45,4 +45,7 @@ def _update_flags(flags: argparse.Namespace) -> None:
         raise UsageError(
             "--env-file no longer has a recipient; add it again, or restart the service to stop encrypting"
         )
+    if new.include and not recipients:
+        raise UsageError("--env-file includes files, which needs a recipient")
+    flags.include = new.include
     flags.path, flags.recipients, flags.recipients_file = new.path, new.recipients, new.recipients_file

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from dcos_etcd.models.defrag import DefragMember, DefragProgress, DefragReport
     from dcos_etcd.models.diagnosis import Diagnosis, Finding
     from dcos_etcd.models.export import ExportReport
+    from dcos_etcd.models.files import FilesReport, IncludedFile
     from dcos_etcd.models.job import FailedStep, JobReport
     from dcos_etcd.models.needs import RestoreNeeds
     from dcos_etcd.models.problem import Problem
@@ -73,6 +74,7 @@ if TYPE_CHECKING:
         BackupManifest,
         BackupReport,
         DatabaseCheck,
+        IncludedSummary,
         SkippedEndpoint,
         SnapshotStatus,
         VerifyReport,
@@ -106,8 +108,11 @@ __all__ = [
     "Entry",
     "ExportReport",
     "FailedStep",
+    "FilesReport",
     "Finding",
     "HashKv",
+    "IncludedFile",
+    "IncludedSummary",
     "JobReport",
     "KeyDifference",
     "KeyWithValueSize",
@@ -187,6 +192,7 @@ _NAMES_OF_MODULE = {
     "models.defrag": ("DefragMember", "DefragProgress", "DefragReport"),
     "models.diagnosis": ("Diagnosis", "Finding"),
     "models.export": ("ExportReport",),
+    "models.files": ("FilesReport", "IncludedFile"),
     "models.job": ("FailedStep", "JobReport"),
     "models.needs": ("RestoreNeeds",),
     "models.problem": ("Problem",),
@@ -220,6 +226,7 @@ _NAMES_OF_MODULE = {
         "BackupManifest",
         "BackupReport",
         "DatabaseCheck",
+        "IncludedSummary",
         "SkippedEndpoint",
         "SnapshotStatus",
         "VerifyReport",

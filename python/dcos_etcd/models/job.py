@@ -16,7 +16,7 @@ class FailedStep:
     """A step of the job that has failed.
 
     Attributes:
-        step: `backup`, `confirm`, `prune`, `check` or `metrics`.
+        step: `backup`, `include`, `confirm`, `prune`, `check` or `metrics`.
         message: The error.
     """
 
@@ -104,6 +104,7 @@ class JobReport(TabularReport):
         return [
             ("backup", str(self.backup.path)),
             ("database", str(self.backup.manifest.check)),
+            *([("included", str(included))] if (included := self.backup.manifest.included) else []),
             ("stored", f"{format_size(self.backup.archive_size)}, {encryption}, {confirmation}"),
             *needs_fields(self.backup.needs),
             *self.backup._describe_kept(),

@@ -102,8 +102,9 @@ class StoredBackup:
             SHA-256 of each key. `None` in the same cases as `check`.
         held: Why `Repository.prune` keeps the backup without a rule or a pin. `before-reset`: the cluster has lost its
             data after it. `keys-deleted`: many keys were deleted after it. `before-restore`: the cluster was restored
-            after it. `recipient-dropped`: later backups lack one of its recipients. `not-compared`: later backups could
-            not be compared with it. Only `Repository.list`, `pin` and `unpin` fill it in.
+            after it. `recipient-dropped`: later backups lack one of its recipients. `files-dropped`: later backups lack
+            its included files. `not-compared`: later backups could not be compared with it. Only `Repository.list`,
+            `pin` and `unpin` fill it in.
     """
 
     name: str

@@ -22,6 +22,7 @@ HOLD_DESCRIPTIONS = {
     "keys-deleted": "many keys were deleted after it",
     "before-restore": "the cluster was restored after it",
     "recipient-dropped": "later backups lack one of its recipients",
+    "files-dropped": "later backups lack its included files",
     "not-compared": "later backups could not be compared with it",
 }
 _FORMAT_DESCRIPTIONS = {
@@ -86,6 +87,22 @@ class DatabaseCheck:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class IncludedSummary:
+    """What the manifest says about the included files. Their paths are encrypted, and `files` lists them.
+
+    Attributes:
+        count: The number of saved files.
+        complete: False if a path could not be saved.
+    """
+
+    count: int
+    complete: bool
+
+    def __str__(self) -> str:
+        return format_count(self.count, "file") + ("" if self.complete else "; others could not be saved")
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class BackupManifest:
     """The manifest of an archive: where, when and how the backup was made.
 
@@ -106,6 +123,7 @@ class BackupManifest:
         size: The size of the database in bytes, without the hash at its end.
         sha256: The SHA-256 of the database in hexadecimal.
         check: The result of the check of the database. `None` for an export, and if the backup has stored none.
+        included: The included files. `None` for a backup without `include`.
     """
 
     format_version: int
@@ -123,6 +141,7 @@ class BackupManifest:
     size: int
     sha256: str
     check: DatabaseCheck | None = None
+    included: IncludedSummary | None = None
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -161,6 +180,7 @@ class BackupReport(TabularReport):
             has its name, and a value of `StoredBackup.held`.
         named_warnings: The warnings that have an id, and so reach the monitors of a job.
         needs: What a restored cluster needs besides the data. `None` for a corrupt or unchecked database.
+        include_error: Names the paths of `include` that were not saved. Only the report of a failed job has it.
     """
 
     path: Path
@@ -179,6 +199,7 @@ class BackupReport(TabularReport):
     held: tuple[tuple[str, str], ...] = ()
     named_warnings: tuple[Problem, ...] = ()
     needs: RestoreNeeds | None = None
+    include_error: str | None = None
 
     @property
     def revision(self) -> int:
@@ -211,6 +232,7 @@ class BackupReport(TabularReport):
             ("revision", f"{manifest.revision} (when the backup started)"),
             *([("database", str(manifest.check))] if manifest.check else []),
             *needs_fields(self.needs),
+            *([("included", manifest.included)] if manifest.included else []),
             *self._describe_kept(),
             ("duration", f"{self.duration_seconds:.1f} s"),
         ]
@@ -282,6 +304,7 @@ class VerifyReport(ReportDisplay):
             pairs += [
                 ("created", f"{to_json_value(manifest.created_at)} by {manifest.tool} from {manifest.endpoint}"),
                 ("cluster", f"{manifest.cluster_id} (etcd {manifest.etcd_version}, {members})"),
+                *([("included", manifest.included)] if manifest.included else []),
             ]
         fields = FieldList([*pairs, *needs_fields(self.needs), ("verdict", "valid")], highlight="good")
         return PrintableReport("Verified snapshot", (fields,), self.warnings)

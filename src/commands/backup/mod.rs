@@ -9,6 +9,7 @@
 mod candidates;
 mod corrupt;
 pub(super) mod history;
+mod include;
 mod plan;
 mod publish;
 mod reset;
@@ -33,7 +34,7 @@ use self::transfer::{CancelBackupOnDrop, SharedBackupState, transfer};
 use self::writer::BackupFileWriter;
 use crate::base::error::{Error, Result};
 use crate::base::facts::known_cluster;
-use crate::base::option::{MAX_RATE, PIN, STALL_TIMEOUT};
+use crate::base::option::{INCLUDE, MAX_RATE, PIN, RECIPIENT, STALL_TIMEOUT};
 use crate::base::progress::Progress;
 use crate::base::threads::uncancellable;
 use crate::base::timing::timed;
@@ -64,6 +65,8 @@ pub struct BackupOptions {
     pub format: Option<SnapshotFileFormat>,
     /// Public keys of `age`. If there are any, the file is encrypted, and its name must end with `.age`.
     pub recipients: Vec<String>,
+    /// Files and folders that are saved in the archive. They need `recipients`.
+    pub include: Vec<PathBuf>,
     /// Allows a backup to a repository with backups of another cluster. `prune` does not distinguish clusters.
     pub allow_other_cluster: bool,
     /// Exempts the backup from `prune`.
@@ -71,7 +74,12 @@ pub struct BackupOptions {
 }
 
 impl BackupOptions {
-    fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
+        if !self.include.is_empty() && self.recipients.is_empty() {
+            return Err(Error::invalid_argument(format!(
+                "{INCLUDE} needs {RECIPIENT}: without encryption, anybody who can read the backup would get these files"
+            )));
+        }
         if self.stall_timeout.is_zero() {
             return Err(Error::invalid_argument(format!("{STALL_TIMEOUT} must be greater than 0")));
         }
@@ -133,6 +141,8 @@ pub struct BackupReport {
     pub held: Vec<(String, HoldReason)>,
     /// What a restored cluster needs besides the data. `None` for a corrupt or unchecked database.
     pub needs: Option<Needs>,
+    /// Names the included paths that were not saved. The caller must treat this as a failure.
+    pub include_error: Option<String>,
     /// Duration of the backup in seconds, including the sync of the archive to disk.
     pub duration_seconds: f64,
     /// Warnings about the cluster or the snapshot. The backup is valid in spite of the warnings.
@@ -219,9 +229,12 @@ async fn attempt(
     let (format, destination) = BackupDestination::open(location, options)?;
     let state = Arc::new(SharedBackupState::new(progress));
     let _cancel_on_drop = CancelBackupOnDrop(Arc::clone(&state));
+    let (included, skipped_files) = Box::pin(state.with_progress(include::read(options).map(Ok))).await?;
     let start = open_download(connector, options, destination.repository(), choice);
-    let StartedDownload { stream, sender, is_last, manifest, skipped, mut warnings } =
+    let StartedDownload { stream, sender, is_last, mut manifest, skipped, mut warnings } =
         timed!("choosing a member", Box::pin(state.with_progress(start)).await)?;
+    manifest.included = included.summary();
+    warnings.extend(skipped_files);
     let (connection, without_quorum, member) =
         (&sender.connection, sender.without_quorum, corrupt::name_sender(&manifest));
     let is_known_corrupt = choice.is_last_resort(&manifest.endpoint);
@@ -263,12 +276,14 @@ async fn attempt(
         pin: None,
         held: Vec::new(),
         needs: None,
+        include_error: include::error(&included),
         duration_seconds: 0.0,
         warnings,
     };
     let writer = BackupFileWriter {
         format,
         recipients,
+        included,
         report,
         publisher: publisher.clone(),
         keeps_corrupt: is_last,
@@ -360,5 +375,12 @@ fn choose_destination(
         )));
     }
     let name = check_name(&location.to_path(), !options.recipients.is_empty())?;
-    Ok((options.format.unwrap_or_else(|| SnapshotFileFormat::from_path(&name)), None))
+    let format = options.format.unwrap_or_else(|| SnapshotFileFormat::from_path(&name));
+    if !format.is_tar && !options.include.is_empty() {
+        return Err(Error::invalid_argument(format!(
+            "{INCLUDE} needs an archive, but {location} would be a bare database: back up to a repository, or to a \
+             name that ends with .tar.zst.age"
+        )));
+    }
+    Ok((format, None))
 }

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::publish::Publisher;
 use super::sender::{SenderChoice, StartedDownload, open_download};
-use super::{BackupOptions, SkippedEndpoint, choose_destination, locate};
+use super::{BackupOptions, SkippedEndpoint, choose_destination, include, locate};
 use crate::base::error::{Error, Result};
 use crate::base::progress::NoProgress;
 use crate::client::{EndpointConnector, SnapshotStream};
@@ -30,6 +30,10 @@ pub struct BackupPlan {
     pub revision: i64,
     /// Size of its database in bytes.
     pub size: u64,
+    /// Number of files that would be included.
+    pub included_files: usize,
+    /// Names the included paths that can't be saved.
+    pub include_error: Option<String>,
     /// Warnings about the cluster or the destination.
     pub warnings: Vec<String>,
 }
@@ -52,8 +56,11 @@ pub async fn plan(location: &Location, options: &BackupOptions) -> Result<Backup
     } else {
         PendingFile::check(location)?;
     }
+    let (included, skipped_files) = include::read(options).await;
     let StartedDownload { stream, mut manifest, skipped, mut warnings, .. } =
         Box::pin(open_download(&connector, options, repository.as_ref(), &SenderChoice::default())).await?;
+    manifest.included = included.summary();
+    warnings.extend(skipped_files);
     if let Some(repository) = repository {
         let publisher = Publisher::new(repository, options, &manifest)?;
         let mut keys = None;
@@ -64,6 +71,7 @@ pub async fn plan(location: &Location, options: &BackupOptions) -> Result<Backup
         }
         warnings.append(publisher.admit(&manifest, keys.as_deref())?);
         warnings.extend(publisher.review(&manifest, None, None).warnings);
+        warnings.extend(publisher.warn_about_files(&manifest));
         warnings.append(publisher.warnings());
     } else {
         warnings.extend(options.warn_about_file(location, format));
@@ -71,7 +79,18 @@ pub async fn plan(location: &Location, options: &BackupOptions) -> Result<Backup
     warnings.extend(location.take_warnings());
     let warnings = warnings.messages().to_vec();
     let (endpoint, revision, size) = (manifest.endpoint, manifest.revision, manifest.size);
-    Ok(BackupPlan { kind: format.extension(), is_repository, endpoint, skipped, revision, size, warnings })
+    let (included_files, include_error) = (included.saved.len(), include::error(&included));
+    Ok(BackupPlan {
+        kind: format.extension(),
+        is_repository,
+        endpoint,
+        skipped,
+        revision,
+        size,
+        included_files,
+        include_error,
+        warnings,
+    })
 }
 
 async fn check_snapshot(mut stream: SnapshotStream, location: &Location) -> Result<ReceivedDatabase> {

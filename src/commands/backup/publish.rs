@@ -8,7 +8,7 @@ use super::reset::ResetCheck;
 use super::{BackupOptions, BackupReport, corrupt};
 use crate::base::clock::now_seconds;
 use crate::base::error::Result;
-use crate::base::option::RECIPIENT;
+use crate::base::option::{INCLUDE, RECIPIENT};
 use crate::base::warning::Warnings;
 use crate::repository::continuity::{NewBackup, Observation, Review};
 use crate::repository::history::Decision;
@@ -66,6 +66,17 @@ impl Publisher {
         warnings
     }
 
+    /// Returns a warning if the previous backup includes files that this one does not replace.
+    pub(super) fn warn_about_files(&self, manifest: &Manifest) -> Option<String> {
+        let name = self.admission.past.as_ref()?.dropped_files(manifest.included)?;
+        let lack = if manifest.included.is_some() { "lacks some of its files" } else { "includes no files" };
+        Some(format!(
+            "this backup {lack}, unlike {name}. 'prune' keeps that backup until a later one has all files of \
+             {INCLUDE}. If you no longer need its files, release it with: dcos-etcdctl unpin {} {name}",
+            self.repository.location().quoted()
+        ))
+    }
+
     /// Returns a new path for the archive, and creates its directory.
     pub(super) fn prepare_archive(&self, format: SnapshotFileFormat, revision: i64) -> Result<Location> {
         let suffix = if self.fingerprints.is_empty() { String::new() } else { format!(".{}", encryption::EXTENSION) };
@@ -111,6 +122,12 @@ impl Publisher {
         let mut review = self.review(&report.manifest, keys.as_deref().filter(|_| !report.without_quorum), observation);
         for message in review.warnings.drain(..) {
             report.warnings.push_named("recipient-dropped", message);
+        }
+        let last_with_files =
+            self.admission.past.as_ref().and_then(|past| past.dropped_files(report.manifest.included));
+        review.holds.extend(last_with_files.map(|name| (name.to_owned(), HoldReason::FilesDropped)));
+        if let Some(message) = self.warn_about_files(&report.manifest) {
+            report.warnings.push_named(HoldReason::FilesDropped.into(), message);
         }
         // Marks come before the manifest, so that no other command sees the backup without them.
         if let Err(error) = review.protect(repository, &name) {
@@ -159,7 +176,7 @@ impl Publisher {
             HoldReason::KeysDeleted => "many keys were deleted after",
             HoldReason::BeforeRestore => "the cluster was restored after",
             HoldReason::NotCompared => "the new data could not be compared with",
-            HoldReason::RecipientDropped | HoldReason::BeforeReset => return None,
+            HoldReason::RecipientDropped | HoldReason::FilesDropped | HoldReason::BeforeReset => return None,
         };
         Some(format!(
             "{cause} the backup {name}, so 'prune' keeps that backup. Once you are sure that no data is missing, \

@@ -18,7 +18,7 @@ use crate::base::hex::hex;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::threads::{set_cancel_flag, spawn_named};
 use crate::base::version::EtcdVersion;
-use crate::snapshot::file::{ArchiveWriter, HASH_LEN, KeyRevisionCollector, Manifest, SnapshotFileFormat};
+use crate::snapshot::file::{ArchiveWriter, HASH_LEN, Included, KeyRevisionCollector, Manifest, SnapshotFileFormat};
 use crate::snapshot::verify::{EntryList, HashedEntry, ReceivedDatabase, StreamCheck};
 use crate::storage::PendingFile;
 use crate::storage::encryption::{MaybeEncrypted, Recipients};
@@ -43,6 +43,7 @@ pub(super) struct WriterChannels {
 pub(super) struct BackupFileWriter {
     pub(super) format: SnapshotFileFormat,
     pub(super) recipients: Recipients,
+    pub(super) included: Included,
     /// Report of the backup. The writer adds the values that are known only at the end.
     pub(super) report: BackupReport,
     /// `None` for a single file.
@@ -88,7 +89,7 @@ impl BackupFileWriter {
         out: impl Write,
         mut messages: mpsc::Receiver<SnapshotChunks>,
     ) -> Result<(Vec<Defect>, Option<Vec<HashedEntry>>)> {
-        let Self { format, recipients, report, publisher, keeps_corrupt, state } = self;
+        let Self { format, recipients, included, report, publisher, keeps_corrupt, state } = self;
         let write_error = |error: io::Error| Error::io("writing", &report.path)(error);
         let database_bytes = report.manifest.size;
         let out = MaybeEncrypted::new(HashingWriter::new(out), recipients).map_err(write_error)?;
@@ -129,7 +130,7 @@ impl BackupFileWriter {
         report.warnings.extend(mem::take(&mut received.warnings));
         let entries = if format.is_indexed() { received.into_entries() } else { None };
         let key_revisions = entries.as_ref().and_then(EntryList::key_revisions);
-        let finished = writer.finish(&report.manifest, key_revisions);
+        let finished = writer.finish(&report.manifest, key_revisions, included);
         report.archive_blake3 = finished.and_then(MaybeEncrypted::finish).map_err(write_error)?.hash();
         let Some(publisher) = publisher else { return Ok((defects, None)) };
         let keys = entries.as_ref().map(EntryList::live_keys);
@@ -171,13 +172,18 @@ impl<W: Write> SnapshotWriter<W> {
 
     /// Writes the rest of the file, and returns the output. Only an archive contains the manifest, and the table with
     /// the newest revision of each key.
-    fn finish(self, manifest: &Manifest, key_revision_table: Option<KeyRevisionCollector>) -> io::Result<W> {
+    fn finish(
+        self,
+        manifest: &Manifest,
+        key_revision_table: Option<KeyRevisionCollector>,
+        included: &Included,
+    ) -> io::Result<W> {
         match self {
             Self::Archive(mut archive) => {
                 if let Some(key_revisions) = key_revision_table {
                     archive.write_key_revisions(key_revisions, manifest.revision)?;
                 }
-                archive.finish(manifest)
+                archive.finish_with(manifest, included)
             }
             Self::Database(mut out) => out.flush().map(|()| out),
         }

@@ -92,6 +92,7 @@ impl Recorder {
         notify: NoticeFunction,
         on_event: JobFunction,
     ) -> Result<Self> {
+        options.backup.check()?;
         let recipients = Recipients::parse(&options.backup.recipients)?;
         let connector = EndpointConnector::new(&options.backup.access)?.require_leader();
         let is_encrypted = !recipients.is_empty();
@@ -523,6 +524,9 @@ impl Recorder {
         self.has_started = true;
         (self.notify)(Level::Info, format!("backup: {}", report.path.display()));
         report.warnings.lines().for_each(|warning| (self.notify)(Level::Warn, format!("warning: {warning}")));
+        if let Some(error) = report.include_error.as_ref().filter(|_| !self.options.has_job) {
+            (self.notify)(Level::Warn, format!("error: the data is saved, but {error} [include-failed]"));
+        }
         if self.backups.note_backup(report, &self.builder.position, &self.notify) {
             self.builder.position.history = self.builder.position.history.or(report.history);
             self.mark_backed_up(report.manifest.revision);

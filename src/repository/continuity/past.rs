@@ -12,7 +12,7 @@ use crate::repository::history::HistoryEntry;
 use crate::repository::marks::Loss;
 use crate::repository::timeline::is_future;
 use crate::repository::{Repository, StoredBackup};
-use crate::snapshot::file::{DatabaseCheck, Verdict};
+use crate::snapshot::file::{DatabaseCheck, IncludedSummary, Verdict};
 
 /// Number of backups among which one with a sample, or the source of a restore, is searched. Each needs a request.
 const MAX_SEARCHED: usize = 100;
@@ -43,6 +43,7 @@ pub(in crate::repository) struct StoredManifest {
     pub(super) raft_term: u64,
     pub(super) history: Option<HistoryEntry>,
     check: Option<DatabaseCheck>,
+    included: Option<IncludedSummary>,
     /// `None` for releases up to 0.4.0.
     pub(super) recipients: Option<Vec<String>>,
     #[serde(default, deserialize_with = "Continuity::read_leniently")]
@@ -100,6 +101,14 @@ impl Past {
             let is_intact = manifest.check.is_none_or(|check| check.verdict != Verdict::Corrupt);
             is_intact.then_some((self.backups.get(position)?, manifest))
         })
+    }
+
+    /// Returns the name of the previous backup, if it includes files that a backup with the `new` ones can't replace.
+    pub fn dropped_files(&self, new: Option<IncludedSummary>) -> Option<&str> {
+        let (backup, manifest) = self.last_intact()?;
+        let old = manifest.included.filter(|old| old.count > 0)?;
+        let is_replaced = new.is_some_and(|new| new.complete || (!old.complete && new.count >= old.count));
+        (!is_replaced).then_some(&backup.name)
     }
 
     /// Returns the backup with which a new one is compared. A backup that could not be judged is skipped, so that it hides

@@ -17,7 +17,7 @@ use crate::repository::expected::{Expected, Hashes};
 use crate::repository::history::HistoryEntry;
 use crate::repository::marks::MarkKind;
 use crate::repository::{DrillResult, SNAPSHOT_DIR, StoredBackup};
-use crate::snapshot::file::{DatabaseCheck, Verdict};
+use crate::snapshot::file::{DatabaseCheck, IncludedSummary, Verdict};
 
 /// Reason why a backup is not good.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -60,6 +60,7 @@ pub struct ManifestFile {
     #[serde(default)]
     pub(super) history: Option<Box<HistoryEntry>>,
     pub(super) recipients: Option<Vec<String>>,
+    pub(super) included: Option<IncludedSummary>,
     #[serde(default, deserialize_with = "Continuity::read_leniently")]
     continuity: Option<Box<Continuity>>,
 }

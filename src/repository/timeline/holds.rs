@@ -35,9 +35,13 @@ impl Timeline {
             *lost = mark.lost_keys().max(*lost);
         }
         let mut held: Vec<_> = lost_keys.keys().copied().collect();
-        if reason == HoldReason::RecipientDropped && !held.is_empty() {
+        if matches!(reason, HoldReason::RecipientDropped | HoldReason::FilesDropped) && !held.is_empty() {
             let staying: Vec<_> = held.iter().copied().chain(self.newest_with_quorum()).collect();
-            held.retain(|old| !staying.iter().any(|later| later > old && self.has_recipients_of(*later, *old)));
+            let replaces = |later, old| match reason {
+                HoldReason::FilesDropped => self.has_all_files(later),
+                _ => self.has_recipients_of(later, old),
+            };
+            held.retain(|old| !staying.iter().any(|later| later > old && replaces(*later, *old)));
         }
         let (older, newest) = held.split_at(held.len().saturating_sub(NEWEST_HOLDS));
         let rank = |backup: &usize| lost_keys.get(backup).copied().flatten();
@@ -73,6 +77,12 @@ impl Timeline {
         let could_sample = |backup: &usize| self.manifest_file(*backup).is_some_and(|file| file.recipients.is_some());
         let last = recent.clone().take_while(could_sample).find(|backup| self.continuity(*backup).is_some())?;
         recent.take_while(|later| *later > last).any(|later| self.problem(later).is_none()).then_some(last)
+    }
+
+    /// Returns whether a backup is good, and has all files that it was to include.
+    fn has_all_files(&self, backup: usize) -> bool {
+        let included = self.manifest_file(backup).and_then(|file| file.included);
+        included.is_some_and(|included| included.complete) && self.problem(backup).is_none()
     }
 
     /// Returns whether each private key for the backup `old` also opens the good backup `later`.

@@ -35,6 +35,7 @@
 //! | what | where | why |
 //! |---|---|---|
 //! | `--identity`, `--cacert`, `--cert`, `--key`, `AWS_CA_BUNDLE`, `--recipients-file` | [`read_key_file`](super::read_key_file) | The path can be a pipe of the caller. The size is limited, and the content is never written to a disk or a message. |
+//! | `--include` | `backup/include.rs` | Certificates are often links that etcd's account owns. The size is limited, and the content is only stored encrypted. |
 //! | renames and deletions of `initial-nodes` and `initial-state`, the lock of their directory | `dcos/_files.py`, `dcos/_lock.py` | Only root can replace the directory, and a rename or deletion follows no link at the end of a path. |
 //! | checks of free space, and of whether a path exists or is a directory | `restore/free_space.rs`, `repository/mod.rs`, `member/inspect.rs` | They read no content and change nothing. |
 //! | the etcd that `drill` runs | `_servers/binaries.py` | Root's own environment selects it, for example `PATH`. |

@@ -107,6 +107,7 @@ pub(crate) fn backup_options(endpoints: &[&str]) -> BackupOptions {
         max_rate: None,
         format: None,
         recipients: Vec::new(),
+        include: Vec::new(),
         allow_other_cluster: false,
         pin: None,
     }

@@ -54,6 +54,7 @@ SECTIONS = {
         "models.restore": "Restores",
         "models.export": "Exports",
         "models.needs": "What else a restore needs",
+        "models.files": "Included files",
         "models.salvage": "Salvages",
         "models.recovery": "Recoveries",
         "models.cluster": "Clusters",

@@ -209,6 +209,8 @@ def list_functions_without_progress(targets: CallTargets) -> Calls:
     return {
         "diagnose": lambda: dcos_etcd.diagnose(targets.endpoint, **TIMEOUTS),
         "member_list": lambda: dcos_etcd.member_list(targets.endpoint, **TIMEOUTS),
+        "files": lambda: dcos_etcd.files(targets.archive),
+        "Repository.files": repository.files,
         "Repository.check": repository.check,
         "Repository.list": repository.list,
         "Repository.open": lambda: repository.open().close(),

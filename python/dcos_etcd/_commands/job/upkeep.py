@@ -121,6 +121,8 @@ class Upkeep:
 
     async def _prune(self, run: Runner, backup: BackupReport) -> JobReport:
         failures, name = _judge_backup(backup), backup.path.name.partition(".")[0]
+        if backup.include_error:
+            failures.append(FailedStep(step="include", message=f"the data is saved, but {backup.include_error}"))
         confirmed, pruned = False, None
         with _step("confirm", failures):
             confirmed = await run(StartableTask(_core.confirm_backup(core_path(self._path), name), bool))

@@ -16,6 +16,7 @@ from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._calls.arguments import STALL_TIMEOUT, as_local_path, is_repository, read_recipients
 from dcos_etcd._calls.tasks import BlockingTask, Task
 from dcos_etcd._calls.urls import is_bare_url, locate_url
+from dcos_etcd._commands.backup import require_files
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd.cli import _job
 from dcos_etcd.cli._local_member import complete_connection
@@ -27,7 +28,7 @@ from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._ping import pinging_errors, with_ping
 from dcos_etcd.cli._reload import SettingsChanged, reload_settings
 from dcos_etcd.cli._report import print_report
-from dcos_etcd.exceptions import ArchiveExistsError, CorruptSnapshotError
+from dcos_etcd.exceptions import ArchiveExistsError, CorruptSnapshotError, JobError
 from dcos_etcd.models import BackupReport
 
 _SLASH_HINT = "to keep many backups in a repository, give a new name that ends with a slash, such as backups/"
@@ -64,6 +65,13 @@ def add_backup_flags(parser: argparse.ArgumentParser) -> None:
     )
     shared.add_recipient_flags(parser)
     parser.add_argument(
+        "--include",
+        metavar="PATH",
+        action="append",
+        help="also save this file or folder of this machine, such as /etc/kubernetes/pki; needs --recipient; can be "
+        "repeated, up to 32 MiB and 10,000 files",
+    )
+    parser.add_argument(
         "--allow-other-cluster",
         action="store_true",
         help="accept a repository whose backups are of a cluster with other keys and other members",
@@ -78,6 +86,7 @@ def backup_options(flags: argparse.Namespace) -> dict[str, Any]:
         "stall_timeout": flags.stall_timeout,
         "max_rate": flags.max_rate,
         "recipients": recipients,
+        "include": flags.include,
         "allow_other_cluster": flags.allow_other_cluster,
     }
 
@@ -149,7 +158,9 @@ def _save(flags: argparse.Namespace) -> None:
         _print_plan(options, connection, flags)
         return
     if flags.path != "-":
-        _print_report(_back_up(flags.path, options, connection, flags), flags)
+        report = _back_up(flags.path, options, connection, flags)
+        _print_report(report, flags)
+        require_files(report)
         return
     if sys.stdout is None or sys.stdout.isatty():
         state = "closed" if sys.stdout is None else "a terminal"
@@ -160,13 +171,15 @@ def _save(flags: argparse.Namespace) -> None:
         path = f"{directory}/backup.tar.gz.age" if options["recipients"] else f"{directory}/backup.tar.gz"
         try:
             with redirect_stdout(sys.stderr):
-                _print_report(replace(_back_up(path, options, connection, flags), path=Path("-")), flags)
+                report = replace(_back_up(path, options, connection, flags), path=Path("-"))
+                _print_report(report, flags)
         except CorruptSnapshotError as error:
             # The archive of a corrupt member is complete too, and may be the last copy.
             _copy_to_stdout(path)
             error.message += ". The file was written to standard output, so it is no longer at that path"
             raise
         _copy_to_stdout(path)
+    require_files(report)
 
 
 def _copy_to_stdout(path: str) -> None:
@@ -176,6 +189,17 @@ def _copy_to_stdout(path: str) -> None:
 
 
 def _back_up(path: str, options: dict[str, Any], connection: dict[str, Any], flags: argparse.Namespace) -> BackupReport:
+    """Return the report even if an included path was missed, because the steps after the backup must still run."""
+    try:
+        return _call_api(path, options, connection, flags)
+    except JobError as error:
+        report: BackupReport = error.report.backup
+        return report
+
+
+def _call_api(
+    path: str, options: dict[str, Any], connection: dict[str, Any], flags: argparse.Namespace
+) -> BackupReport:
     master = _find_master(flags, connection)
     if master is None:
         return api.backup(path, **options, **_connect(flags, connection))

@@ -14,7 +14,8 @@ REPOSITORY = f"{_PREFIX}REPOSITORY"
 IDENTITY = f"{_PREFIX}IDENTITY"
 RECIPIENTS = f"{_PREFIX}RECIPIENTS"
 RECIPIENTS_FILE = f"{_PREFIX}RECIPIENTS_FILE"
-_VARIABLES = (REPOSITORY, IDENTITY, RECIPIENTS, RECIPIENTS_FILE)
+INCLUDE = f"{_PREFIX}INCLUDE"
+_VARIABLES = (REPOSITORY, INCLUDE, IDENTITY, RECIPIENTS, RECIPIENTS_FILE)
 
 # Public keys are separated by commas or lines. White space counts only before a key, because those of SSH contain it.
 _KEY_SEPARATOR = r"[,\r\n]|\s(?=age1|ssh-)"
@@ -55,7 +56,9 @@ def default_repository(environment: Mapping[str, str]) -> str:
 
 
 def fill_keys(flags: argparse.Namespace, environment: Mapping[str, str]) -> None:
-    """Set `--identity`, `--recipient` and `--recipients-file` for a command that has them."""
+    """Set `--identity`, `--recipient`, `--recipients-file` and `--include` for a command that has them."""
+    if getattr(flags, "include", ()) is None:
+        flags.include = [path for path in map(str.strip, re.split(r"[,\r\n]", environment.get(INCLUDE, ""))) if path]
     if getattr(flags, "identity", ()) is None and _uses_backup(flags):
         flags.identity = _list_files(IDENTITY, environment) or None
     if (

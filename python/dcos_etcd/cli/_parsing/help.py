@@ -21,6 +21,7 @@ GROUPS = {
         "replace-member": "replace one broken member, while the others serve",
         "restore": "create the data directory of one member from a snapshot",
         "export": "save any point in time as a snapshot file for other tools",
+        "files": "list or extract the files that 'backup --include' has saved",
     },
     "maintain": {
         "defrag": "free unused space while the cluster serves, and end NOSPACE",
@@ -72,6 +73,7 @@ EXAMPLES = {
     "replace-member": ("replace-member m3 --dry-run",),
     "restore": ("restore etcd.tar.zst --data-dir /var/lib/etcd --dry-run",),
     "export": ("export backups/ etcd.db --at now",),
+    "files": ("files backups/ --identity key.txt --extract saved",),
     "defrag": ("defrag --endpoints http://127.0.0.1:2379 --dry-run", "defrag --min-gain 100MiB --yes"),
     "log": ("log backups/ --since 30m --deleted",),
     "revert": ("revert backups/ --revisions 38-41 --dry-run",),

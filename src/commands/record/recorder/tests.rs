@@ -16,6 +16,7 @@ pub(in crate::commands::record) fn options() -> RecordingOptions {
         max_rate: None,
         format: None,
         recipients: Vec::new(),
+        include: Vec::new(),
         allow_other_cluster: false,
         pin: None,
     };
