@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import os
 import re
 import statistics
 import subprocess
@@ -17,19 +18,28 @@ from support.etcd.gateway import connect
 from support.stores.age import KEYS
 
 EARLY_ROUND, LAST_ROUND = 10, 1000
+INCLUDED_FILES = 30
 SERVICE_KEYS = 2000
 ENCRYPT = f"--recipient={KEYS[0].public}"
 
 
 def compare_times(bench: Benchmark) -> None:
     """Each job has a backup to compare with and to delete."""
+    pki = bench.directory / "pki"
+    pki.mkdir()
+    for number in range(INCLUDED_FILES):
+        (pki / f"{number}.key").write_bytes(os.urandom(2000))
     with run_server(bench.directory, bench.database()) as cluster:
-        backup = [OURS, "backup", f"{bench.directory}/large/", ENCRYPT, f"--endpoints={cluster.endpoints[0]}"]
-        bench.repeat(
-            [partial(bench.measure, "backup", backup), partial(bench.measure, "job", [*backup, "--keep-last=1"])]
-        )
-    alone, job = (statistics.median(run.wall for run in bench[title].runs) for title in ("backup", "job"))
+        backup = [OURS, "backup", ENCRYPT, f"--endpoints={cluster.endpoints[0]}"]
+        commands = {
+            "backup": [*backup, f"{bench.directory}/large/"],
+            "job": [*backup, f"{bench.directory}/large/", "--keep-last=1"],
+            "backup --include": [*backup, f"{bench.directory}/files/", f"--include={pki}"],
+        }
+        bench.repeat([partial(bench.measure, title, command) for title, command in commands.items()])
+    alone, job, with_files = (statistics.median(run.wall for run in bench[title].runs) for title in commands)
     print(format_steps(bench.steps.values()), f"job / backup: {job / alone:.2f}", sep="\n\n")
+    print(f"backup --include / backup: {with_files / alone:.2f}")
 
 
 def watch_memory(bench: Benchmark) -> None:
@@ -54,6 +64,6 @@ def watch_memory(bench: Benchmark) -> None:
 
 
 if __name__ == "__main__":
-    with open_benchmark(create_parser(__doc__), gib=5) as benchmark:
+    with open_benchmark(create_parser(__doc__), gib=7) as benchmark:
         compare_times(benchmark)
         watch_memory(benchmark)
