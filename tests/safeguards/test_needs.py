@@ -11,8 +11,11 @@ from dcos_etcd import RestoreNeeds
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main
 from support.etcd.gateway import connect
+from support.etcd.recording import record
 from support.kubernetes.kms import Seed, run_plugin
 from support.kubernetes.values import json_value
+from support.stores.age import KEYS
+from support.waiting import wait_until
 
 KEY = "/registry/secrets/shop/db"
 SECRET = json_value("v1", "Secret", "db", "shop").encode()
@@ -113,3 +116,43 @@ def test_only_a_kms_that_cannot_be_asked_leaves_values_unproven(tmp_path, state,
         result = dcos_etcd.drill(path, members=1, encryption_config=config)
 
     assert (result.ok, result.decrypted, bool(result.unproven)) == outcome
+
+
+def test_the_included_configurations_are_tried_and_never_shown(single, tmp_path):
+    folder, identity, gateway = tmp_path / "etc", KEYS[0].write(tmp_path / "identity"), connect(single.cluster)
+
+    def drill(**options):
+        repository = dcos_etcd.Repository(tmp_path / "repository")
+        backup = repository.backup(include=folder, recipients=KEYS[0].public, **single.cluster.access)
+        result = dcos_etcd.drill(backup, members=1, identity=identity, **options)
+        assert not any(text in repr(result) for text in ("hidden", base64.b64encode(OLD).decode()))
+        return result
+
+    gateway.put(KEY.encode(), seal("key", NEW))
+    write_config(folder / "broken", hidden=b"short")
+    assert "broken is no valid encryption configuration" in drill().failure
+    stale = write_config(folder / "a", key=OLD)
+    assert "has another secret" in drill().failure
+    current = write_config(folder / "b", key=NEW)
+    result = drill()
+    assert (result.ok, result.decrypted_with) == (True, (str(current),))
+    assert not drill(encryption_config=stale).ok
+    gateway.put(f"{KEY}2".encode(), seal("key"))
+    result = drill()
+    assert (result.ok, result.decrypted, "no single" in result.warnings[-1]) == (True, 2, True)
+
+
+def test_recorded_changes_are_decrypted_with_the_files_of_their_backup(single, tmp_path):
+    config, identity = write_config(tmp_path / "config", old=OLD), KEYS[0].write(tmp_path / "identity")
+    path, gateway = tmp_path / "repository", connect(single.cluster)
+    with record(path, single.cluster.endpoints, f"--include={config}", f"--recipient={KEYS[0].public}") as recorder:
+        for value in (seal("old"), seal("new", NEW)):
+            gateway.put(KEY.encode(), value)
+        last = gateway.read_revision()
+        wait_until(lambda: any(recorder.repository.glob(f"changes/*-r{last}.*")))
+
+    before = dcos_etcd.drill(path, members=1, identity=identity, revision=last - 1)
+    after = dcos_etcd.drill(path, members=1, identity=identity, at="now")
+
+    assert (before.ok, before.decrypted) == (True, 1)
+    assert (after.needs.encryption_keys, 'key "new"' in after.failure) == (("aescbc:v1:new",), True)

@@ -93,7 +93,7 @@ async def try_restore(drill: Drill, source: Source) -> int:
                 raise
             if drill.needs and drill.needs.encryption_keys:
                 with log.timed("drill", "decrypting the values"):
-                    await check_decryption(drill, snapshot, drill.configs)
+                    await check_decryption(drill, source, snapshot)
             return snapshot.revision
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from dataclasses import dataclass, field
 from functools import partial
@@ -9,15 +10,21 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.formats import escape_bytes, format_count
+from dcos_etcd._base.output.formats import escape_bytes, escape_line, format_count
 from dcos_etcd._base.output.options import option
+from dcos_etcd._calls.moments import choose_moment
+from dcos_etcd._commands.files import read_contents
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from dcos_etcd._commands.drill.choice import Source
     from dcos_etcd._commands.drill.runner import Drill
     from dcos_etcd._commands.read import Snapshot
     from dcos_etcd.models import Entry
+
+_KIND = re.compile(rb"""(?:^|[{,]\s{0,99})["']?kind["']?: *["']?EncryptionConfig""", re.MULTILINE)
+"""Tells a broken configuration from a file that only mentions one."""
 
 _BATCH = 1000
 """The number of values between two chances to cancel."""
@@ -63,8 +70,29 @@ class _Tally:
             self.first_failure = self.first_failure or f"{escape_bytes(entry.key[:_MAX_KEY])} {message}"
 
 
-async def check_decryption(drill: Drill, snapshot: Snapshot, configs: dict[str, _core.KubernetesDecoder]) -> None:
+async def _read_included(drill: Drill, source: Source) -> dict[str, _core.KubernetesDecoder]:
+    """Find the configurations among the included files by their content. If all are invalid, the drill fails."""
+    if source.is_foreign:
+        return {}
+    files = await drill.run_task(read_contents(source.path, choose_moment(source.at, source.revision), drill.identity))
+    configs: dict[str, _core.KubernetesDecoder] = {}
+    invalid: list[str] = []
+    for path, content in files.items():
+        if b"EncryptionConfig" in content and (decoder := _core.KubernetesDecoder.parse(content)):
+            configs[escape_line(path)] = decoder
+        elif _KIND.search(content):
+            invalid.append(f"the included {escape_line(path)} is no valid encryption configuration")
+    if invalid and not configs:
+        drill.unreadable = f"{invalid.pop(0)}; to see why, pass it as {option('encryption_config')}"
+    drill.warnings += invalid
+    return configs
+
+
+async def check_decryption(drill: Drill, source: Source, snapshot: Snapshot) -> None:
     """Decrypt and decode each encrypted value, and note the outcome in `drill`."""
+    configs = drill.configs or await _read_included(drill, source)
+    if drill.unreadable:
+        return
     tally = _Tally(configs, is_included=drill.encryption_config is None)
     entries = await drill.call(snapshot.range)
     while await drill.call(partial(tally.add_batch, entries)):
@@ -80,12 +108,17 @@ async def check_decryption(drill: Drill, snapshot: Snapshot, configs: dict[str, 
     if tally.failed:
         count = format_count(tally.failed, "encrypted value")
         drill.unreadable = f"{count} can't be read with {', '.join(configs)}: {tally.first_failure}"
+        if tally.is_included and source.backup is None:
+            drill.warnings.append(
+                "recorded changes contain no files. If a key was added after the backup, take a new backup, and test "
+                f"this point in time with {option('encryption_config')}"
+            )
     if tally.unproven:
         drill.unproven = f"that {format_count(tally.unproven, 'value')} encrypted at rest can be read"
         reason = (
             "no plugin of KMS v2 has answered; run the drill where the plugin works. KMS v1 can't be tested"
             if configs
-            else "the backup includes no valid encryption configuration; back up the API server's "
+            else "the backup includes no encryption configuration; back up the API server's "
             f"--encryption-provider-config file with {option('include')}, or pass it as {option('encryption_config')}"
         )
         drill.warnings.append(f"it is unproven {drill.unproven}, because {reason}")
