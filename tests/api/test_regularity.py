@@ -264,6 +264,7 @@ def build_with_verdict(name, *, ok):
         "Comparison": {"equal": ok},
         "Diagnosis": {"healthy": ok},
         "DrillResult": {"failure": None if ok else "damaged", "_is_listed": False},
+        "FilesReport": {"files": (), "directory": None, "missed": () if ok else ("/key: denied",)},
         "JobReport": {
             "backup": None,
             "check": None,
@@ -385,6 +386,7 @@ COUNTERPARTS = {
     "diff": "compare",
     "drill": "drill",
     "export": "export",
+    "files": "files",
     "get": "open Snapshot.range",
     "keys": "open Snapshot.range",
     "list": "Repository.list",

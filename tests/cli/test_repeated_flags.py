@@ -10,7 +10,7 @@ from support.command_line import call_main, cluster_flags
 
 ADDED_UP = {
     "--containers", "--endpoints", "--env-file", "--exact-key", "--exclude-prefix", "--expect", "--hosts", "--identity",
-    "--masters", "--object", "--prefix", "--recipient", "--recipients-file", "--without",
+    "--include", "--masters", "--object", "--prefix", "--recipient", "--recipients-file", "--without",
 }  # fmt: skip
 TWO_VALUES = {
     "DURATION": ("1s", "2s"),

@@ -32,6 +32,7 @@ MANIFEST: dict[str, Any] = {
     "size": 20480,
     "sha256": "ab" * 32,
     "check": None,
+    "included": None,
 }
 
 STATUS: dict[str, Any] = {
@@ -45,6 +46,7 @@ STATUS: dict[str, Any] = {
 BACKUP: dict[str, Any] = {
     "pin": None,
     "held": [],
+    "include_error": None,
     "named_warnings": [],
     "path": "etcd.tar.gz",
     "compression": "gzip",

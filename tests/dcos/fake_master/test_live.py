@@ -18,6 +18,7 @@ from dcos_etcd.dcos import _diagnostic
 from dcos_etcd.testing import Cluster
 from support.etcd.diagnosing import LONG_TIMEOUT_VARIABLES, LONG_TIMEOUTS
 from support.etcd.gateway import connect
+from support.stores.age import KEYS
 
 if TYPE_CHECKING:
     from support.stores.object_stores import ObjectStore
@@ -44,6 +45,17 @@ def test_backup_uses_this_master_if_the_leader_fails(master: tuple[FakeMaster, C
     assert dcos_etcd.verify(tmp_path / "etcd.tar.gz").status.total_key == 1
     with pytest.raises(dcos_etcd.ArchiveExistsError):
         dcos.backup(tmp_path / "etcd.tar.gz", root=machine.root)
+
+
+def test_backup_includes_files(master, tmp_path, monkeypatch):
+    monkeypatch.setattr(_local_master, "LEADER", "localhost")
+    key = KEYS[0].write(tmp_path / "key")
+
+    report = dcos.backup(
+        f"{tmp_path}/repo/", root=master[0].root, recipients=KEYS[0].public, include=key, **LONG_TIMEOUTS
+    )
+
+    assert [file.path for file in dcos_etcd.files(report, identity=key).files] == [str(key)]
 
 
 @needs_root
