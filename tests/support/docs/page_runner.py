@@ -220,7 +220,7 @@ class PageRunner:
         if block.is_remote:
             self.printed = None
             for words in commands:
-                check_command(words, block.location)
+                check_command(words, block.location, self.directory)
         elif all(words[0] == "make" for words in commands):
             # These targets take minutes. `make -n` only checks that they exist.
             for words in commands:
@@ -302,7 +302,7 @@ def split_commands(block: CodeBlock) -> list[list[str]]:
     return [command for command in commands if command]
 
 
-def check_command(words: list[str], location: str) -> None:
+def check_command(words: list[str], location: str, directory: Path) -> None:
     """Fails unless `dcos-etcdctl` accepts these arguments. Ignores other programs."""
     while words and re.match(r"\w+=", words[0]):
         words = words[1:]
@@ -310,12 +310,15 @@ def check_command(words: list[str], location: str) -> None:
         words = [Path(words[2]).name, *words[3:]]
     if "dcos-etcdctl" in words[:3]:
         arguments = words[words.index("dcos-etcdctl") + 1 :]
-        files = [str(ROOT / "deploy" / Path(path).name) for path in find_env_files(arguments)]
+        # An environment file is a block of the page, or a supplied file.
+        saved = [directory / Path(path).name for path in find_env_files(arguments)]
+        files = [str(path if path.exists() else ROOT / "deploy" / path.name) for path in saved]
         try:
-            # Users that `--owner` names may not exist on this machine.
+            # Users that `--owner` names, and the private key of an environment file, may not exist on this machine.
             # `--help` and `--version` raise SystemExit.
             with (
                 load_env_files(files),
+                mock.patch.dict(os.environ, DCOS_ETCD_IDENTITY=""),
                 mock.patch("pwd.getpwnam", return_value=pwd.getpwuid(0)),
                 contextlib.suppress(SystemExit),
             ):
