@@ -43,11 +43,14 @@ spec:
                 - {name: ETCDCTL_KEY, value: /pki/server.key}
                 - {name: DCOS_ETCD_REPOSITORY, value: /backups/}  # or a bucket, such as s3://backups/etcd/
                 # - {name: DCOS_ETCD_RECIPIENTS, value: age1...}  # the public key that encrypts the backups
+                # A rebuild needs the PKI and the encryption configuration. Only encrypted backups can include them.
+                # - {name: DCOS_ETCD_INCLUDE, value: "/etc/kubernetes/pki,/etc/kubernetes/enc"}
               # Each key of this Secret is a variable, such as AWS_ACCESS_KEY_ID for a bucket.
               envFrom:
                 - secretRef: {name: etcd-backup, optional: true}
               volumeMounts:
                 - {name: pki, mountPath: /pki, readOnly: true}
+                - {name: kubernetes, mountPath: /etc/kubernetes, readOnly: true}
                 - {name: backups, mountPath: /backups}
                 - {name: tmp, mountPath: /tmp}
               securityContext:
@@ -57,6 +60,8 @@ spec:
           volumes:
             - name: pki
               hostPath: {path: /etc/kubernetes/pki/etcd, type: Directory}
+            - name: kubernetes
+              hostPath: {path: /etc/kubernetes, type: Directory}
             - name: backups
               hostPath: {path: /var/backups/etcd, type: DirectoryOrCreate}
             - name: tmp

@@ -15,6 +15,10 @@ services:
     environment:
       ETCDCTL_ENDPOINTS: http://etcd:2379  # EDIT: the client URLs in that network, with commas
       DCOS_ETCD_REPOSITORY: /backups/  # or a bucket, such as s3://backups/etcd/
+      # For TLS, use https:// above, and remove the # before these three lines and before the volume /pki.
+      # ETCDCTL_CACERT: /pki/ca.crt
+      # ETCDCTL_CERT: /pki/client.crt
+      # ETCDCTL_KEY: /pki/client.key
       # Compose takes these from your shell, or from the file .env.
       DCOS_ETCD_RECIPIENTS:  # the public key that encrypts the backups: age1...
       ETCDCTL_USER:
@@ -23,8 +27,11 @@ services:
       AWS_SECRET_ACCESS_KEY:
       AWS_REGION:
       AWS_ENDPOINT_URL:
-    volumes: ["/var/backups/etcd-compose:/backups"]
-    # Docker creates that directory for root. With a bucket, or a directory of user 65532, delete the next two lines.
+    volumes:
+      - /var/backups/etcd-compose:/backups
+      # - /etc/etcd/pki:/pki:ro
+    # Docker creates the backups' directory for root. Delete the next two lines if user 65532 can write the backups, as
+    # with a bucket, and read the TLS files.
     user: "0:0"
     cap_add: [CHOWN, DAC_OVERRIDE]
     cap_drop: [ALL]

@@ -101,6 +101,7 @@ def test_a_stuck_job_ends_before_the_next_one_is_due() -> None:
 @pytest.mark.parametrize("name", ["backup-etcd.yaml", "backup-statefulset.yaml"])
 def test_a_cron_job_encrypts_once_its_recipient_is_set(tmp_path, etcd_state, name):
     text = (DEPLOY / name).read_text().replace("# - {", "- {").replace("age1...", KEYS[0].public)
+    text = text.replace("/etc/kubernetes/pki,/etc/kubernetes/enc", str(DEPLOY))
     *_, cron_job = yaml.safe_load_all(text.replace("value: /backups/", f"value: {tmp_path}/"))
     [container] = cron_job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"]
     variables = {one["name"]: one["value"] for one in container["env"] if one["name"].startswith("DCOS_")}
@@ -111,6 +112,18 @@ def test_a_cron_job_encrypts_once_its_recipient_is_set(tmp_path, etcd_state, nam
 
     assert (done.returncode, "command" in container) == (0, False), done.stderr
     assert re.search(r"B, encrypted, read back.*1 kept.*no alert", done.stdout, re.DOTALL)
+
+
+def test_the_cron_job_sees_the_included_files_at_their_paths_on_the_node():
+    cron_job = yaml.safe_load((DEPLOY / "backup-etcd.yaml").read_text().replace("# - {", "- {"))
+    pod = cron_job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    [container] = pod["containers"]
+    [included] = (variable["value"] for variable in container["env"] if variable["name"] == "DCOS_ETCD_INCLUDE")
+    sources = {volume["name"]: volume.get("hostPath", {}).get("path") for volume in pod["volumes"]}
+    [mount] = (mount for mount in container["volumeMounts"] if mount["mountPath"] == sources[mount["name"]])
+
+    assert mount["readOnly"]
+    assert all(Path(path).is_relative_to(mount["mountPath"]) for path in included.split(","))
 
 
 def test_the_recorder_is_not_killed_while_it_stops() -> None:
