@@ -270,7 +270,7 @@ def test_an_enabled_instance_of_a_template(tree):
 
 def test_a_unit_with_another_name(tree):
     tree.service(f"{ETCD} --name kv", path="/etc/systemd/system/store.service")
-    with pytest.raises(DiscoveryError, match="give it with --unit") as raised:
+    with pytest.raises(DiscoveryError, match=r"give it with --unit.*All hosts are gone") as raised:
         tree.discover()
 
     assert raised.value.is_absent

@@ -17,6 +17,7 @@ from typing import NamedTuple, TypeVar
 from dcos_etcd import _core
 
 PROGRAM = "dcos-etcdctl"
+REBUILD_HINT = 'If no member is left, follow "All hosts are gone" in the manual (docs/guide/total-loss.md)'
 
 T = TypeVar("T")
 R = TypeVar("R")

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from dcos_etcd._base.output.commands import USER_FLAGS, hosts_flag, name_members_option, using
+from dcos_etcd._base.output.commands import REBUILD_HINT, USER_FLAGS, hosts_flag, name_members_option, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, to_list, to_seconds
 from dcos_etcd._calls.job import Job
@@ -190,7 +190,7 @@ class _Cluster:
         if (hosts := request.hosts or membership.find_masters(request.without)) is not None:
             return hosts
         if setup is None:
-            raise InvalidArgumentError(f"{absence}; list its hosts with {option('hosts')}")
+            raise InvalidArgumentError(f"{absence}; list its hosts with {option('hosts')}. {REBUILD_HINT}")
         own = sources.from_setup(setup)
         listed = [
             one

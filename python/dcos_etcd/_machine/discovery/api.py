@@ -8,6 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from dcos_etcd._base.output.commands import REBUILD_HINT
 from dcos_etcd._base.paths import expand_path
 from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS
 from dcos_etcd._calls.tasks import hide_frames
@@ -58,14 +59,15 @@ def discover_member(root: StrPath = "/", *, unit: str | None = None) -> MemberSe
             is_absent=True,
         )
     if not members and pods.is_reset(machine):
-        raise DiscoveryError(f"no etcd was found: {pods.JOIN}", is_absent=True)
+        raise DiscoveryError(f"no etcd was found: {pods.JOIN}. {REBUILD_HINT}", is_absent=True)
     if not members and (server := managers.find_non_member(machine)):
         raise DiscoveryError(server.reason, is_absent=True)
     if not members:
         where = "on this machine" if machine.is_local else f"in {machine.root}"
         raise DiscoveryError(
             f"no etcd was found {where}: it is no DC/OS master, and has neither a manifest of etcd in {pods.MANIFESTS} "
-            "nor a unit like etcd.service; if a unit with another name starts etcd, give it with --unit",
+            f"nor a unit like etcd.service; if a unit with another name starts etcd, give it with --unit. "
+            f"{REBUILD_HINT}",
             is_absent=True,
         )
     return _choose(members)
