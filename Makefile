@@ -206,6 +206,9 @@ test-patroni: $(TOOLS) $(MODULE) etcd-binaries machines target/patroni ## Run Pa
 test-kubeadm: $(TOOLS) $(MODULE) etcd-binaries nodes target/kubernetes $(TEST_IMAGE) ## Test on real clusters of kubeadm
 	$(PYTEST) --timeout=1800 $(ARGS) tests/kubeadm/check_*.py
 
+test-total-loss: $(TOOLS) $(MODULE) etcd-binaries nodes target/docker target/kubernetes target/stores $(TEST_IMAGE) ## Destroy all hosts, and rebuild them by the runbook
+	$(PYTEST) --timeout=1800 $(ARGS) tests/total_loss/check_*.py
+
 # One process, because the tests share one machine with Docker, and then one cluster.
 test-containers: $(TOOLS) $(MODULE) etcd-binaries nodes target/docker target/kubernetes $(TEST_IMAGE) ## Test etcd under Docker Compose and in StatefulSets
 	$(PYTEST) --timeout=1800 $(ARGS) tests/containers/check_*.py
@@ -216,7 +219,7 @@ campaign: $(TOOLS) $(MODULE) etcd-binaries machines ## Run ROUNDS recoveries and
 test-all: ## Run .ci/run, which installs Debian packages, and all other tests. Takes hours
 	RELEASE_TESTS=all .ci/run check-supply test-versions test-long test-integrations test-stores test-kubernetes \
 		test-root test-machines test-client test-releases test-patroni test-image test-kubeadm test-containers \
-		campaign test-wheels test-bundle
+		test-total-loss campaign test-wheels test-bundle
 
 ##@ Packages
 

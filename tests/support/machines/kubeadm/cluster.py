@@ -47,14 +47,15 @@ class KubeadmCluster(MachineGroup[Node]):
         self.nodes = [one for one in self.machines if one.name != "etcd"]
         self.planes = [one for one in self.machines if one.name.startswith("cp")]
 
-    def create(self, etcd: dict[str, object] | None = None) -> None:
-        """Run `kubeadm init` and `kubeadm join`. `etcd` replaces the stacked members."""
+    def create(self, etcd: dict[str, object] | None = None, api_server: dict[str, object] | None = None) -> None:
+        """Run `kubeadm init` and `kubeadm join`. The arguments replace parts of the ClusterConfiguration."""
         self.enable_ssh()
         first, *others = self.nodes
         settings = {
             "kubernetesVersion": read_version(),
             "imageRepository": "localhost",
             "controlPlaneEndpoint": f"{API}:6443",
+            "apiServer": api_server or {},
             "etcd": etcd or {"local": {"imageTag": f"{self.release.version}-0"}},
         }
         start = {"localAPIEndpoint": {"advertiseAddress": first.ip}, "skipPhases": ["addon"]}
