@@ -61,7 +61,7 @@ pub(super) fn record_changes(
             JobEvent::Connected(is_connected) => job_reporter.emit_nowait("connected", (is_connected,)),
             JobEvent::BackedUp(report) => job_reporter.emit_nowait("backup", (report.clone(),)),
             JobEvent::BackupFailed(error) => {
-                job_reporter.emit_nowait("backup-failed", (error.to_string(), error.is_disk_full()))
+                job_reporter.emit_nowait("backup-failed", (error.to_string(), error.is_disk_full()));
             }
         });
         crate::commands::record::record_changes(

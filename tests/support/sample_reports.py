@@ -47,6 +47,7 @@ BACKUP: dict[str, Any] = {
     "pin": None,
     "held": [],
     "include_error": None,
+    "needs": None,
     "named_warnings": [],
     "path": "etcd.tar.gz",
     "compression": "gzip",

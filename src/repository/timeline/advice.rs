@@ -405,18 +405,18 @@ impl Timeline {
 
     /// Refuses a time at which the cluster may have had a later revision than `known`.
     pub(super) fn refuse_time(&self, known: i64, at: u64, flaw: Option<&Error>) -> Error {
-        let flag = self.choice.at;
+        let argument = self.choice.at;
         let time = format_rfc3339(at);
         let advice = self.advise_last_known(known, at, "for the last known data before this time, or a later time");
         match flaw {
             Some(flaw) if flaw.is_damage() => Error::RevisionNotRestorable {
-                message: format!("{flag}: the data of {time} is not known, because {flaw}; {advice}"),
+                message: format!("{argument}: the data of {time} is not known, because {flaw}; {advice}"),
                 reason: format!("{flaw}; {advice}"),
                 cause: Box::new(flaw.duplicate()),
             },
             Some(flaw) => flaw.duplicate(),
             None => Error::invalid_argument(format!(
-                "{flag}: changes were not recorded at {time}{}, so the data of this time is not known: {advice}",
+                "{argument}: changes were not recorded at {time}{}, so the data of this time is not known: {advice}",
                 self.describe_missing_file(known + 1).unwrap_or_default()
             )),
         }
@@ -424,9 +424,9 @@ impl Timeline {
 
     /// Refuses a time around which the clock of the recorder was set back.
     pub(super) fn refuse_clock(&self, known: i64, at: u64) -> Error {
-        let flag = self.choice.at;
+        let argument = self.choice.at;
         Error::invalid_argument(format!(
-            "{flag}: the clock was set back while the changes were recorded, so it is not certain which revision the \
+            "{argument}: the clock was set back while the changes were recorded, so it is not certain which revision the \
              cluster had at {}: {}",
             format_rfc3339(at),
             self.advise_last_known(known, at, "for the last known data before this, or a higher revision")

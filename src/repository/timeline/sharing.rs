@@ -56,7 +56,7 @@ impl Timeline {
     }
 
     /// Returns the last good backup of each cluster with other members that wrote just before the cluster of `backup`,
-    /// until [`TAKEOVER_TIME`] has passed.
+    /// until a day has passed.
     pub fn last_of_displaced(&self, backup: usize) -> Vec<usize> {
         let Some(continuity) = (!self.is_foreign()).then(|| self.continuity(backup)).flatten() else {
             return Vec::new();

@@ -68,7 +68,7 @@ fn uses_the_first_healthy_endpoint() {
         assert_eq!(skipped[1], (leaderless.as_str(), "etcdserver: no leader"));
         assert_eq!(skipped[0].0, dead);
         assert!(skipped[0].1.contains("refused"), "{skipped:?}");
-        assert_eq!(report.warnings, [""; 0]);
+        assert_eq!(report.warnings.messages(), [""; 0]);
     });
 }
 
@@ -82,7 +82,7 @@ fn backs_up_a_cluster_without_a_leader_with_a_warning() {
 
         assert_eq!(report.endpoint, leaderless);
         assert_eq!(report.skipped.len(), 1);
-        assert!(report.warnings[0].contains("no endpoint is healthy"), "{:?}", report.warnings);
+        assert!(report.warnings.messages()[0].contains("no endpoint is healthy"), "{:?}", report.warnings);
     });
 }
 
@@ -128,7 +128,7 @@ fn uses_a_corrupt_member_only_if_there_is_no_other() {
 
         let report = back_up(&Destination::new(), &[&differing]).await.unwrap();
         assert_eq!(report.endpoint, differing);
-        assert!(report.warnings[0].contains("CORRUPT"), "{:?}", report.warnings);
+        assert!(report.warnings.messages()[0].contains("CORRUPT"), "{:?}", report.warnings);
     });
 }
 
@@ -140,7 +140,7 @@ fn follows_an_endpoint_that_moves_to_another_member() {
         let report = back_up(&Destination::new(), &[&endpoint]).await.unwrap();
 
         assert_eq!((report.manifest.member_id.as_str(), report.manifest.revision), ("c", 7));
-        assert_eq!((report.warnings, report.skipped), (vec![], vec![]));
+        assert_eq!((report.warnings.messages().to_vec(), report.skipped), (vec![], vec![]));
     });
 }
 
@@ -154,8 +154,12 @@ fn names_no_member_behind_a_load_balancer() {
         let manifest = report.manifest;
         assert_eq!((manifest.cluster_id.as_str(), manifest.etcd_version.as_str()), ("c", "3.5.30"));
         assert_eq!((manifest.member_id.as_str(), manifest.raft_index), ("", 0));
-        assert!(report.warnings[0].contains("3 members answer at this endpoint (b, c, d)"), "{:?}", report.warnings);
-        assert_eq!(report.warnings.len(), 1);
+        assert!(
+            report.warnings.messages()[0].contains("3 members answer at this endpoint (b, c, d)"),
+            "{:?}",
+            report.warnings
+        );
+        assert_eq!(report.warnings.messages().len(), 1);
     });
 }
 
@@ -224,7 +228,7 @@ fn manifest_has_no_revision_that_is_newer_than_the_database() {
                 let is_expected =
                     |warning: &String| warning.contains("ends at revision 3, but the endpoint reported revision 7");
                 assert_eq!(
-                    (report.warnings.iter().any(is_expected), report.warnings.len()),
+                    (report.warnings.messages().iter().any(is_expected), report.warnings.messages().len()),
                     (warned, usize::from(warned))
                 );
                 let verified = verify(&Location::local(&path), &VerifyOptions::default(), &NoProgress).unwrap();

@@ -99,7 +99,7 @@ fn diagnosis_finds_all_members_and_dead_ones() {
             })
             .await;
             assert_eq!(report.endpoint, cluster.endpoints[0]);
-            assert!(report.warnings.iter().any(|warning| warning.contains("no endpoint is healthy")));
+            assert!(report.warnings.messages().iter().any(|warning| warning.contains("no endpoint is healthy")));
             verify(&Location::local(destination.path()), &VerifyOptions::default(), &NoProgress).unwrap();
         });
     });
