@@ -2,8 +2,8 @@
 # Reads the status, the JSON and the metrics of the job, with and without an etcd that answers.
 export DCOS_ETCD_REPOSITORY=backups/
 
-for endpoint in "$ENDPOINT" "$DEAD_ENDPOINT"; do
-    dcos-etcdctl backup --endpoints "$endpoint" --keep-last 3 --textfile etcd.prom --json > out.json
+for url in "$ENDPOINT" "$DEAD_ENDPOINT"; do
+    dcos-etcdctl backup --endpoints "$url" --keep-last 3 --textfile etcd.prom --json > out.json
     echo "backup: status $? $(jq -c .ok out.json)"
     grep '^dcos_etcd.*alarms' etcd.prom | sed 's/{.*}//'
 done
