@@ -183,3 +183,12 @@ def test_missing_recipients_reach_the_metrics(cluster, run_job, tmp_path):
     with pytest.raises(FileNotFoundError):
         dcos_etcd.backup(tmp_path, recipients_file=tmp_path / "gone", textfile=tmp_path / "py.prom", **cluster.access)
     assert 'id="backup-failed"' in (tmp_path / "py.prom").read_text()
+
+
+def test_an_empty_recipient_is_not_silent(tmp_path, caplog):
+    with Cluster(1) as cluster:
+        dcos_etcd.backup(tmp_path / "plain.db", **cluster.access)
+        assert "not encrypted" not in caplog.text
+        dcos_etcd.backup(tmp_path / "unset.db", recipients="", **cluster.access)
+
+    assert "`recipients` is an empty text, so the data is not encrypted" in caplog.text

@@ -110,18 +110,6 @@ def read_identities(identity: IdentityFiles | _core.Identities) -> _core.Identit
     return _core.read_identities(list_identities(identity))
 
 
-def read_recipients(
-    recipients: str | Iterable[str], files: StrPath | Iterable[StrPath] | None
-) -> tuple[list[str], list[str]]:
-    """Return the given public keys with those in the files, and warnings about keys that were skipped."""
-    keys, warnings = to_list(recipients), []
-    paths = list_identities(files)
-    for found, skipped in map(_core.read_recipients, paths):
-        keys += found
-        warnings += skipped
-    return keys, warnings
-
-
 def list_includes(include: StrPath | Iterable[StrPath]) -> list[str]:
     """Return absolute paths, so that a service saves the same files after a change of the working directory."""
     # An empty path stays empty, and is reported. It must not mean the working directory.

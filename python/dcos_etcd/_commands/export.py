@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import resolve_path
-from dcos_etcd._calls.arguments import core_path, read_recipients
+from dcos_etcd._calls.arguments import core_path
 from dcos_etcd._calls.moments import choose_moment
+from dcos_etcd._calls.recipients import read_recipients
 from dcos_etcd._calls.rewrite import Rewrite, choose_prefixes
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd._commands.restore import data_options

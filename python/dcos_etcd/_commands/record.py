@@ -16,10 +16,10 @@ from dcos_etcd._calls.arguments import (
     ClusterAccess,
     core_path,
     list_includes,
-    read_recipients,
     to_rate,
     to_seconds,
 )
+from dcos_etcd._calls.recipients import read_recipients
 from dcos_etcd._calls.results import issue_warnings
 from dcos_etcd._calls.tasks import StartableTask, make_blocking, task_factory
 from dcos_etcd._commands.job.settings import JobSettings

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from dcos_etcd._base.paths import expand_path
 from dcos_etcd._calls import log
-from dcos_etcd._calls.arguments import read_recipients
+from dcos_etcd._calls.recipients import read_recipients
 from dcos_etcd.cli._output import UsageError
 from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._parsing.env_file import FROM_FILES, read_env_files, set_variables

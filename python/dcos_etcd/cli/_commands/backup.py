@@ -13,7 +13,8 @@ from typing import Any
 
 from dcos_etcd import _core, api
 from dcos_etcd._base.output.commands import PROGRAM
-from dcos_etcd._calls.arguments import STALL_TIMEOUT, as_local_path, is_repository, read_recipients
+from dcos_etcd._calls.arguments import STALL_TIMEOUT, as_local_path, is_repository
+from dcos_etcd._calls.recipients import read_recipients
 from dcos_etcd._calls.tasks import BlockingTask, Task
 from dcos_etcd._calls.urls import is_bare_url, locate_url
 from dcos_etcd._commands.backup import require_files
