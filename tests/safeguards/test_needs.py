@@ -136,6 +136,7 @@ def test_the_included_configurations_are_tried_and_never_shown(single, tmp_path)
     current = write_config(folder / "b", key=NEW)
     result = drill()
     assert (result.ok, result.decrypted_with) == (True, (str(current),))
+    assert f"{stale} can't open all values" in result.warnings[-1]
     assert not drill(encryption_config=stale).ok
     gateway.put(f"{KEY}2".encode(), seal("key"))
     result = drill()

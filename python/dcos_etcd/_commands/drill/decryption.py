@@ -105,6 +105,10 @@ async def check_decryption(drill: Drill, source: Source, snapshot: Snapshot) -> 
             f"no single encryption configuration opens all values: an API server that reads them all needs the keys "
             f"of {', '.join(tally.by_config)}"
         )
+    if complete and (unfit := [path for path in configs if path not in complete]):
+        drill.warnings.append(
+            f"the included {', '.join(unfit)} can't open all values: after a restore, give the API server {complete[0]}"
+        )
     if tally.failed:
         count = format_count(tally.failed, "encrypted value")
         drill.unreadable = f"{count} can't be read with {', '.join(configs)}: {tally.first_failure}"
