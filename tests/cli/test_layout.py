@@ -77,7 +77,7 @@ def test_a_table_breaks_no_word() -> None:
 def test_a_diagnosis_ends_with_the_command_and_its_machine() -> None:
     lines = show_findings(replace(FINDING, advice=f"Start it:\n  {COMMAND}", host="10.0.0.2"))
 
-    assert lines[-5] == f"verdict: {lines[0]}"
+    assert lines[-6:-4] == [f"verdict: {lines[0]}", "  clients:  still served by m1"]
     assert lines[-2:] == ["  run on 10.0.0.2:", f"    {COMMAND}"]
 
 

@@ -51,7 +51,7 @@ def test_json_output_has_the_status_of_each_member(etcd_cluster: ClusterFactory)
     # The output starts with the same bytes as `member list`, so programs that parse that can parse this too.
     assert result.stdout.startswith(listed.removesuffix("}") + ",")
     document = json.loads(result.stdout)
-    assert list(document) == ["header", "members", "endpoints", "findings", "healthy", "keys_compared", "ok"]
+    assert list(document) == ["header", "members", "endpoints", "findings", "healthy", "keys_compared", "serving", "ok"]
     assert document["keys_compared"]
     assert [finding for finding in document["findings"] if finding["id"] != SLOW_READ] == []
     assert {entry["name"] for entry in document["endpoints"]} == {"m1", "m2", "m3"}

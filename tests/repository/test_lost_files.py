@@ -49,7 +49,7 @@ def test_the_latest_revision_of_one_backup_has_a_warning(repository, tmp_path):
 
     report = dcos_etcd.restore(backup.path, revision="latest", data_dir=tmp_path / "new")
 
-    assert any(f"pass {repository.path} instead" in warning for warning in report.warnings)
+    assert any("no recorded changes are added to a single backup" in warning for warning in report.warnings)
 
 
 @pytest.mark.parametrize("is_restarted", [True, False])
