@@ -108,8 +108,8 @@ mod _core {
     use super::revert::{PySpan, find_span, find_state, is_recorded, list_logins};
     #[pymodule_export]
     use super::rules::{
-        can_defragment, check_json_size, default_quota, format_age, format_size, kind_of_extension, name_arguments,
-        names_arguments, now_stamp, read_recipients, reuses_defrag_file, shell_word,
+        can_defragment, check_json_size, default_quota, format_age, format_size, is_takeover_warning,
+        kind_of_extension, name_arguments, names_arguments, now_stamp, read_recipients, reuses_defrag_file, shell_word,
     };
     #[pymodule_export]
     use super::verify::{snapshot_status, verify_backups, verify_snapshot};

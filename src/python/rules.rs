@@ -83,3 +83,9 @@ pub(super) fn reuses_defrag_file(version: &str) -> bool {
 pub(super) fn default_quota() -> i64 {
     crate::snapshot::schema::DEFAULT_QUOTA
 }
+
+/// See [`crate::repository::timeline::is_takeover_warning`].
+#[pyfunction]
+pub(super) fn is_takeover_warning(warning: &str) -> bool {
+    crate::repository::timeline::is_takeover_warning(warning)
+}

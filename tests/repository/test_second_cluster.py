@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import warnings
 from types import SimpleNamespace
 
 import pytest
@@ -139,3 +140,11 @@ def test_the_time_of_the_copy_has_a_warning_after_the_alert(site, tmp_path):
     with dcos_etcd.open(repository, at=repository.list().snapshots[1].created_at) as snapshot:
         assert (snapshot["/site"].value, find_named(site, str(snapshot.warnings))) == (b"copy1", [1, 2])
         assert "two clusters have written" in str(snapshot.warnings)
+
+
+def test_a_possible_replacement_is_logged_and_is_no_python_warning(site, caplog):
+    with warnings.catch_warnings():
+        warnings.simplefilter("error")
+        dcos_etcd.open(site.stages[2]).close()
+
+    assert caplog.text.count("has begun to write") == 1

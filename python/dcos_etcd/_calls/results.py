@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from contextvars import ContextVar
 
+from dcos_etcd import _core
 from dcos_etcd._base.notes import warn_caller
 from dcos_etcd._calls import log
 from dcos_etcd.exceptions import SnapshotWarning
@@ -15,8 +16,16 @@ def issue_warnings(messages: Iterable[str]) -> None:
     """Issue Python warnings. A released function must get no new one, because `-W error` would make it fail."""
     issued = tuple(messages)
     for message in issued:
-        warn_caller(message, SnapshotWarning)
+        if _is_only_logged(message):
+            log.warning("call", f"warning: {message}")
+        else:
+            warn_caller(message, SnapshotWarning)
     _ISSUED.set(issued)
+
+
+def _is_only_logged(message: str) -> bool:
+    """A program that reads a repository after a rebuild must keep working. The command line prints Python warnings."""
+    return _core.names_arguments() and _core.is_takeover_warning(message)
 
 
 def log_warnings(result: object) -> None:
@@ -25,5 +34,7 @@ def log_warnings(result: object) -> None:
         _ISSUED.set(())
     named = {warning.message: warning for warning in getattr(result, "named_warnings", ())}
     for message in getattr(result, "warnings", ()):
+        if message in issued and _is_only_logged(message):
+            continue
         # Python has already printed a warning that was issued, unless the program filters it.
         log.warning("call", f"warning: {named.get(message, message)}", is_shown=message in issued)

@@ -75,6 +75,7 @@ pub use self::recorder::{Base, OpenRecording, Presence};
 pub use self::recording::FileFacts;
 use self::recording::Recording;
 pub use self::resets::Reset;
+pub use self::sharing::is_takeover_warning;
 pub use self::window::{Excerpt, Window};
 use super::changes::gardener::Order;
 use super::changes::{ChangeFileId, ChangeFileList, ChangeFileName, ListedChangeFile, RecordingStatus};

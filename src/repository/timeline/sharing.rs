@@ -13,6 +13,14 @@ const TAKEOVER_TIME: u64 = 24 * 60 * 60;
 /// Number of backups among which the last one of a cluster is searched. Each costs a read.
 const MAX_SEARCHED: usize = 128;
 
+const TAKEOVER: &str = "a cluster with other members has begun to write to this repository: either a replacement, or a \
+                        copy such as a rehearsal";
+
+/// Returns whether a warning is the one that also follows each correct rebuild on other hosts.
+pub fn is_takeover_warning(warning: &str) -> bool {
+    warning.starts_with(TAKEOVER)
+}
+
 impl Timeline {
     /// Returns a warning if the backup `chosen` may be of the wrong cluster. It names the newest backup of each cluster.
     pub fn warn_about_sharing(&self, chosen: usize) -> Option<String> {
@@ -28,9 +36,7 @@ impl Timeline {
             let last = self.last_of(other, chosen).or_else(|| self.last_of(other, newest));
             (shared, " around that time", last.into_iter().chain([chosen]).collect())
         } else {
-            let fact = "a cluster with other members has begun to write to this repository: either a replacement, or \
-                        a copy such as a rehearsal";
-            (fact, "", Some(self.last_of_displaced(chosen)).filter(|backups| !backups.is_empty())?)
+            (TAKEOVER, "", Some(self.last_of_displaced(chosen)).filter(|backups| !backups.is_empty())?)
         };
         let own = self.backup_cluster(chosen);
         if backups.iter().all(|backup| self.backup_cluster(*backup) != own) {
