@@ -93,6 +93,7 @@ __all__ = [
     "is_object_url",
     "is_recorded",
     "is_repository",
+    "is_takeover_warning",
     "is_signed_by",
     "kind_of_extension",
     "kubernetes_form",
