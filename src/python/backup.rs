@@ -11,6 +11,7 @@ use super::work::{PyStartableTask, TaskReporter};
 use crate::base::error::Result;
 use crate::base::option::STALL_TIMEOUT;
 use crate::commands::backup::BackupOptions;
+use crate::kubernetes::Keys;
 use crate::repository::Pin;
 use crate::snapshot::file::SnapshotFileFormat;
 use crate::storage::Location;
@@ -39,8 +40,18 @@ pub(super) fn back_up_cluster(
     let access = access.into_access()?;
     let format = kind.map(SnapshotFileFormat::from_kind).transpose()?;
     let pin = pin.map(Pin::new).transpose()?;
-    let options =
-        BackupOptions { access, stall_timeout, max_rate, format, recipients, include, allow_other_cluster, pin };
+    let list_keys = Keys::list_labels;
+    let options = BackupOptions {
+        access,
+        stall_timeout,
+        max_rate,
+        format,
+        recipients,
+        include,
+        list_keys,
+        allow_other_cluster,
+        pin,
+    };
     if dry_run {
         let work = |_: Arc<TaskReporter>| async move {
             crate::commands::backup::plan(&Location::parse(&path)?, &options).await

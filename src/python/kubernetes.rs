@@ -15,7 +15,6 @@ use super::read::PySnapshotReader;
 use super::results::dict;
 use super::work::PyStartableTask;
 use crate::base::error::{Error, Result};
-use crate::base::text;
 use crate::kubernetes::{
     self, Decoder, Failure, Form, Keys, Layout, Object, ObjectKey, Style, all_roots, is_usual_root, resources,
 };
@@ -32,10 +31,10 @@ impl PyDecoder {
         Ok(Self(Decoder::new(keys).into()))
     }
 
-    /// Takes the content of a configuration. Returns `None` if it is invalid, because the reason could quote it.
+    /// See [`Keys::find`].
     #[staticmethod]
     fn parse(config: &[u8]) -> Option<Self> {
-        Keys::parse(&text::decode(config)).ok().map(|keys| Self(Decoder::new(Some(keys)).into()))
+        Keys::find(config).map(|keys| Self(Decoder::new(Some(keys)).into()))
     }
 
     /// Decodes a value and drops the object. Returns the code and the message of a failure, and [`Failure::lacks_kms`].

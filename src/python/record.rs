@@ -12,6 +12,7 @@ use crate::base::error::Result;
 use crate::base::option::{BACKUP_EVERY, MAX_DELAY, STALL_TIMEOUT};
 use crate::commands::backup::BackupOptions;
 use crate::commands::record::{JobEvent, JobFunction, NoticeFunction, RecordingOptions, StartFunction};
+use crate::kubernetes::Keys;
 use crate::storage::Location;
 
 /// Creates a task that records all changes of a running cluster in a repository, and backs it up regularly.
@@ -43,6 +44,7 @@ pub(super) fn record_changes(
             format: None,
             recipients,
             include,
+            list_keys: Keys::list_labels,
             allow_other_cluster,
             pin: None,
         },

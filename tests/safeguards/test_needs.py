@@ -15,7 +15,7 @@ from support.etcd.recording import record
 from support.kubernetes.kms import Seed, run_plugin
 from support.kubernetes.values import json_value
 from support.stores.age import KEYS
-from support.waiting import wait_until
+from support.waiting import wait_for_next_second, wait_until
 
 KEY = "/registry/secrets/shop/db"
 SECRET = json_value("v1", "Secret", "db", "shop").encode()
@@ -157,3 +157,44 @@ def test_recorded_changes_are_decrypted_with_the_files_of_their_backup(single, t
 
     assert (before.ok, before.decrypted) == (True, 1)
     assert (after.needs.encryption_keys, 'key "new"' in after.failure) == (("aescbc:v1:new",), True)
+
+
+@pytest.mark.parametrize("mistake", ["moved", "retired too early"])
+def test_the_last_backup_with_a_needed_key_stays(single, tmp_path, mistake):
+    config, repository = write_config(tmp_path / "etc/config", old=OLD), dcos_etcd.Repository(tmp_path / "repository")
+    config.with_name("ca.key").touch()
+    connect(single.cluster).put(KEY.encode(), seal("old"))
+
+    def run_job():
+        wait_for_next_second()
+        return repository.backup(include=config.parent, recipients=KEYS[0].public, keep_last=1, **single.cluster.access)
+
+    good = run_job()
+    if mistake == "moved":
+        config.unlink()
+    else:
+        write_config(config, older=OLD, new=NEW)
+    first, second = run_job(), run_job()
+
+    assert [[one.id for one in job.named_warnings] for job in (good, first, second)] == [[], ["files-dropped"], []]
+    assert "encrypted at rest: aescbc:v1:old." in " ".join(second.warnings)
+    assert [(one.path, one.held) for one in repository.list()] == [(good.path, "files-dropped"), (second.path, None)]
+    write_config(config, new=NEW, old=OLD)
+    mended = run_job()
+    assert ([one.path for one in repository.list()], mended.manifest.included.lacks_keys) == ([mended.path], False)
+
+
+def test_a_backup_recognizes_keys_with_odd_names_and_those_of_a_kms(single, tmp_path):
+    names, gateway = ["a:b", "x" * 200, "schlüssel"], connect(single.cluster)
+    for number, value in enumerate([*map(seal, names), Seed().encrypt(KEY, SECRET)]):
+        gateway.put(f"{KEY}{number}".encode(), value)
+    include = [write_config(tmp_path / "config", **dict.fromkeys(names, OLD))]
+
+    def lacks_keys():
+        path, access = tmp_path / f"{len(include)}.tar.age", single.cluster.access
+        return dcos_etcd.backup(path, include=include, recipients=KEYS[0].public, **access).manifest.included.lacks_keys
+
+    assert lacks_keys()
+    with run_plugin() as plugin:
+        include.append(plugin.config())
+        assert not lacks_keys()

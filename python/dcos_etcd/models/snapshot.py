@@ -93,13 +93,18 @@ class IncludedSummary:
     Attributes:
         count: The number of saved files.
         complete: False if a path could not be saved.
+        lacks_keys: True if values are encrypted at rest with a key that none of the files names.
     """
 
     count: int
     complete: bool
+    lacks_keys: bool = False
 
     def __str__(self) -> str:
-        return format_count(self.count, "file") + ("" if self.complete else "; others could not be saved")
+        faults = ["others could not be saved"] * (not self.complete) + [
+            "an encryption key is missing"
+        ] * self.lacks_keys
+        return "; ".join([format_count(self.count, "file"), *faults])
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -11,12 +11,13 @@ use rustix::fs::{Mode, OFlags};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::BackupOptions;
+use super::{BackupOptions, ListKeys};
 use crate::base::error::strip_errno;
 use crate::base::option::{INCLUDE, STALL_TIMEOUT};
 use crate::base::size::format_size;
 use crate::base::threads::spawn_named;
 use crate::snapshot::file::{Included, IncludedFile};
+use crate::snapshot::verify::Needs;
 
 /// Maximum number of names that are listed. Links between folders can multiply the paths without any loop or file.
 const MAX_NAMES: usize = 10 * Included::MAX_COUNT;
@@ -39,12 +40,30 @@ pub(super) async fn read(options: &BackupOptions) -> (Included, Vec<String>) {
         Err(error) => error.to_string(),
     };
     let missed = options.include.iter().map(|path| describe(path, &reason)).collect();
-    (Included { saved: Vec::new(), missed }, Vec::new())
+    (Included { missed, ..Included::default() }, Vec::new())
 }
 
 /// Returns the message about the paths that were not saved.
 pub(super) fn error(included: &Included) -> Option<String> {
     (!included.missed.is_empty()).then(|| format!("{INCLUDE} can't save {}", included.missed.join("; ")))
+}
+
+/// Notes whether the files name each key that the data needs, and returns a warning if they don't. Without the note,
+/// `prune` could delete the last backup that has a key, after the encryption configuration has left an included folder.
+pub(super) fn check_keys(included: &mut Included, list_keys: ListKeys, needs: &Needs) -> Option<String> {
+    if included.saved.is_empty() || needs.encryption_keys.is_empty() {
+        return None;
+    }
+    let labels: Vec<_> = included.saved.iter().flat_map(|file| list_keys(&file.content)).collect();
+    let missing: Vec<_> = needs.missing_keys(&labels).into_iter().map(str::to_owned).collect();
+    included.lacks_keys = !missing.is_empty();
+    included.lacks_keys.then(|| {
+        format!(
+            "no included file has these keys, with which values are encrypted at rest: {}. After a total loss, this \
+             backup alone can't open those values. Add the API server's --encryption-provider-config file to {INCLUDE}",
+            shorten(missing).join(", ")
+        )
+    })
 }
 
 #[derive(Default)]
@@ -73,7 +92,8 @@ impl Walk {
             }
         }
         let warnings = shorten(walk.skipped).into_iter().map(|path| format!("{INCLUDE} skips {path}")).collect();
-        (Included { saved: walk.files.into_values().collect(), missed: shorten(walk.missed) }, warnings)
+        let (saved, missed) = (walk.files.into_values().collect(), shorten(walk.missed));
+        (Included { saved, missed, lacks_keys: false }, warnings)
     }
 
     fn visit(&mut self, path: &Path) -> io::Result<()> {

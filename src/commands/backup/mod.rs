@@ -49,6 +49,9 @@ use crate::snapshot::verify::Needs;
 use crate::storage::encryption::{Recipients, check_name, strip_age};
 use crate::storage::{Location, PendingFile};
 
+/// Returns `PROVIDER:VERSION:NAME` of each key for encryption at rest that a file has.
+pub type ListKeys = fn(&[u8]) -> Vec<String>;
+
 /// Options of a backup.
 #[derive(Debug, Clone)]
 pub struct BackupOptions {
@@ -67,6 +70,8 @@ pub struct BackupOptions {
     pub recipients: Vec<String>,
     /// Files and folders that are saved in the archive. They need `recipients`.
     pub include: Vec<PathBuf>,
+    /// Finds the keys for encryption at rest in an included file.
+    pub list_keys: ListKeys,
     /// Allows a backup to a repository with backups of another cluster. `prune` does not distinguish clusters.
     pub allow_other_cluster: bool,
     /// Exempts the backup from `prune`.
@@ -284,6 +289,7 @@ async fn attempt(
         format,
         recipients,
         included,
+        list_keys: options.list_keys,
         report,
         publisher: publisher.clone(),
         keeps_corrupt: is_last,

@@ -69,10 +69,14 @@ impl Publisher {
     /// Returns a warning if the previous backup includes files that this one does not replace.
     pub(super) fn warn_about_files(&self, manifest: &Manifest) -> Option<String> {
         let name = self.admission.past.as_ref()?.dropped_files(manifest.included)?;
-        let lack = if manifest.included.is_some() { "lacks some of its files" } else { "includes no files" };
+        let lack = match manifest.included {
+            None => "includes no files",
+            Some(included) if included.complete => "lacks a key that its data needs",
+            Some(_) => "lacks some of its files",
+        };
         Some(format!(
-            "this backup {lack}, unlike {name}. 'prune' keeps that backup until a later one has all files of \
-             {INCLUDE}. If you no longer need its files, release it with: dcos-etcdctl unpin {} {name}",
+            "this backup {lack}, unlike {name}. 'prune' keeps that backup until a later one has all files and \
+             keys of {INCLUDE}. If you no longer need its files, release it with: dcos-etcdctl unpin {} {name}",
             self.repository.location().quoted()
         ))
     }

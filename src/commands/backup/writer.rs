@@ -10,7 +10,7 @@ use bbolt::Defect;
 use tokio::sync::mpsc;
 
 use super::publish::{Publisher, Saved};
-use super::{BackupReport, SharedBackupState};
+use super::{BackupReport, ListKeys, SharedBackupState, include};
 use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::facts::Member;
@@ -44,6 +44,7 @@ pub(super) struct BackupFileWriter {
     pub(super) format: SnapshotFileFormat,
     pub(super) recipients: Recipients,
     pub(super) included: Included,
+    pub(super) list_keys: ListKeys,
     /// Report of the backup. The writer adds the values that are known only at the end.
     pub(super) report: BackupReport,
     /// `None` for a single file.
@@ -89,7 +90,7 @@ impl BackupFileWriter {
         out: impl Write,
         mut messages: mpsc::Receiver<SnapshotChunks>,
     ) -> Result<(Vec<Defect>, Option<Vec<HashedEntry>>)> {
-        let Self { format, recipients, included, report, publisher, keeps_corrupt, state } = self;
+        let Self { format, recipients, included, list_keys, report, publisher, keeps_corrupt, state } = self;
         let write_error = |error: io::Error| Error::io("writing", &report.path)(error);
         let database_bytes = report.manifest.size;
         let out = MaybeEncrypted::new(HashingWriter::new(out), recipients).map_err(write_error)?;
@@ -122,6 +123,10 @@ impl BackupFileWriter {
         report.manifest.sha256 = computed;
         let mut received = ReceivedDatabase::new(check, &report.path, database_bytes, &UntilCancelled(state))?;
         report.needs = received.needs.take();
+        report
+            .warnings
+            .extend(report.needs.as_ref().and_then(|needs| include::check_keys(included, *list_keys, needs)));
+        report.manifest.included = included.summary();
         let defects = mem::take(&mut received.defects);
         if !defects.is_empty() && !*keeps_corrupt {
             return Err(Error::Corrupt { path: report.path.clone(), defects });

@@ -104,23 +104,23 @@ struct Rule {
     /// The positions of its keys in [`Keys::all`].
     keys: Range<usize>,
     has_identity: bool,
-    /// The beginning of the values of each KMS provider.
-    kms_prefixes: Vec<String>,
+    /// `kms:VERSION:NAME` of each KMS provider.
+    kms_labels: Vec<String>,
 }
 
 impl Rule {
     fn new(item: &Value, keys: Range<usize>) -> Self {
         let providers = list(item, "providers");
-        let kms_prefix = |provider: &Value| {
+        let kms_label = |provider: &Value| {
             let kms = provider.get("kms")?;
             let version = kms.get("apiVersion").and_then(Value::as_str).unwrap_or("v1");
-            Some(format!("k8s:enc:kms:{version}:{}:", kms.get("name")?.as_str()?))
+            Some(format!("kms:{version}:{}", kms.get("name")?.as_str()?))
         };
         Self {
             resources: list(item, "resources").iter().filter_map(|name| Some(name.as_str()?.to_owned())).collect(),
             keys,
             has_identity: providers.iter().any(|provider| provider.get("identity").is_some_and(Value::is_object)),
-            kms_prefixes: providers.iter().filter_map(kms_prefix).collect(),
+            kms_labels: providers.iter().filter_map(kms_label).collect(),
         }
     }
 }
@@ -166,6 +166,19 @@ impl Keys {
         Ok(keys)
     }
 
+    /// Parses an included file. Returns `None` if it is no valid configuration: the reason could quote a secret.
+    pub fn find(file: &[u8]) -> Option<Self> {
+        let text = Zeroizing::new(text::decode(file));
+        text.contains("EncryptionConfig").then(|| Self::parse(&text).ok())?
+    }
+
+    /// Returns `PROVIDER:VERSION:NAME` of each key and KMS provider in an included file.
+    pub fn list_labels(file: &[u8]) -> Vec<String> {
+        let Self { all, rules, .. } = Self::find(file).unwrap_or_default();
+        let local = all.iter().map(|key| format!("{}:v1:{}", key.provider, key.name));
+        local.chain(rules.into_iter().flat_map(|rule| rule.kms_labels)).collect()
+    }
+
     /// Returns whether an API server with this configuration can read the value of an object. For a KMS, only the name
     /// of the provider is compared.
     ///
@@ -181,7 +194,7 @@ impl Keys {
         match Encrypted::parse(value) {
             Ok(None) => rules.is_empty() || rules.iter().any(|rule| rule.has_identity),
             Ok(Some(encrypted)) => rules.iter().any(|rule| {
-                rule.kms_prefixes.iter().any(|prefix| value.starts_with(prefix.as_bytes()))
+                rule.kms_labels.iter().any(|label| value.starts_with(format!("k8s:enc:{label}:").as_bytes()))
                     || encrypted
                         .open(self.all.get(rule.keys.clone()), etcd_key, |plain| super::parse(plain, false))
                         .is_ok()

@@ -107,8 +107,7 @@ impl Past {
     pub fn dropped_files(&self, new: Option<IncludedSummary>) -> Option<&str> {
         let (backup, manifest) = self.last_intact()?;
         let old = manifest.included.filter(|old| old.count > 0)?;
-        let is_replaced = new.is_some_and(|new| new.complete || (!old.complete && new.count >= old.count));
-        (!is_replaced).then_some(&backup.name)
+        new.is_none_or(|new| !new.replaces(old)).then_some(&backup.name)
     }
 
     /// Returns the backup with which a new one is compared. A backup that could not be judged is skipped, so that it hides

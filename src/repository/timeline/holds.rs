@@ -38,7 +38,7 @@ impl Timeline {
         if matches!(reason, HoldReason::RecipientDropped | HoldReason::FilesDropped) && !held.is_empty() {
             let staying: Vec<_> = held.iter().copied().chain(self.newest_with_quorum()).collect();
             let replaces = |later, old| match reason {
-                HoldReason::FilesDropped => self.has_all_files(later),
+                HoldReason::FilesDropped => self.has_files_of(later, old),
                 _ => self.has_recipients_of(later, old),
             };
             held.retain(|old| !staying.iter().any(|later| later > old && replaces(*later, *old)));
@@ -79,10 +79,10 @@ impl Timeline {
         recent.take_while(|later| *later > last).any(|later| self.problem(later).is_none()).then_some(last)
     }
 
-    /// Returns whether a backup is good, and has all files that it was to include.
-    fn has_all_files(&self, backup: usize) -> bool {
-        let included = self.manifest_file(backup).and_then(|file| file.included);
-        included.is_some_and(|included| included.complete) && self.problem(backup).is_none()
+    /// Returns whether the backup `later` is good, and its included files replace those of the backup `old`.
+    fn has_files_of(&self, later: usize, old: usize) -> bool {
+        let [wanted, found] = [old, later].map(|backup| self.manifest_file(backup)?.included);
+        wanted.zip(found).is_some_and(|(wanted, found)| found.replaces(wanted)) && self.problem(later).is_none()
     }
 
     /// Returns whether each private key for the backup `old` also opens the good backup `later`.

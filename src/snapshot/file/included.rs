@@ -76,6 +76,17 @@ pub struct IncludedSummary {
     pub count: usize,
     /// False if a path could not be saved.
     pub complete: bool,
+    /// See [`Included::lacks_keys`].
+    #[serde(default)]
+    pub lacks_keys: bool,
+}
+
+impl IncludedSummary {
+    /// Returns whether these files are as good for a rebuild as the `old` ones.
+    pub fn replaces(self, old: Self) -> bool {
+        let has_paths = self.complete || (!old.complete && self.count >= old.count);
+        has_paths && (old.lacks_keys || !self.lacks_keys)
+    }
 }
 
 /// The included files of one backup.
@@ -85,6 +96,9 @@ pub struct Included {
     pub saved: Vec<IncludedFile>,
     /// The paths that could not be saved, each with the reason.
     pub missed: Vec<String>,
+    /// True if the data has values that are encrypted at rest with a key that none of the files names.
+    #[serde(default)]
+    pub lacks_keys: bool,
 }
 
 /// Only the field `files` of `manifest.json`.
@@ -103,7 +117,7 @@ impl Included {
     /// Returns `None` if no path was to be included.
     pub fn summary(&self) -> Option<IncludedSummary> {
         let (count, complete) = (self.saved.len(), self.missed.is_empty());
-        (count > 0 || !complete).then_some(IncludedSummary { count, complete })
+        (count > 0 || !complete).then_some(IncludedSummary { count, complete, lacks_keys: self.lacks_keys })
     }
 
     pub(super) fn to_tar(&self, mtime: u64) -> io::Result<Vec<u8>> {

@@ -24,6 +24,19 @@ pub struct Needs {
     pub root_login: bool,
 }
 
+impl Needs {
+    /// Returns the encryption keys that are not among `labels`, which have the form `PROVIDER:VERSION:NAME`.
+    pub fn missing_keys(&self, labels: &[String]) -> Vec<&str> {
+        let known: Vec<_> = labels.iter().map(|label| format!("{}:", label.as_bytes().escape_ascii())).collect();
+        let is_known = |key: &str| {
+            // A name in a value can be cut, for its length or at a colon.
+            let start = key.strip_suffix("...").map_or_else(|| format!("{key}:"), str::to_owned);
+            known.iter().any(|label| label.starts_with(&start))
+        };
+        self.encryption_keys.iter().map(String::as_str).filter(|key| !is_known(key)).collect()
+    }
+}
+
 /// Returns `PROVIDER:VERSION:NAME` of an encrypted value, and no bytes for other values. One byte beyond the limit is
 /// kept, which shows that the label is cut.
 pub(super) fn label(value: &[u8]) -> &[u8] {

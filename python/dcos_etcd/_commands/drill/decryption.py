@@ -78,7 +78,7 @@ async def _read_included(drill: Drill, source: Source) -> dict[str, _core.Kubern
     configs: dict[str, _core.KubernetesDecoder] = {}
     invalid: list[str] = []
     for path, content in files.items():
-        if b"EncryptionConfig" in content and (decoder := _core.KubernetesDecoder.parse(content)):
+        if decoder := _core.KubernetesDecoder.parse(content):
             configs[escape_line(path)] = decoder
         elif _KIND.search(content):
             invalid.append(f"the included {escape_line(path)} is no valid encryption configuration")
