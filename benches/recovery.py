@@ -1,7 +1,8 @@
 """Measures how long `recover` leaves clients without service: `make bench NAME=recovery`.
 
-Three simulated DC/OS masters run real etcd, and a client writes to all of them. Each round restarts the members,
-recovers them, and restores them with the steps of DC/OS. Progress goes to stderr, and Markdown tables go to stdout.
+Three simulated DC/OS masters run real etcd. While the cluster runs, a client writes to all of them, and each round
+restarts the members, recovers them, and restores them with the steps of DC/OS. `outage.py` does the same for a cluster
+that is down. Progress goes to stderr, and Markdown tables go to stdout.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ import pytest
 from bench import PACK
 from dcos.machines import old_tool
 from fill import key_name
+from outage import Outage
 from report import Run, format_comparisons, format_mib, format_table
 from runner import HERE, Benchmark, MeasurementError, create_parser, open_benchmark, print_progress
 from support.etcd.gateway import Gateway, GatewayError, put_op
@@ -59,6 +61,8 @@ USAGE = "/var/log/usage"
 RECOVER, RESTART, DCOS_STEPS = "`recover`", "plain restart", "DC/OS steps"
 COMMAND = "`recover`, whole command"
 RECOVER_START, BY_HAND = "start in `recover`, with kubespray's settings", "start by hand"
+
+PARTS = ("running", "down", "starts")
 
 START_PAUSE = 1.5
 """Seconds between two starts by hand. Members that start together wait 15 s for each other."""
@@ -111,14 +115,14 @@ class Client:
 
 
 class RecoveryBenchmark:
-    """The three ways to stop and start one cluster, and their measurements."""
+    """The ways to restore one cluster, and their downtimes while it runs."""
 
     def __init__(self, bench: Benchmark, bed: DcosTestBed) -> None:
         self.bench = bench
         self.bed = bed
         self.workstation = bed.enable_ssh()
         self.other_pauses: dict[str, list[float]] = {}
-        self.agent_peaks = {master.ip: 0 for master in bed.masters}
+        self.agent_peak = 0
 
     def prepare(self) -> None:
         """Start a cluster with the aged database, and put its backups where each procedure reads them."""
@@ -131,33 +135,50 @@ class RecoveryBenchmark:
             master.run_cli_checked("restore", snapshot)
             master.host_path(snapshot).unlink()
         self.bed.start()
-        for path in (ARCHIVE, snapshot):
-            first.run_cli_checked("backup", path)
-        first.host_path(ARCHIVE).rename(self.workstation.host_path(ARCHIVE))
+        self.back_up()
+        first.run_cli_checked("backup", snapshot)
         pack: list[str | Path] = [sys.executable, "-c", PACK, first.host_path(snapshot), first.host_path(DCOS_ARCHIVE)]
         subprocess.run(pack, check=True)
         first.host_path(snapshot).unlink()
         self.bed.copy_to_all(DCOS_ARCHIVE)
         measure = f"{sys.executable} -I -S {HERE / 'measure.py'} - {sys.executable} -B"
         for master in self.bed.masters:
-            # From now on, only agents run there.
             script = f'#!/bin/sh\nexec 3>> {USAGE}\necho started >&3\nexec {measure} "$@"\n'
             master.write(f"{BUNDLE}/python/bin/python3", script, 0o755)
 
+    def back_up(self) -> None:
+        """Take a backup for all machines. A plan compares a backup with the members only if it is of their cluster."""
+        first = self.bed.leader
+        first.host_path(ARCHIVE).unlink(missing_ok=True)
+        first.run_cli_checked("backup", ARCHIVE)
+        self.bed.copy_to_all(ARCHIVE)
+        shutil.copyfile(first.host_path(ARCHIVE), self.workstation.host_path(ARCHIVE))
+
+    def mark(self) -> None:
+        """Write a key that no backup has."""
+        self.bed.leader.connect().put(MARKER, b"value")
+
+    def check(self, title: str, *, is_marked: bool) -> None:
+        """Check the data of every member, and delete what the procedure has left."""
+        for master in self.bed.masters:
+            found = [bool(master.connect().range(key)) for key in (key_name(0).encode(), MARKER)]
+            if found != [True, is_marked]:
+                raise MeasurementError(f"{master.name} has the wrong data after {title}")
+            for kept in master.path(DATA_DIR).glob("recovery-*"):
+                shutil.rmtree(kept)
+        self.bed.leader.etcdctl("del", MARKER.decode())
+
     def measure(self, title: str, procedure: Callable[[], None]) -> None:
         """Record the time without service during a procedure, and check its result on every member."""
-        self.bed.leader.connect().put(MARKER, b"value")
+        if title == RECOVER:
+            self.back_up()
+        self.mark()
         os.sync()
         client = Client(self.workstation, [master.client_url for master in self.bed.masters])
         with client.running():
             procedure()
             self.bed.wait()
-        for master in self.bed.masters:
-            found = [bool(master.connect().range(key)) for key in (key_name(0).encode(), MARKER)]
-            if found != [True, title == RESTART]:
-                raise MeasurementError(f"{master.name} has the wrong data after {title}")
-            for kept in master.path(DATA_DIR).glob("recovery-*"):
-                shutil.rmtree(kept)
+        self.check(title, is_marked=title == RESTART)
         exits = (event.time for master in self.bed.masters for event in master.read_events() if event.action == "exit")
         outage, other_pause = client.find_pauses(max(exits))
         self.bench.record(title, Run(outage))
@@ -169,25 +190,52 @@ class RecoveryBenchmark:
         self.bed.run_on_each(Master.stop, [master for master in self.bed.masters if master not in leaders])
         self.bed.run_on_each(Master.stop, leaders)
 
-    def restart(self) -> None:
-        """Stop all members, and start them at once."""
-        self.stop()
+    def start(self) -> None:
+        """Start all members at once."""
         self.bed.run_on_each(Master.start)
+
+    def restore_by_hand(self) -> None:
+        """Run our `restore` on all stopped members at once, and start them."""
+        self.bed.run_on_each(lambda master: master.run_cli_checked("restore", ARCHIVE))
+        self.start()
 
     def restore_like_dcos(self) -> None:
-        """Stop all members, restore all at once with the steps of the old tool, and start them at once."""
-        self.stop()
+        """Restore all stopped members at once with the steps of the old tool, and start them."""
         self.bed.run_on_each(partial(old_tool.restore, path=DCOS_ARCHIVE))
-        self.bed.run_on_each(Master.start)
+        self.start()
+
+    def stop_for(self, procedure: Callable[[], None]) -> None:
+        """Stop all members, and run a procedure that starts them."""
+        self.stop()
+        procedure()
+
+    def command(self, *flags: str) -> list[str | Path]:
+        """Return the command that runs `recover` on the workstation, from the backup unless the flags name a member."""
+        for master in self.bed.masters:
+            master.write(USAGE, "")
+        machine, source = self.workstation.machine, [] if "--from-member" in flags else [ARCHIVE]
+        variables = [f"{name}={value}" for name, value in machine.environment.items()]
+        words = ["dcos-etcdctl", "recover", *source, "--hosts", ",".join(self.bed.ips), *flags]
+        return [*machine.enter("env", "-i", *variables, *words)]
+
+    def read_agent_peak(self) -> int:
+        """Return the memory of the largest agent since the last call of `command`."""
+        return max(max(wait_until(partial(read_peaks, master))) for master in self.bed.masters)
 
     def recover(self) -> None:
-        """Run `recover` on the workstation, and record its memory and that of the agents."""
-        machine = self.workstation.machine
-        variables = [f"{name}={value}" for name, value in machine.environment.items()]
-        command = ["dcos-etcdctl", "recover", ARCHIVE, "--hosts", ",".join(self.bed.ips), "--yes"]
-        self.bench.measure(COMMAND, machine.enter("env", "-i", *variables, *command))
-        for master in self.bed.masters:
-            self.agent_peaks[master.ip] = max(wait_until(partial(read_peaks, master)))
+        """Run `recover`, and record its memory and that of the agents."""
+        self.bench.measure(COMMAND, self.command("--yes"))
+        self.agent_peak = max(self.agent_peak, self.read_agent_peak())
+
+    def compare_downtimes(self) -> str:
+        """Measure each procedure on the running cluster, and return the tables."""
+        procedures = {
+            RECOVER: self.recover,
+            RESTART: partial(self.stop_for, self.start),
+            DCOS_STEPS: partial(self.stop_for, self.restore_like_dcos),
+        }
+        self.bench.repeat([partial(self.measure, *procedure) for procedure in procedures.items()])
+        return self.report()
 
     def report(self) -> str:
         """Return the tables."""
@@ -204,7 +252,7 @@ class RecoveryBenchmark:
                 for step in steps
             ],
         )
-        peaks = {"coordinator": self.bench[COMMAND].peak} | {f"agent on {ip}": n for ip, n in self.agent_peaks.items()}
+        peaks = {"coordinator": self.bench[COMMAND].peak, "largest agent": self.agent_peak}
         memory = format_table(["process", "memory, MiB"], [[name, format_mib(peak)] for name, peak in peaks.items()])
         summary = (
             f"difference between {RECOVER} and a {RESTART}: {recover.wall - restart.wall:+.2f} s\n"
@@ -258,16 +306,20 @@ def main() -> None:
     """Run the measurements and print the tables."""
     parser = create_parser(__doc__)
     parser.set_defaults(keys=KEYS)
+    parser.add_argument("--only", choices=PARTS, action="append", help="measure only this part (repeatable)")
     try:
         with open_benchmark(parser, gib=14) as bench, DcosTestBed(bench.directory / "bed") as bed:
-            starts = compare_starts(bench)
+            parts = bench.options.only or PARTS
+            starts = [compare_starts(bench)] if "starts" in parts else []
             cluster = RecoveryBenchmark(bench, bed)
             cluster.prepare()
-            procedures = {RECOVER: cluster.recover, RESTART: cluster.restart, DCOS_STEPS: cluster.restore_like_dcos}
-            bench.repeat([partial(cluster.measure, *procedure) for procedure in procedures.items()])
             size = format_mib(bed.leader.path(f"{DATA_DIR}/member/snap/db").stat().st_size)
             print(f"three members with a database of {size} MiB, etcd {bed.release.version}", end="\n\n")
-            print(cluster.report(), starts, sep="\n")
+            if "running" in parts:
+                print(cluster.compare_downtimes(), flush=True)
+            if "down" in parts:
+                print(Outage(cluster).compare())
+            print(*starts)
     except pytest.skip.Exception as missing:
         parser.exit(1, f"{missing}\n")
 
