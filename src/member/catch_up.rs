@@ -30,6 +30,15 @@ pub fn open_snapshot(location: &Location, identities: &Identities, progress: &dy
 /// [`Error::MemberData`] if the database has lost writes, or if etcd keeps writing to it; [`Error::Io`];
 /// [`Error::Interrupted`].
 pub fn catch_up(file: SnapshotFile, progress: &dyn Progress) -> Result<SnapshotFile> {
+    catch_up_from(file, None, progress)
+}
+
+/// Does the same as [`catch_up`]. If the database is `verified` already, it is not copied.
+pub(super) fn catch_up_from(
+    file: SnapshotFile,
+    verified: Option<VerifiedSnapshot>,
+    progress: &dyn Progress,
+) -> Result<SnapshotFile> {
     let Some(member) = file.member_files() else { return Ok(file) };
     let subject = match member {
         MemberFiles::Dir(dir) if open_trusted(&dir.join("snap/db")).is_ok_and(|db| flock_holder(&db).is_some()) => {
@@ -39,7 +48,7 @@ pub fn catch_up(file: SnapshotFile, progress: &dyn Progress) -> Result<SnapshotF
         MemberFiles::Packed(_) => "an archive of a data directory",
     };
     let subject = format!("{} is not a snapshot but {subject}", file.path().display());
-    match add_wal(&file, member, progress) {
+    match add_wal(&file, member, verified, progress) {
         Ok((copy, outcome)) => Ok(copy.with_wal_warning(format!("{subject}. {outcome}. {LIMIT}"))),
         Err(refusal) => {
             let warning = format!("{subject}. {}", explain(refusal, &file)?);
@@ -52,13 +61,15 @@ pub fn catch_up(file: SnapshotFile, progress: &dyn Progress) -> Result<SnapshotF
 fn add_wal(
     file: &SnapshotFile,
     member: &MemberFiles,
+    verified: Option<VerifiedSnapshot>,
     progress: &dyn Progress,
 ) -> std::result::Result<(SnapshotFile, String), Refusal> {
     let path = file.path();
     // The database comes first, because the WAL of a running member must not be older.
-    let database = match member {
-        MemberFiles::Dir(dir) => copy_quiet(dir, path, false, progress)?,
-        MemberFiles::Packed(_) => VerifiedSnapshot::from_file(file, true, progress)?,
+    let database = match (verified, member) {
+        (Some(database), _) => database,
+        (None, MemberFiles::Dir(dir)) => copy_quiet(dir, path, false, progress)?,
+        (None, MemberFiles::Packed(_)) => VerifiedSnapshot::from_file(file, true, progress)?,
     };
     let replay = |spool: &File, dir: &Path| {
         let replay = match Replay::run(&database, member, spool, dir, progress) {

@@ -35,7 +35,7 @@ pub(crate) fn copy_quiet(
         let verified = with_temp_file(member_dir, |file, dir| {
             copy_database(&path, file, dir, progress)?;
             let copy = SnapshotFile::from_file(file, &path, &Identities::default())?;
-            VerifiedSnapshot::for_rewrite(&copy, true, compact, progress)
+            VerifiedSnapshot::of_member(&copy, compact, progress)
         });
         match verified {
             Err(Error::Changed { .. }) => sleep(PAUSE),

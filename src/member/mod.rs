@@ -33,6 +33,7 @@ mod removal_note;
 pub mod replay;
 mod salvage;
 mod samples;
+mod stopped;
 mod unused;
 mod v2;
 mod verify;
@@ -50,4 +51,5 @@ pub use inspect::{MemberInspection, RecordedMember, inspect_member_dir, warn_abo
 pub use nearby::{find_nearby, has_data, has_member};
 pub(crate) use removal_note::retire_removal_note;
 pub use salvage::{SalvageOptions, advise_salvage, salvage};
+pub use stopped::open_stopped;
 pub use verify::verify_member_files;

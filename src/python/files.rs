@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use pyo3::prelude::*;
 
+use super::read::PySnapshotReader;
 use super::work::PyStartableTask;
 use crate::member::MemberLockHolder;
 
@@ -26,6 +27,15 @@ pub(super) fn find_lock_holder(
 pub(super) fn inspect_member_dir(data_dir: PathBuf, wal_dir: Option<PathBuf>, check_pages: bool) -> PyStartableTask {
     PyStartableTask::blocking(move |reporter| {
         crate::member::inspect_member_dir(&data_dir, wal_dir.as_deref(), check_pages, reporter)
+    })
+}
+
+#[pyfunction]
+#[pyo3(signature = (data_dir, *, wal_dir))]
+pub(super) fn open_stopped(data_dir: PathBuf, wal_dir: Option<PathBuf>) -> PyStartableTask {
+    PyStartableTask::blocking(move |reporter| {
+        let (found, reader) = crate::member::open_stopped(&data_dir, wal_dir.as_deref(), reporter)?;
+        Ok((found, reader.map(|reader| PySnapshotReader::new(reader.into(), None))))
     })
 }
 

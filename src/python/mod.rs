@@ -68,7 +68,7 @@ mod _core {
     #[pymodule_export]
     use super::files::{
         discard_side, find_lock_holder, find_nearby, find_users, inspect_member_dir, is_mount_point, member_inode,
-        place_member, read_small_file, replace_file,
+        open_stopped, place_member, read_small_file, replace_file,
     };
     #[pymodule_export]
     use super::included::{list_included, read_included};

@@ -8,10 +8,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from dcos_etcd import _core
-from dcos_etcd._calls.tasks import run_quietly
+from dcos_etcd._calls.tasks import run_quietly, run_raw
 from dcos_etcd._machine.separate_wal import is_blocked
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import DataDirInspection
+from dcos_etcd.models._convert import build_model
 
 WAL_SEGMENT = 64_000_000
 """The bytes that etcd allocates for the next file of its WAL, at its start and at any later time."""
@@ -21,9 +22,18 @@ WAL_SPACE = 140 << 20
 
 
 def read_data(data_dir: Path, wal_dir: Path | None = None, *, check_pages: bool = False) -> DataDirInspection:
-    wal_dir = None if is_blocked(wal_dir) else wal_dir
-    task = _core.inspect_member_dir(str(data_dir), wal_dir=str(wal_dir) if wal_dir else None, check_pages=check_pages)
+    task = _core.inspect_member_dir(str(data_dir), wal_dir=_find_wal(wal_dir), check_pages=check_pages)
     return run_quietly(DataDirInspection, task)
+
+
+def open_stopped(data_dir: Path, wal_dir: Path | None) -> tuple[DataDirInspection, _core.SnapshotReader | None]:
+    """Read a data directory with a check of all pages. If it has no defect, also return its keys."""
+    data, keys = run_raw(_core.open_stopped(str(data_dir), wal_dir=_find_wal(wal_dir)))
+    return build_model(DataDirInspection, data), keys
+
+
+def _find_wal(wal_dir: Path | None) -> str | None:
+    return str(wal_dir) if wal_dir and not is_blocked(wal_dir) else None
 
 
 def inspect(data_dir: Path, wal_dir: Path | None = None, *, check_pages: bool = False) -> DataDirInspection | None:

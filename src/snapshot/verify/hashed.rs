@@ -49,7 +49,11 @@ pub fn check_archive(archive: &SnapshotFile, progress: &dyn Progress) -> Result<
 /// # Errors
 /// [`Error::Corrupt`] if the SHA-256 or the length is wrong; [`Error::Io`]; [`Error::Interrupted`].
 pub fn check_file_hash(path: &Path, file: &File, progress: &dyn Progress) -> Result<()> {
-    with_hashed(path, file, progress, |_| Ok(()))?.check_hash(path)
+    let extracted = read_info(path, file)?;
+    match extracted.trailer {
+        Some(_) => with_hashed(path, file, progress, |_| Ok(()))?.check_hash(path),
+        None => HashedDatabase { extracted, sha256: [0; 32], result: () }.check_hash(path),
+    }
 }
 
 /// A database with its SHA-256, and the result of the work that was done while the SHA-256 was computed.

@@ -101,6 +101,31 @@ impl VerifiedSnapshot {
         };
         let database =
             with_hashed(path, file, progress, |database_len| CheckedDatabase::open(path, file, database_len, progress));
+        Self::in_place(snapshot_file, database, accepted, progress)
+    }
+
+    /// Does the same as [`VerifiedSnapshot::for_rewrite`] for the database of a member. That has no SHA-256 to compare, so
+    /// none is computed, and the result has zeros in its place.
+    pub(crate) fn of_member(snapshot_file: &SnapshotFile, compact: bool, progress: &dyn Progress) -> Result<Self> {
+        let (path, accepted) = (snapshot_file.path(), Accepted { any_hash: true, any_free_list: compact });
+        let Some(file) = snapshot_file.plain_file() else {
+            return Self::for_rewrite(snapshot_file, true, compact, progress);
+        };
+        let database = read_info(path, file).and_then(|extracted| {
+            let result = CheckedDatabase::open(path, file, extracted.database_len, progress)?;
+            Ok(HashedDatabase { extracted, sha256: [0; 32], result })
+        });
+        Self::in_place(snapshot_file, database, accepted, progress)
+    }
+
+    /// Accepts a database that was checked in its own file, unless another process has written to that file.
+    fn in_place(
+        snapshot_file: &SnapshotFile,
+        database: Result<HashedDatabase<CheckedDatabase>>,
+        accepted: Accepted,
+        progress: &dyn Progress,
+    ) -> Result<Self> {
+        let path = snapshot_file.path();
         let verified = database.and_then(|database| {
             let extracted = snapshot_file.label(database.extracted);
             Self::new(path, HashedDatabase { extracted, ..database }, accepted, progress)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import sys
 import warnings
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd import _core
@@ -38,8 +39,22 @@ class Reading(NamedTuple):
     hash: HashKv | Unknown = NOT_ASKED
 
 
-def read_keys(data: DataDirInspection, endpoints: Sequence[str], access: Mapping[str, Any]) -> Reading:
-    """Open the data as `recover` would, which compares the database with the WAL."""
+def read_keys(
+    data: DataDirInspection,
+    endpoints: Sequence[str],
+    access: Mapping[str, Any],
+    opened: _core.SnapshotReader | None = None,
+) -> Reading:
+    """Open the data as `recover` would, which compares the database with the WAL, unless it is `opened` already."""
+
+    def summarize(snapshot: read.Snapshot) -> Reading:
+        with snapshot:
+            is_held = bool(endpoints) and not data.in_use and _is_held(snapshot, endpoints, access)
+            return Reading(is_read=True, is_held=is_held, key_count=len(snapshot), hash=snapshot.hash_kv())
+
+    if opened is not None:
+        with suppress(EtcdError, OSError):  # etcd has started since, so a copy is needed
+            return summarize(read.Snapshot(opened, str(data.data_dir)))
     database = data.data_dir / "member/snap/db"
     try:
         written = database.stat().st_mtime_ns
@@ -48,9 +63,7 @@ def read_keys(data: DataDirInspection, endpoints: Sequence[str], access: Mapping
                 warnings.simplefilter("ignore", SnapshotWarning)
                 if data.in_use:
                     verify(data.data_dir, skip_hash_check=True)
-                with read.open(data.data_dir) as snapshot:
-                    is_held = bool(endpoints) and not data.in_use and _is_held(snapshot, endpoints, access)
-                    return Reading(is_read=True, is_held=is_held, key_count=len(snapshot), hash=snapshot.hash_kv())
+                return summarize(read.open(data.data_dir))
         except UnsupportedStorageVersionError:
             raise
         except SnapshotError as error:

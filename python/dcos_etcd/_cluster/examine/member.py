@@ -45,6 +45,7 @@ class MemberExaminer:
         self.data: DataDirInspection | None = None
         self.search = Search(setup)
         self.findings: list[Finding] = []
+        self._keys: _core.SnapshotReader | None = None
 
     def add_data(self, own: Evidence) -> Evidence:
         """Add the database and the log. The pages are checked only if no etcd can change them meanwhile."""
@@ -52,9 +53,10 @@ class MemberExaminer:
         if setup.data_doubt:
             return replace(sources.add_data(own, Unknown(setup.data_doubt)), is_hidden=True)
         try:
-            if self.data is None:
-                is_idle = not own.is_running and not _core.find_users(str(setup.data_dir))
-                self.data = data_dir.read_data(setup.data_dir, setup.wal_dir, check_pages=is_idle)
+            if self.data is None and (own.is_running or _core.find_users(str(setup.data_dir))):
+                self.data = data_dir.read_data(setup.data_dir, setup.wal_dir)
+            elif self.data is None:
+                self.data, self._keys = data_dir.open_stopped(setup.data_dir, setup.wal_dir)
         except OSError as error:
             return sources.add_data(own, Unknown(f"{error.filename}: {error.strerror}"))
         found = sources.add_data(own, self.data, _read_origin(self.data) if self.is_here else None)
@@ -93,6 +95,8 @@ class MemberExaminer:
 
     def add_keys(self, own: Evidence, serving: Sequence[str], access: Mapping[str, Any]) -> Evidence:
         """Read the keys of a member that is in doubt, and look for its last writes at the `serving` endpoints."""
+        # Other commands take each process with an open database for a running etcd, so it must not stay open.
+        opened, self._keys = self._keys, None
         if self.data is None:
             return own
         self.findings += filter(None, [causes.check_cut_write(self.data)])
@@ -105,7 +109,7 @@ class MemberExaminer:
             return own
         from dcos_etcd._cluster.examine.held import read_keys  # noqa: PLC0415 - slow, and mostly not needed
 
-        reading = read_keys(self.data, serving, access)
+        reading = read_keys(self.data, serving, access, opened)
         if reading.damage is not None:
             return replace(own, database="damaged", damage=own.damage or reading.damage)
         if not reading.is_read:
