@@ -308,6 +308,15 @@ impl PySnapshotReader {
         }))
     }
 
+    /// Creates a task for [`last_written`](crate::snapshot::read::KeyIndex::last_written).
+    #[pyo3(signature = (count, *, up_to, revision))]
+    fn last_written(&self, py: Python<'_>, count: usize, up_to: i64, revision: i64) -> PyResult<PyStartableTask> {
+        self.create_task(py, move |store, progress| {
+            let index = store.ensure_index(progress)?;
+            Ok(Vec::from_iter(index.last_written(up_to, revision, count).into_iter().map(<[u8]>::to_vec)))
+        })
+    }
+
     #[pyo3(signature = (key_range, *, revision, limit, keys_only))]
     fn cursor(
         &self,

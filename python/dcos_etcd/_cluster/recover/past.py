@@ -7,12 +7,12 @@ backup. But a stored version of a key never changes, so the versions up to that 
 from __future__ import annotations
 
 import hashlib
-import heapq
 import warnings
 from contextlib import suppress
 from dataclasses import replace
 from typing import IO, TYPE_CHECKING
 
+from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.recover import calls, identity
 from dcos_etcd._commands import read
 from dcos_etcd._machine.member_files import open_view
@@ -102,10 +102,9 @@ def read_past(path: Path, revision: int) -> calls.Past | None:
             if snapshot.revision < revision:
                 return None
             view = snapshot.at_revision(max(revision, snapshot.compact_revision))
-            older = (entry for entry in view.range(keys_only=True) if entry.mod_revision <= revision)
-            last = heapq.nlargest(_COMPARED_KEYS, older, key=lambda entry: entry.mod_revision)
+            last = run_raw(snapshot._core.last_written(_COMPARED_KEYS, up_to=revision, revision=view.revision))
             return calls.Past(
-                digests=tuple((entry.key.hex(), _digest(view[entry.key])) for entry in last),
+                digests=tuple((key.hex(), _digest(view[key])) for key in last),
                 count=len(view) if view.revision == revision else None,
             )
 
