@@ -39,6 +39,14 @@ pub(super) fn open_stopped(data_dir: PathBuf, wal_dir: Option<PathBuf>) -> PySta
     })
 }
 
+/// Creates a task that returns the BLAKE3 hash of a file.
+#[pyfunction]
+pub(super) fn hash_file(path: PathBuf) -> PyStartableTask {
+    PyStartableTask::blocking(move |reporter| {
+        crate::storage::hash::hash_file(&crate::storage::Location::local(path), reporter)
+    })
+}
+
 /// Returns the data directories above the absolute `path`, directly in it, and beside it.
 #[pyfunction]
 pub(super) fn find_nearby(py: Python<'_>, path: PathBuf) -> Vec<OsString> {

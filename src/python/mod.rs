@@ -67,8 +67,8 @@ mod _core {
     use super::drill::{add_drill_result, check_drill_source, find_backup, mark_corrupt, plan_drill};
     #[pymodule_export]
     use super::files::{
-        discard_side, find_lock_holder, find_nearby, find_users, inspect_member_dir, is_mount_point, member_inode,
-        open_stopped, place_member, read_small_file, replace_file,
+        discard_side, find_lock_holder, find_nearby, find_users, hash_file, inspect_member_dir, is_mount_point,
+        member_inode, open_stopped, place_member, read_small_file, replace_file,
     };
     #[pymodule_export]
     use super::included::{list_included, read_included};

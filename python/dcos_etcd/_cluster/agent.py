@@ -391,10 +391,10 @@ class Agent:
             self._close_file()
             raise RecoveryError(f"the new data can't be written to {self._file_dir}: {error.strerror}") from None
 
-    def on_stage(self, revision: int | None, changes: Rewrite) -> Staged:
-        snapshot = self._current_path()
+    def on_stage(self, revision: int | None, changes: Rewrite, *, blake3: bool = False) -> Staged:
+        snapshot, options = self._current_path(), {"revision": revision, **changes._asdict()}
         try:
-            return self._own_member().stage(snapshot, {"revision": revision, **changes._asdict()}, self._report)
+            return self._own_member().stage(snapshot, options, self._report, blake3=blake3)
         finally:
             self._close_file()
 

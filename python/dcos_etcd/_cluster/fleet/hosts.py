@@ -25,6 +25,7 @@ from dcos_etcd._cluster.fleet.runtime import Runtime
 from dcos_etcd._cluster.fleet.target import refuse_hosts
 from dcos_etcd._cluster.fleet.transport import SSH_FAILED, is_refusal
 from dcos_etcd._cluster.fleet.wire import (
+    BLAKE3_LEVEL,
     CHUNK_SIZE,
     EXAMINE_LEVEL,
     LEVEL,
@@ -113,11 +114,12 @@ class Host:
         is_refusing: True if the machine has answered, but `ssh` has not logged in.
         is_current: False if the agent lacks the calls of level 2.
         can_examine: False if it lacks those of level 3.
+        has_blake3: False if it lacks those of level 4.
     """
 
     def __init__(self, name: str, access: Access, caller: Caller) -> None:
         self.name = name
-        self.is_lost = self.is_refusing = self.is_current = self.can_examine = False
+        self.is_lost = self.is_refusing = self.is_current = self.can_examine = self.has_blake3 = False
         self._access, self._caller = access, caller
         self._resources = ExitStack()
         self._channel: Channel | None = None
@@ -249,6 +251,7 @@ class Host:
         _check_greeting(greeting)
         self.is_current = greeting.level >= REPLACE_LEVEL
         self.can_examine = greeting.level >= EXAMINE_LEVEL
+        self.has_blake3 = greeting.level >= BLAKE3_LEVEL
         channel.silence = choose_silence(self._access.timeout)
 
     def _spawn(self) -> tuple[subprocess.Popen[bytes], IO[bytes]]:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 PROTOCOL = 1
 """Changes if a coordinator and an agent of different releases can't work together."""
 
-LEVEL = 3
+LEVEL = 4
 """Rises when calls or fields are added within one `PROTOCOL`. A side that names none has level 1.
 
 A plan leaves out the checks for which an agent lacks the calls, and names them in the risk `older-agent`.
@@ -36,6 +36,9 @@ REPLACE_LEVEL = 2
 
 EXAMINE_LEVEL = 3
 """From this level on, an agent sends evidence, examines its machine, and exchanges files with others."""
+
+BLAKE3_LEVEL = 4
+"""From this level on, an agent can hash its staged database with BLAKE3."""
 
 CHUNK_SIZE = 4 << 20
 """The maximum size of a line, and of the bytes after it."""

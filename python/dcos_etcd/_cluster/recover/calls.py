@@ -59,8 +59,8 @@ def open(*, recovery: Recovery, setup: MemberSetup) -> None:  # noqa: A001 - the
 
 
 @Call
-def stage(*, revision: int | None, changes: Rewrite) -> Staged:
-    """Restore the received file next to the old data."""
+def stage(*, revision: int | None, changes: Rewrite, blake3: bool = False) -> Staged:
+    """Restore the received file next to the old data. `blake3` needs level 4, on all members."""
 
 
 @Call

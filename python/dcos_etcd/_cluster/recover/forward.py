@@ -36,12 +36,13 @@ _PATIENCE = 5.0
 
 def stage(run: Run, draft: Draft) -> Staged:
     """Send the data to all members, and restore it next to their old data. A failure removes it again."""
+    blake3 = all(run.fleet.run(run.hosts, lambda host: host.has_blake3).values())
 
     def send(host: Host) -> Staged:
         host.call(calls.open, recovery=run.recovery, setup=run.planned[host.name].setup)
         host.send(draft.file)
         host.report("staging")
-        return host.call(calls.stage, revision=draft.export.cut_revision, changes=draft.request.changes)
+        return host.call(calls.stage, revision=draft.export.cut_revision, changes=draft.request.changes, blake3=blake3)
 
     try:
         run.set_outcome("unfinished")
@@ -58,7 +59,7 @@ def stage(run: Run, draft: Draft) -> Staged:
 def compare_staged(staged: Mapping[str, Staged]) -> Staged:
     """Return the staged data of the first member, if all have the same."""
     if len({(one.cluster_id, one.sha256, one.hash) for one in staged.values()}) > 1:
-        listed = "; ".join(f"{host}: cluster {one.cluster_id}, sha256 {one.sha256}" for host, one in staged.items())
+        listed = "; ".join(f"{host}: cluster {one.cluster_id}, database {one.sha256}" for host, one in staged.items())
         raise RecoveryError(
             f"the new data differs between the members ({listed}). Install one version of dcos-etcdctl on all of them, "
             "and check their disks and memory"

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
+from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.examine import peers
 from dcos_etcd._cluster.examine.survey import LATE_WRITES, to_log
 from dcos_etcd._commands import read
@@ -57,8 +58,10 @@ _MAX_FAILURE_LENGTH = 2000
 _BLOCK_BYTES = 8 << 20
 
 
-def _hash_file(path: Path, progress: Callable[[Progress], object]) -> str:
-    """Return the SHA-256 of a database that `restore` has verified. A second check would double the agent's memory."""
+def _hash_file(path: Path, progress: Callable[[Progress], object], *, blake3: bool) -> str:
+    """Return `Staged.sha256`. BLAKE3 is several times faster, but agents up to 0.5.0 have only SHA-256."""
+    if blake3:
+        return f"blake3:{run_raw(_core.hash_file(str(path)), progress)}"
     digest, size = hashlib.sha256(), path.stat().st_size
     with path.open("rb") as file:
         while block := file.read(_BLOCK_BYTES):
@@ -91,7 +94,9 @@ class LocalMember:
         locate(replacement.PATH).unlink(missing_ok=True)
         return cls(journal)
 
-    def stage(self, snapshot: str, options: dict[str, Any], progress: Callable[[Progress], object]) -> Staged:
+    def stage(
+        self, snapshot: str, options: dict[str, Any], progress: Callable[[Progress], object], *, blake3: bool = False
+    ) -> Staged:
         """Restore a snapshot next to the old data, which may be in use."""
         journal = self.journal
         recovery, setup = journal.recovery, journal.setup
@@ -115,7 +120,7 @@ class LocalMember:
             **options,
         )
         database = journal.side_dir / "member/snap/db"
-        sha256 = _hash_file(database, progress)
+        sha256 = _hash_file(database, progress, blake3=blake3)
         with read.open(database, progress=progress) as restored:
             key_space = restored.hash_kv()
             leases = restored.range(prefix=_API_SERVERS, limit=_MAX_API_SERVERS, keys_only=True)
