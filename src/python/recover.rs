@@ -1,6 +1,8 @@
-//! The Python functions that write the data for a whole cluster into one archive.
+//! The Python functions that choose the data for a whole cluster, and make one archive of it.
 
-use std::path::PathBuf;
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
@@ -10,7 +12,8 @@ use super::location::{PySource, SalvageFromPython};
 use super::restore::ChangesFromPython;
 use super::results::{dict, fill_dict};
 use super::work::{PyStartableTask, TaskReporter};
-use crate::commands::restore::{self, Export, ExportOptions};
+use crate::base::facts::Member;
+use crate::commands::restore::{self, ChosenData, ExportOptions};
 
 /// The options that choose and open a snapshot, from a Python dictionary.
 #[derive(FromPyObject)]
@@ -21,13 +24,24 @@ struct SourceFromPython {
     identities: PyIdentities,
 }
 
-impl<'py> IntoPyObject<'py> for Export {
-    type Target = PyDict;
-    type Output = Bound<'py, PyDict>;
-    type Error = PyErr;
+/// See [`ChosenData`]. Its temporary files exist for as long as this object.
+#[pyclass(name = "ChosenData", module = "dcos_etcd._core", frozen)]
+pub(super) struct PyChosenData(Arc<ChosenData>);
 
-    fn into_pyobject(self, py: Python<'py>) -> PyResult<Self::Output> {
-        fill_dict(&self, dict!(py, path: self.path.as_os_str()))
+#[pymethods]
+impl PyChosenData {
+    fn export<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
+        fill_dict(&self.0.export, dict!(py, path: self.0.export.path.as_os_str()))
+    }
+
+    /// Returns the descriptor of [`ChosenData::database_file`].
+    fn database_fd(&self) -> Option<i32> {
+        self.0.database_file().map(AsRawFd::as_raw_fd)
+    }
+
+    fn pack(&self) -> PyStartableTask {
+        let data = Arc::clone(&self.0);
+        PyStartableTask::blocking(move |reporter| data.pack(reporter))
     }
 }
 
@@ -42,12 +56,11 @@ pub(super) fn export_snapshot(
     let user = options.get_item("user")?.extract()?;
     let options = ExportOptions { at, skip_hash_check, identities: identities.0, rewrite, user };
     let work = move |reporter: &TaskReporter| {
-        restore::export_snapshot(
-            &path.locate(options.at.is_some(), &options.identities, reporter)?,
-            &target,
-            &options,
-            reporter,
-        )
+        let location = path.locate(options.at.is_some(), &options.identities, reporter)?;
+        let on_members = |path: &Path, members: &[Member]| {
+            reporter.emit_nowait("members", (path.as_os_str().to_owned(), members.to_vec()));
+        };
+        Ok(PyChosenData(restore::export_snapshot(&location, &target, &options, &on_members, reporter)?.into()))
     };
     Ok(PyStartableTask::blocking(work))
 }
@@ -62,7 +75,8 @@ pub(super) fn export_member(
     let user: Option<(String, String)> = options.get_item("user")?.extract()?;
     let salvage = options.get_item("salvage")?.extract::<SalvageFromPython>()?.into_options()?;
     let work = move |reporter: &TaskReporter| {
-        restore::export_member(&data_dir, &target, &rewrite, user.as_ref(), salvage.as_ref(), reporter)
+        let data = restore::export_member(&data_dir, &target, &rewrite, user.as_ref(), salvage.as_ref(), reporter)?;
+        Ok(PyChosenData(data.into()))
     };
     Ok(PyStartableTask::blocking(work))
 }

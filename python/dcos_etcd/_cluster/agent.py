@@ -13,7 +13,7 @@ import tempfile
 import threading
 import traceback
 import warnings
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
@@ -78,11 +78,11 @@ from dcos_etcd.models import HashKv, MemberSetup, Tls
 from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Generator, Sequence
 
     from dcos_etcd._cluster.examine.survey import Status, Survey
     from dcos_etcd._cluster.fleet.signatures import Handler
-    from dcos_etcd._cluster.recover.export import Export
+    from dcos_etcd._cluster.recover.export import ChosenData, Export
     from dcos_etcd._machine.journal import Journal, Log, Staged
     from dcos_etcd.models import Member, Progress
 
@@ -109,6 +109,7 @@ class Agent:
         self._member: LocalMember | None = None
         self._file: IO[bytes] | None = None
         self._file_dir: Path | None = None
+        self._chosen: ChosenData | None = None
         self._user: tuple[str, str] | None = None
         self._timeout = SILENCE
         self._level = 1
@@ -319,14 +320,8 @@ class Agent:
         # A salvage says itself which writes it lacks. Only later ones may stop the recovery.
         data = inspect(data_dir, setup.wal_dir) if salvage else None
         try:
-            target = self._create_file(data_dir)
-            export = self._export(setup, target, changes, salvage=salvage)
-        except OSError as error:
-            if error.errno != errno.ENOSPC:
-                raise
-            raise RecoveryError(
-                f"there is no space for a copy of the data in {data_dir}; free some space or enlarge the volume"
-            ) from None
+            with _needing_space(data_dir):
+                export = self._export(setup, self._create_file(data_dir), changes, salvage=salvage)
         finally:
             if base is not None:
                 os.close(base)
@@ -338,11 +333,12 @@ class Agent:
                 view.path, target, user=self._user, changes=changes, salvage=salvage, progress=self._report
             )
             try:
-                return run_task(task).reword(view.translate)
+                self._chosen = run_task(task)
             except EtcdError as error:
                 if (message := view.translate(error.message)) == error.message:
                     raise
                 raise RecoveryError(message) from None
+            return self._chosen.export.reword(view.translate)
 
     def on_moved_locks(self, setup: MemberSetup, holders: tuple[Holder, ...]) -> list[str]:
         with open_view(setup.data_dir, setup.wal_dir) as view:
@@ -364,6 +360,9 @@ class Agent:
         self._create_file(setup.data_dir)
 
     def on_fetch(self, offset: int) -> bytes:
+        if self._chosen is not None:
+            with _needing_space(self._file_dir):
+                self._chosen.pack()
         return os.pread(self._current_file().fileno(), CHUNK_SIZE, offset)
 
     # Calls that need the lock.
@@ -516,9 +515,21 @@ class Agent:
         return f"/proc/self/fd/{self._current_file().fileno()}"
 
     def _close_file(self) -> None:
-        self._file = None
+        self._file = self._chosen = None
         with suppress(OSError):  # the disk is full, and the content is not needed
             self._files.close()
+
+
+@contextmanager
+def _needing_space(data_dir: Path | None) -> Generator[None]:
+    try:
+        yield
+    except OSError as error:
+        if error.errno != errno.ENOSPC:
+            raise
+        raise RecoveryError(
+            f"there is no space for a copy of the data in {data_dir}; free some space or enlarge the volume"
+        ) from None
 
 
 def _find_member(unit: str | None) -> MemberSetup:

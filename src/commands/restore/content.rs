@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use bbolt::{DatabasePatch, Defect};
+use bbolt::{DatabasePatch, Defect, FileSource, ReadAt};
 
 use super::leased::Leased;
 use super::options::{RewriteOptions, quote_prefix, quote_prefixes};
@@ -19,8 +19,8 @@ use crate::snapshot::verify::{DatabaseSummary, Needs, VerifiedSnapshot};
 use crate::storage::disk::while_syncing;
 
 /// The part of a snapshot that is restored. It is the same for all members.
-pub(super) struct Content<'a> {
-    pub(super) snapshot: &'a VerifiedSnapshot,
+pub(super) struct Content<'a, R: ReadAt = FileSource> {
+    pub(super) snapshot: &'a VerifiedSnapshot<R>,
     /// Path of the source in messages.
     pub(super) path: PathBuf,
     pub(super) options: &'a RewriteOptions,
@@ -91,7 +91,9 @@ impl Content<'_> {
             self.revision
         )))
     }
+}
 
+impl<R: ReadAt> Content<'_, R> {
     /// Returns the warning for data that is older than that of the cluster which it replaces.
     pub(super) fn rollback_warning(&self, outcome: Option<&RewriteOutcome>) -> Option<String> {
         let restored = outcome.map_or(self.snapshot.contents(), |outcome| &outcome.contents);

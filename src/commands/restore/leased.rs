@@ -1,19 +1,17 @@
 //! Finds the restored keys that have a lease. They belong to programs, which may have moved on since.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::BuildHasher;
 
-use bbolt::EntryMap;
-use hashbrown::{DefaultHashBuilder, HashMap};
+use bbolt::{EntryMap, ReadAt};
+use hashbrown::HashMap;
 use prost::Message;
 use serde::Serialize;
 
 use super::options::RewriteOptions;
 use crate::base::error::Result;
-use crate::base::progress::NoProgress;
-use crate::snapshot::extend::{read_bucket, visit_stored};
-use crate::snapshot::schema::{KeyValue, Lease, UNKNOWN_LEASE_TTL, buckets, folder};
-use crate::snapshot::verify::VerifiedSnapshot;
+use crate::snapshot::extend::read_bucket;
+use crate::snapshot::schema::{Lease, UNKNOWN_LEASE_TTL, buckets, folder};
+use crate::snapshot::verify::{LeasedPut, VerifiedSnapshot};
 
 /// Number of prefixes that are counted apart. The keys of further ones count for the empty prefix.
 const MAX_PREFIXES: usize = 20;
@@ -52,31 +50,35 @@ pub(super) struct Leased {
 
 impl Leased {
     /// Reads the keys, unless none can have a lease.
-    pub(super) fn read(snapshot: &VerifiedSnapshot, options: &RewriteOptions, revision: i64) -> Result<Self> {
+    pub(super) fn read(
+        snapshot: &VerifiedSnapshot<impl ReadAt>,
+        options: &RewriteOptions,
+        revision: i64,
+    ) -> Result<Self> {
         let (is_earlier, mut found) = (revision < snapshot.contents().current_revision(), Self::default());
         if options.removals.drop_leases || !(is_earlier || snapshot.contents().leases > 0) {
             return Ok(found);
         }
-        let (hasher, mut keys, mut prefixes) = (DefaultHashBuilder::default(), HashMap::new(), vec![Vec::new()]);
-        visit_stored(snapshot, revision, &NoProgress, &mut |entry| {
-            let kv = KeyValue::parse_message(entry.stored_value).unwrap_or_default();
-            if kv.lease == 0 || entry.at.tombstone {
-                if !keys.is_empty() && keys.remove(&hasher.hash_one(kv.key)).is_some() {
-                    found.holders.remove(kv.key);
-                }
-            } else if options.includes(kv.key) {
-                let prefix = folder(kv.key, 0, 2);
+        let (mut keys, mut holders, mut prefixes) = (HashMap::new(), HashMap::new(), vec![Vec::new()]);
+        snapshot.visit_leases(revision, &mut |hash, put| match put {
+            None => {
+                keys.remove(&hash);
+                holders.remove(&hash);
+            }
+            Some(LeasedPut { key, lease, is_of_kubernetes }) if options.includes(key) => {
+                let prefix = folder(key, 0, 2);
                 if prefixes.len() <= MAX_PREFIXES && !prefixes.iter().any(|known| known == prefix) {
                     prefixes.push(prefix.to_vec());
                 }
                 let position = prefixes.iter().position(|known| known == prefix).unwrap_or_default();
-                keys.insert(hasher.hash_one(kv.key), (position, kv.lease));
-                if !kv.is_of_kubernetes() && (found.holders.len() < MAX_HOLDERS || found.holders.contains_key(kv.key)) {
-                    found.holders.insert(kv.key.to_vec(), kv.lease);
+                keys.insert(hash, (position, lease));
+                if !is_of_kubernetes && (holders.len() < MAX_HOLDERS || holders.contains_key(&hash)) {
+                    holders.insert(hash, (key.to_vec(), lease));
                 }
             }
-            Ok(())
+            Some(_) => {}
         })?;
+        found.holders = holders.into_values().collect();
         let (stored, mut counts) = (read_bucket(snapshot, buckets::LEASE)?, BTreeMap::<_, u64>::new());
         for (position, lease) in keys.into_values() {
             *counts.entry(prefixes.get(position).cloned().unwrap_or_default()).or_default() += 1;

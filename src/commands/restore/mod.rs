@@ -40,7 +40,7 @@ mod staged_member;
 #[cfg(feature = "client")]
 mod standalone;
 
-pub use export::{Export, ExportOptions, export_member, export_snapshot};
+pub use export::{ChosenData, Export, ExportOptions, export_member, export_snapshot};
 pub use from::restore;
 pub use join::{Seed, stage_join};
 pub use leased::{Holder, LeasedKeys};

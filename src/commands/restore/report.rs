@@ -200,7 +200,7 @@ pub(super) fn list_changes(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOut
 }
 
 /// Returns the warnings of the verification that are not about the content, which the options can change.
-pub(super) fn warn_about_file(snapshot: &VerifiedSnapshot) -> Vec<String> {
+pub(super) fn warn_about_file(snapshot: &VerifiedSnapshot<impl bbolt::ReadAt>) -> Vec<String> {
     let content_warnings = snapshot.contents().warnings();
     let mut warnings = snapshot.report().warnings;
     warnings.retain(|warning| !content_warnings.contains(warning));

@@ -173,7 +173,7 @@ pub(crate) fn visit_stored(
 }
 
 /// Reads all entries of a small bucket.
-pub(crate) fn read_bucket(snapshot: &VerifiedSnapshot, name: &[u8]) -> Result<EntryMap> {
+pub(crate) fn read_bucket(snapshot: &VerifiedSnapshot<impl bbolt::ReadAt>, name: &[u8]) -> Result<EntryMap> {
     let entries = buckets::bucket_entries(snapshot.database(), name);
     Ok(entries.map_err(|error| read_error(error, snapshot.path()))?.into_iter().collect())
 }

@@ -36,7 +36,7 @@ const FOOTER_DATA_LEN: usize = 8 + blake3::OUT_LEN;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct BlockIndex {
     codec: Codec,
-    table: BlockTable,
+    pub(super) table: BlockTable,
     /// The files after the manifest, which match their hashes.
     pub(super) included: Arc<Included>,
 }
@@ -140,7 +140,6 @@ fn bad_manifest(error: &io::Error) -> Defect {
 
 impl BlockIndex {
     /// Returns the file offset of the last section, which starts with the manifest.
-    #[cfg(test)]
     pub(super) fn manifest_offset(&self) -> u64 {
         self.table.offsets.last().copied().unwrap_or_default()
     }

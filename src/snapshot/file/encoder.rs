@@ -41,23 +41,28 @@ impl<W: Write> BlockEncoder<W> {
             offsets: Vec::new(),
             blake3: Vec::new(),
         };
-        let mut encoder = Self {
-            out,
-            codec,
-            pool,
-            block: Vec::with_capacity(BLOCK_LEN),
-            free_buffers: Vec::new(),
-            written_len: 0,
-            crc: Crc::new(),
-            written_blocks,
-            manifest_section: None,
-            has_failed: false,
-        };
+        let mut encoder = Self::resume(out, codec, pool, written_blocks);
         if codec == Codec::Gzip {
             encoder.write_out(&GZIP_HEADER)?;
         }
         encoder.written_blocks.offsets.push(encoder.written_len);
         Ok(encoder)
+    }
+
+    /// Continues an archive whose blocks `out` has already. The CRC at the end of gzip then covers only the new part.
+    pub(super) fn resume(out: W, codec: Codec, pool: CompressionPool, written_blocks: BlockTable) -> Self {
+        Self {
+            out,
+            codec,
+            pool,
+            block: Vec::with_capacity(BLOCK_LEN),
+            free_buffers: Vec::new(),
+            written_len: written_blocks.offsets.last().copied().unwrap_or_default(),
+            crc: Crc::new(),
+            written_blocks,
+            manifest_section: None,
+            has_failed: false,
+        }
     }
 
     /// Adds uncompressed bytes to the current block. Worker threads compress every full block.

@@ -139,7 +139,7 @@ impl SnapshotFile {
         trailer.filter(|_| self.blocks.is_some())
     }
 
-    fn sequential_source(&self) -> Arc<dyn ReadAt> {
+    pub(super) fn sequential_source(&self) -> Arc<dyn ReadAt> {
         self.source.read_ahead().unwrap_or_else(|| Arc::clone(&self.source))
     }
 

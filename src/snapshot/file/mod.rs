@@ -59,6 +59,7 @@ mod mangled;
 mod manifest;
 mod member_files;
 mod origin;
+mod plain_copy;
 mod pool;
 mod random_access;
 mod salvage;

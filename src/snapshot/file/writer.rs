@@ -45,6 +45,13 @@ impl<W: Write> ArchiveWriter<W> {
         Ok(Self { encoder, codec, remaining_len: snapshot_len, snapshot_len, key_revision_table_bytes: 0, mtime })
     }
 
+    /// Continues an archive whose blocks `out` has already, so that only [`Self::finish`] is left.
+    pub(super) fn resume(out: W, codec: Codec, table: BlockTable) -> io::Result<Self> {
+        let (snapshot_len, key_revision_table_bytes) = (table.snapshot_size, table.key_revisions_size);
+        let encoder = BlockEncoder::resume(out, codec, CompressionPool::new(codec)?, table);
+        Ok(Self { encoder, codec, remaining_len: 0, snapshot_len, key_revision_table_bytes, mtime: 0 })
+    }
+
     /// Writes the next bytes of the snapshot to the archive.
     ///
     /// # Errors

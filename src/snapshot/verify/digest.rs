@@ -24,6 +24,8 @@ pub(super) struct ValueFacts<'a> {
     pub(super) is_ipam: bool,
     /// The [`label`] of the key that has encrypted the value.
     pub(super) label: &'a [u8],
+    /// The key, if it has a lease. An outline has it only with [`RevisionDigester::keeps_leased_keys`].
+    pub(super) leased_key: &'a [u8],
 }
 
 impl<'a> ValueFacts<'a> {
@@ -51,6 +53,7 @@ impl<'a> ValueFacts<'a> {
             is_of_kubernetes: kv.is_of_kubernetes(),
             is_ipam: calico::is_ipam_key(kv.key),
             label: label(kv.value),
+            leased_key: if kv.lease == 0 { &[] } else { kv.key },
         })
     }
 }
@@ -65,19 +68,19 @@ pub(super) struct Digest<'a> {
     pub(super) len: u32,
 }
 
-const DIGEST_LEN: usize = 41;
+const DIGEST_LEN: usize = 42;
 
-/// An encoded [`Digest`]. Only one with a label needs an allocation.
+/// An encoded [`Digest`]. Only one with a label or a key needs an allocation.
 pub(super) enum DigestBytes {
     Plain([u8; DIGEST_LEN]),
-    Labelled(Vec<u8>),
+    Named(Vec<u8>),
 }
 
 impl AsRef<[u8]> for DigestBytes {
     fn as_ref(&self) -> &[u8] {
         match self {
             Self::Plain(bytes) => bytes,
-            Self::Labelled(bytes) => bytes,
+            Self::Named(bytes) => bytes,
         }
     }
 }
@@ -91,18 +94,39 @@ impl<'a> Digest<'a> {
         let (age, rest) = rest.split_first_chunk()?;
         let (crc, rest) = rest.split_first_chunk()?;
         let (len, rest) = rest.split_first_chunk()?;
-        let (flags, label) = rest.split_first()?;
+        let (&[flags, label_len], rest) = rest.split_first_chunk()?;
+        let (label, leased_key) = rest.split_at_checked(label_len.into())?;
         let [is_valid, has_empty_key, is_of_kubernetes, is_ipam] = [8, 4, 2, 1].map(|bit| flags & bit != 0);
         let key_hash = u64::from_le_bytes(*key_hash);
         let [lease, lead, age] = [*lease, *lead, *age].map(i64::from_le_bytes);
-        let facts =
-            ValueFacts { key_hash, lease, lead, age, is_valid, has_empty_key, is_of_kubernetes, is_ipam, label };
+        let facts = ValueFacts {
+            key_hash,
+            lease,
+            lead,
+            age,
+            is_valid,
+            has_empty_key,
+            is_of_kubernetes,
+            is_ipam,
+            label,
+            leased_key,
+        };
         Some(Self { facts, crc: u32::from_le_bytes(*crc), len: u32::from_le_bytes(*len) })
     }
 
     fn to_bytes(self) -> DigestBytes {
-        let ValueFacts { key_hash, lease, lead, age, is_valid, has_empty_key, is_of_kubernetes, is_ipam, label } =
-            self.facts;
+        let ValueFacts {
+            key_hash,
+            lease,
+            lead,
+            age,
+            is_valid,
+            has_empty_key,
+            is_of_kubernetes,
+            is_ipam,
+            label,
+            leased_key,
+        } = self.facts;
         let flags = [is_valid, has_empty_key, is_of_kubernetes, is_ipam];
         let mut bytes = [0; DIGEST_LEN];
         bytes[..8].copy_from_slice(&key_hash.to_le_bytes());
@@ -112,10 +136,11 @@ impl<'a> Digest<'a> {
         bytes[32..36].copy_from_slice(&self.crc.to_le_bytes());
         bytes[36..40].copy_from_slice(&self.len.to_le_bytes());
         bytes[40] = flags.into_iter().fold(0, |bits, flag| bits << 1 | u8::from(flag));
-        if label.is_empty() {
+        bytes[41] = u8::try_from(label.len()).unwrap_or(u8::MAX);
+        if label.is_empty() && leased_key.is_empty() {
             DigestBytes::Plain(bytes)
         } else {
-            DigestBytes::Labelled([bytes.as_slice(), label].concat())
+            DigestBytes::Named([bytes.as_slice(), label, leased_key].concat())
         }
     }
 
@@ -133,7 +158,10 @@ pub(super) fn crc_of(key: &[u8], value: &[u8]) -> u32 {
 /// Replaces the values on pages of revisions. It hashes keys as the key revision table of an archive does, so that this
 /// table can be written from an outline.
 #[derive(Debug)]
-pub(super) struct RevisionDigester;
+pub(super) struct RevisionDigester {
+    /// True if the names of the keys with a lease are kept, which takes more memory.
+    pub(super) keeps_leased_keys: bool,
+}
 
 impl Digester for RevisionDigester {
     type Digest = DigestBytes;
@@ -143,7 +171,11 @@ impl Digester for RevisionDigester {
     }
 
     fn digest(&self, key: &[u8], value: &[u8]) -> Self::Digest {
-        let facts = RevisionKey::parse(key).and_then(|at| ValueFacts::parse(at, value, hash_key)).unwrap_or_default();
+        let mut facts =
+            RevisionKey::parse(key).and_then(|at| ValueFacts::parse(at, value, hash_key)).unwrap_or_default();
+        if !self.keeps_leased_keys {
+            facts.leased_key = &[];
+        }
         Digest { facts, crc: crc_of(key, value), len: u32::try_from(key.len() + value.len()).unwrap_or(u32::MAX) }
             .to_bytes()
     }

@@ -18,11 +18,16 @@ pub struct StreamCheck(OutlineBuilder<RevisionDigester>);
 
 impl Default for StreamCheck {
     fn default() -> Self {
-        Self(OutlineBuilder::new(RevisionDigester))
+        Self(OutlineBuilder::new(RevisionDigester { keeps_leased_keys: false }))
     }
 }
 
 impl StreamCheck {
+    /// Returns a check whose outline also has the names of the keys with a lease.
+    pub(crate) fn with_leased_keys() -> Self {
+        Self(OutlineBuilder::new(RevisionDigester { keeps_leased_keys: true }))
+    }
+
     /// Adds the next bytes of the snapshot.
     pub fn feed(&mut self, bytes: &[u8]) {
         self.0.feed(bytes);
@@ -50,10 +55,11 @@ impl StreamCheck {
 /// Checks the database in a file that [`SnapshotFile::scan`] reads. Returns `None` for other files.
 pub(super) fn scan_checked(
     file: &SnapshotFile,
+    mut check: StreamCheck,
     progress: &dyn Progress,
 ) -> Result<Option<HashedDatabase<CheckedDatabase<Outline>>>> {
     // The hashes of an archive's blocks replace the SHA-256.
-    let (mut check, mut hash) = (StreamCheck::default(), file.manifest().is_none().then(|| Context::new(&SHA256)));
+    let mut hash = file.manifest().is_none().then(|| Context::new(&SHA256));
     let mut feed = |bytes: &[u8]| {
         check.feed(bytes);
         if let Some(hash) = &mut hash {

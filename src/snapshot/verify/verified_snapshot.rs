@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use bbolt::{Database, Defect, FileSource, PageCounts, ReadAt};
+use bbolt::{Database, Defect, FileSource, Outline, PageCounts, ReadAt};
 
 use crate::base::error::{Error, Result, TRANSFER};
 use crate::base::hex::hex;
@@ -23,7 +23,7 @@ use super::hashed::{HashedDatabase, hash_defect, with_hashed};
 use super::loss;
 use super::report::{SnapshotStatus, VerifyReport};
 use super::status::build_status;
-use super::streamed::scan_checked;
+use super::streamed::{StreamCheck, scan_checked};
 use super::temp_file::with_temp_file;
 
 /// Options for the verification of a snapshot.
@@ -178,15 +178,6 @@ impl VerifiedSnapshot {
         })
     }
 
-    /// Returns `result`, or an error if another process wrote to the database since the snapshot was verified. A caller
-    /// that has read [`VerifiedSnapshot::database`] must pass its result through this function.
-    ///
-    /// # Errors
-    /// [`Error::Changed`], and the error of `result`.
-    pub(crate) fn confirm<T>(&self, result: Result<T>) -> Result<T> {
-        self.write_detector.confirm(result)
-    }
-
     /// Does the same as [`Self::accept`], and searches for lost writes.
     fn new(
         path: &Path,
@@ -273,6 +264,15 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
             free_list_warning,
             loss: None,
         })
+    }
+
+    /// Returns `result`, or an error if another process wrote to the database since the snapshot was verified. A caller
+    /// that has read [`VerifiedSnapshot::database`] must pass its result through this function.
+    ///
+    /// # Errors
+    /// [`Error::Changed`], and the error of `result`.
+    pub(crate) fn confirm<T>(&self, result: Result<T>) -> Result<T> {
+        self.write_detector.confirm(result)
     }
 
     /// Returns the proof that the database has lost writes, if its entries have one.
@@ -381,20 +381,39 @@ pub fn verify(location: &Location, options: &VerifyOptions, progress: &dyn Progr
 /// A file that `backup` has written needs no temporary copy, which would put decrypted secrets on the disk. It is
 /// extracted only to list its defects, or to examine a gap in its revisions.
 pub fn file_report(file: &SnapshotFile, skip_hash_check: bool, progress: &dyn Progress) -> Result<VerifyReport> {
-    let mut corruption = None;
-    if let Some(database) = scan_checked(file, progress)? {
-        let accepted = Accepted { any_hash: skip_hash_check, any_free_list: false };
-        match VerifiedSnapshot::accept(file.path(), database, accepted, progress) {
-            Ok(snapshot) if snapshot.contents.last_gap().is_none() => return Ok(snapshot.report()),
-            Ok(_) => {}
-            Err(error @ Error::Corrupt { .. }) => corruption = Some(error).filter(Error::is_damage),
-            Err(error) => return Err(error),
-        }
-    }
+    let corruption = match scan(file, StreamCheck::default(), skip_hash_check, progress)? {
+        Scanned::Valid(snapshot) => return Ok(snapshot.report()),
+        Scanned::NeedsFile(corruption) => corruption,
+    };
     match VerifiedSnapshot::from_file(file, skip_hash_check, progress) {
         // A lack of disk space must not hide the verdict.
         Err(error @ Error::Io { .. }) => Err(corruption.unwrap_or(error)),
         verified => verified.map(|snapshot| snapshot.report()),
+    }
+}
+
+/// The result of [`scan`].
+pub(crate) enum Scanned {
+    /// The snapshot has passed every check.
+    Valid(Box<VerifiedSnapshot<Outline>>),
+    /// Only the check of an extracted database gives the verdict, or the exact defects of this error.
+    NeedsFile(Option<Error>),
+}
+
+/// Verifies a snapshot while it passes once, without a temporary file.
+pub(crate) fn scan(
+    file: &SnapshotFile,
+    check: StreamCheck,
+    skip_hash_check: bool,
+    progress: &dyn Progress,
+) -> Result<Scanned> {
+    let Some(database) = scan_checked(file, check, progress)? else { return Ok(Scanned::NeedsFile(None)) };
+    let accepted = Accepted { any_hash: skip_hash_check, any_free_list: false };
+    match VerifiedSnapshot::accept(file.path(), database, accepted, progress) {
+        Ok(snapshot) if snapshot.contents.last_gap().is_none() => Ok(Scanned::Valid(Box::new(snapshot))),
+        Ok(_) => Ok(Scanned::NeedsFile(None)),
+        Err(error @ Error::Corrupt { .. }) => Ok(Scanned::NeedsFile(Some(error).filter(Error::is_damage))),
+        Err(error) => Err(error),
     }
 }
 

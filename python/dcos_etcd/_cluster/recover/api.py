@@ -37,7 +37,7 @@ from dcos_etcd.models.recovery import RecoveryMember, RecoveryRisk, lost_field, 
 from dcos_etcd.models.restore import LeasedKeys, leased_fields
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
     from datetime import datetime
 
     from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, StrPath
@@ -155,6 +155,7 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
     drop_leases: bool = False,
     unit: str | None = None,
     skip_peer_check: bool = False,
+    dry_run: bool = False,
     ssh: str | Sequence[str] | None = None,
     remote_command: str | Sequence[str] | None = None,
     containers: str | Iterable[str] | None = None,
@@ -193,6 +194,7 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
         drop_leases: As in `restore`.
         unit: The systemd unit of etcd, if the machines have several.
         skip_peer_check: Do not check that the members can listen, and can reach each other with their certificates.
+        dry_run: Make a plan that is only read, and can't be applied. That saves the time to pack and fetch the data.
         ssh: See `dcos_etcd.recovering`.
         remote_command: See `dcos_etcd.recovering`.
         containers: See `dcos_etcd.recovering`.
@@ -228,6 +230,7 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
         changes=Rewrite.check(kept, excluded, compact, disable_auth, drop_leases),
         skip_peer_check=skip_peer_check,
         salvage=check_salvage(salvage),
+        dry_run=dry_run,
     )
     access = check_access(
         ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
@@ -382,6 +385,14 @@ def _write_steps(request: Request, wording: Wording, controls: Controls) -> Advi
     return join(first, "Add the flags that choose the data to 'export'.", steps)
 
 
+def _summarize(surveys: Collection[Survey]) -> str:
+    if any(survey.status.answers for survey in surveys):
+        return "send the data to all members while etcd runs; then stop etcd, swap the data, and start it"
+    if any(survey.is_started for survey in surveys):
+        return "send the data to all members; then stop etcd, swap the data, and start it"
+    return "send the data to all members; then swap the data, and start etcd"
+
+
 def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
     request = replace(request, hosts=access.choose_hosts(request.hosts, request.without))
     if request.hosts is None:
@@ -389,12 +400,12 @@ def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
     with planning(access, caller, request.unit) as fleet:
         draft = make_draft(fleet, request)
         draft.recovery = past.check_timeline(fleet, draft)
-        selection = changes.count_keys(request.changes, draft.export, draft.file)
+        selection = changes.count_keys(request.changes, draft.data)
         draft.risks += changes.check_prefixes(request.changes, selection)
         draft.risks += access.transport.list_risks(draft.surveys)
     work = partial(coordinator.carry_out, access, draft)
-    weakref.finalize(work, draft.file.close)
-    summary = "send the data to all members while etcd runs; then stop etcd, swap the data, and start it"
+    weakref.finalize(work, draft.data.file.close)
+    summary = _summarize(draft.surveys.values())
     warnings = [*draft.warnings, *warn_about_left_out(draft.recovery, draft.surveys)]
     plan = _build_plan("recover", summary, draft.recovery, draft.surveys, warnings, work)
     warnings = [*(risk.message for risk in draft.risks), *warnings]
@@ -404,9 +415,9 @@ def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
         warnings=tuple(warnings),
         changes=tuple(changes.describe(request.changes)),
         dropped_keys=selection.dropped,
-        salvage=draft.export.salvage,
-        needs=draft.export.needs,
-        leased_keys=draft.export.leased_keys,
+        salvage=draft.data.export.salvage,
+        needs=draft.data.export.needs,
+        leased_keys=draft.data.export.leased_keys,
     )
 
 

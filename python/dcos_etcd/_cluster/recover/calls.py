@@ -40,7 +40,7 @@ def journal(*, recovery_id: str | None) -> Journal | None:
 
 @Call
 def export(*, setup: MemberSetup, changes: Rewrite, salvage: bool | str = False, has_base: bool = False) -> Export:
-    """Write the member's data into a file for `fetch`. `salvage` needs level 2, and `has_base` level 3."""
+    """Copy the member's data for `fetch`. `salvage` needs level 2, and `has_base` level 3."""
 
 
 @Call

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from typing import IO, TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd._base.output.formats import escape_bytes
 from dcos_etcd._base.output.options import option, switch
-from dcos_etcd._cluster.recover.export import open_export
 from dcos_etcd.models import RecoveryRisk
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from dcos_etcd._calls.rewrite import Rewrite
-    from dcos_etcd._cluster.recover.export import Export
+    from dcos_etcd._cluster.recover.export import ChosenData
 
 _EFFECTS = {
     "compact": "drops all old versions of the keys",
@@ -29,11 +28,10 @@ class Selection(NamedTuple):
     total: int = 0
 
 
-def count_keys(changes: Rewrite, export: Export, file: IO[bytes]) -> Selection:
+def count_keys(changes: Rewrite, data: ChosenData) -> Selection:
     if not (changes.prefixes or changes.exclude_prefixes):
         return Selection()
-    with open_export(file) as snapshot:
-        keys = snapshot.at_revision(export.cut_revision) if export.cut_revision else snapshot
+    with data.open() as keys:
         kept = sum(
             key.startswith(changes.prefixes or b"") and not key.startswith(changes.exclude_prefixes) for key in keys
         )

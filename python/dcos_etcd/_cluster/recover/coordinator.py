@@ -10,7 +10,7 @@ from dcos_etcd._cluster.recover import calls
 from dcos_etcd._cluster.recover.backward import add_warnings, go_back
 from dcos_etcd._cluster.recover.forward import compare_staged, go_forward, stage
 from dcos_etcd._cluster.recover.run import Run
-from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 
 if TYPE_CHECKING:
     from dcos_etcd._calls.waiting import Caller
@@ -23,6 +23,8 @@ _REPLACE = "no recovery is unfinished there now, and 'dcos-etcdctl diagnostic' s
 
 
 def carry_out(access: Access, draft: Draft, caller: Caller) -> RecoveryReport:
+    if draft.request.dry_run:
+        raise InvalidArgumentError("a plan that was made with dry_run=True has no data; make a new one without it")
     with Fleet(access, caller) as fleet:
         run = Run(fleet, draft.recovery, draft.surveys)
         with run.explaining():

@@ -1,10 +1,12 @@
-"""Writes the data for a whole cluster into one archive, from which every member is restored."""
+"""Chooses the data for a whole cluster, and makes one archive of it, from which every member is restored."""
 
+import os
 import warnings
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterable
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
+from functools import partial
 from typing import IO, TYPE_CHECKING
 
 from dcos_etcd import _core
@@ -12,13 +14,13 @@ from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath, read_identities
 from dcos_etcd._calls.moments import Revision, Time, choose_moment
 from dcos_etcd._calls.rewrite import Rewrite
-from dcos_etcd._calls.tasks import StartableTask
+from dcos_etcd._calls.tasks import StartableTask, run_raw
 from dcos_etcd.exceptions import SnapshotWarning
 from dcos_etcd.models import LeasedKeys, Member, RestoreNeeds, Salvage
 from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
-    from dcos_etcd._commands.read import Snapshot
+    from dcos_etcd._commands.read import Snapshot, SnapshotAtRevision
     from dcos_etcd._core_types import Data, MemberExportOptions, SnapshotExportOptions
 
 
@@ -39,6 +41,8 @@ class Export:
         time: When the cluster had this data, if that is known.
         members: The members of the old cluster.
         database_size: The size of the database in the archive, in bytes.
+        key_count: The number of keys before the options are applied. `None` with a `cut_revision`, and from an agent
+            of version 0.5.0 or older.
         auth_enabled: True if authentication is enabled after the restore.
         highest_revision: The highest revision in the source, and in the repository around it.
         warnings: Warnings about the choice of the data, and about its content.
@@ -75,6 +79,7 @@ class Export:
     leased_keys: tuple[LeasedKeys, ...] = ()
     holders: tuple[Holder, ...] = ()
     needs: RestoreNeeds | None = None
+    key_count: int | None = None
 
     @property
     def ids(self) -> tuple[str, ...]:
@@ -102,6 +107,55 @@ class Export:
         return next((warning for warning in self.warnings if words in warning), None)
 
 
+@dataclass(kw_only=True, slots=True)
+class ChosenData:
+    """Verified data. Its archive is made only when it is needed.
+
+    Attributes:
+        file: The file for the archive, which must stay open.
+        fill: Writes the archive into `file`. `None` if that is done.
+        unpacked: Holds the database until it is packed.
+    """
+
+    export: Export
+    file: IO[bytes]
+    fill: Callable[[], object] | None = None
+    unpacked: _core.ChosenData | None = None
+
+    def pack(self) -> IO[bytes]:
+        """Return the archive. This frees the space of the unpacked database."""
+        if self.fill is not None:
+            self.fill()
+        self.fill = self.unpacked = None
+        return self.file
+
+    def fits(self, space: int) -> bool:
+        """Return whether the archive has at most so many bytes. It is packed only if that is in doubt."""
+        return space >= 2 * self.export.database_size or space >= self.measure()
+
+    def measure(self) -> int:
+        """Return the size of the archive."""
+        return os.fstat(self.pack().fileno()).st_size
+
+    @contextmanager
+    def open(self) -> Generator["SnapshotAtRevision"]:
+        """Read the keys of the chosen revision. The export has given its warnings already."""
+        with self._open_file() as snapshot:
+            yield snapshot.at_revision(self.export.cut_revision) if self.export.cut_revision else snapshot
+
+    def list_root_users(self) -> set[str]:
+        with self._open_file() as snapshot:
+            return {user.name for user in snapshot.users if "root" in user.roles}
+
+    def _open_file(self) -> "Snapshot":
+        from dcos_etcd._commands import read  # noqa: PLC0415 - slow, and mostly not needed
+
+        database = self.unpacked.database_fd() if self.unpacked else None
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore", SnapshotWarning)
+            return read.open(_fd_path(self.pack().fileno() if database is None else database))
+
+
 def export_snapshot(
     path: StrPath,
     target: IO[bytes],
@@ -113,10 +167,12 @@ def export_snapshot(
     user: tuple[str, str] | None = None,
     changes: Rewrite | None = None,
     progress: ProgressArgument = None,
-) -> StartableTask[Export]:
-    """Export a snapshot file or a repository into the empty file `target`, which must stay open.
+    on_members: Callable[[str, tuple[Member, ...]], object] = lambda *_: None,
+) -> StartableTask[ChosenData]:
+    """Choose the data of a snapshot file or a repository. The empty file `target` is for its archive.
 
-    By default, a repository gives the newest data that can be restored. The members apply the `changes`.
+    By default, a repository gives the newest data that can be restored. The members apply the `changes`. Before a
+    backup with a manifest is read, `on_members` gets its path and its members.
     """
     moment = choose_moment(at, revision)
     options: SnapshotExportOptions = {
@@ -127,11 +183,11 @@ def export_snapshot(
         "user": user,
     }
 
-    def build_export(result: "Data[Export]") -> Export:
-        export = build_model(Export, result)
-        return replace(export, warnings=(*moment.warnings, *export.warnings))
+    def note_members(source: str, members: "Data[tuple[Member, ...]]") -> None:
+        on_members(source, build_model(tuple[Member, ...], members))
 
-    return StartableTask(_core.export_snapshot(moment.source(path), _fd_path(target), options), build_export, progress)
+    task = _core.export_snapshot(moment.source(path), _fd_path(target.fileno()), options)
+    return StartableTask(task, partial(_hold, target, progress, moment.warnings), progress, {"members": note_members})
 
 
 def export_member(
@@ -142,29 +198,18 @@ def export_member(
     changes: Rewrite | None = None,
     salvage: bool | str = False,
     progress: ProgressArgument = None,
-) -> StartableTask[Export]:
-    """Export the data of a stopped or running member from its files. The arguments are as in `export_snapshot`."""
+) -> StartableTask[ChosenData]:
+    """Copy the data of a stopped or running member from its files. The arguments are as in `export_snapshot`."""
     options: MemberExportOptions = {**(changes or Rewrite()).to_core(None), "user": user, "salvage": salvage}
-    task = _core.export_member(clean_local_path("data_dir", data_dir), _fd_path(target), options)
-    return StartableTask(task, lambda result: build_model(Export, result), progress)
+    task = _core.export_member(clean_local_path("data_dir", data_dir), _fd_path(target.fileno()), options)
+    return StartableTask(task, partial(_hold, target, progress, ()), progress)
 
 
-@contextmanager
-def open_export(file: IO[bytes]) -> Generator["Snapshot"]:
-    """Open an exported archive. The export has given its warnings already."""
-    from dcos_etcd._commands import read  # noqa: PLC0415 - slow, and mostly not needed
-
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", SnapshotWarning)
-        with read.open(_fd_path(file)) as snapshot:
-            yield snapshot
+def _hold(target: IO[bytes], progress: ProgressArgument, remarks: Iterable[str], data: _core.ChosenData) -> ChosenData:
+    export = build_model(Export, data.export())
+    export = replace(export, warnings=(*remarks, *export.warnings))
+    return ChosenData(export=export, file=target, fill=lambda: run_raw(data.pack(), progress), unpacked=data)
 
 
-def list_root_users(file: IO[bytes]) -> set[str]:
-    """Return the users with the role root in an exported archive."""
-    with open_export(file) as snapshot:
-        return {user.name for user in snapshot.users if "root" in user.roles}
-
-
-def _fd_path(file: IO[bytes]) -> str:
-    return f"/proc/self/fd/{file.fileno()}"
+def _fd_path(descriptor: int) -> str:
+    return f"/proc/self/fd/{descriptor}"

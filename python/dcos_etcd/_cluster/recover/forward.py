@@ -40,9 +40,11 @@ def stage(run: Run, draft: Draft) -> Staged:
 
     def send(host: Host) -> Staged:
         host.call(calls.open, recovery=run.recovery, setup=run.planned[host.name].setup)
-        host.send(draft.file)
+        host.send(draft.data.file)
         host.report("staging")
-        return host.call(calls.stage, revision=draft.export.cut_revision, changes=draft.request.changes, blake3=blake3)
+        return host.call(
+            calls.stage, revision=draft.data.export.cut_revision, changes=draft.request.changes, blake3=blake3
+        )
 
     try:
         run.set_outcome("unfinished")

@@ -10,7 +10,7 @@ import hashlib
 import warnings
 from contextlib import suppress
 from dataclasses import replace
-from typing import IO, TYPE_CHECKING
+from typing import TYPE_CHECKING
 
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.recover import calls, identity
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._cluster.examine.survey import Survey
     from dcos_etcd._cluster.fleet.hosts import Fleet, Host
-    from dcos_etcd._cluster.recover.export import Export
+    from dcos_etcd._cluster.recover.export import ChosenData
     from dcos_etcd._cluster.recover.planning import Draft
     from dcos_etcd._machine.journal import Recovery
     from dcos_etcd.models import Entry, MemberSetup
@@ -37,7 +37,7 @@ def check_timeline(fleet: Fleet, draft: Draft) -> Recovery:
     recovery = draft.recovery
     if recovery.survivor is not None:
         return recovery
-    has_past = _compare_members(fleet, draft.surveys, draft.export, draft.file)
+    has_past = _compare_members(fleet, draft.surveys, draft.data)
     targets = tuple(
         replace(target, base=None) if has_past.get(target.host) is False else target for target in recovery.members
     )
@@ -45,13 +45,12 @@ def check_timeline(fleet: Fleet, draft: Draft) -> Recovery:
     return replace(recovery, members=targets, uncompared=recovery.uncompared or unproven)
 
 
-def _compare_members(
-    fleet: Fleet, surveys: Mapping[str, Survey], export: Export, file: IO[bytes]
-) -> dict[str, bool | None]:
+def _compare_members(fleet: Fleet, surveys: Mapping[str, Survey], data: ChosenData) -> dict[str, bool | None]:
     """Return whether each member that has the backup's ids and revision has its past too. `None` is unknown.
 
     A member with an agent of level 1 is left out. The plan says that only its revision is compared.
     """
+    export = data.export
     hosts = [
         host
         for host, survey in surveys.items()
@@ -66,22 +65,22 @@ def _compare_members(
     pasts, _ = fleet.attempt(hosts, ask)
     found: dict[str, bool | None] = {}
     if any(pasts.values()):
-        with warnings.catch_warnings(), suppress(EtcdError, OSError):
-            warnings.simplefilter("ignore", SnapshotWarning)
-            with read.open(f"/proc/self/fd/{file.fileno()}", revision=export.cut_revision) as backup:
-                found = {host: matches(past, backup) for host, past in pasts.items() if past}
+        with suppress(EtcdError, OSError), data.open() as backup:
+            # An archive answers only its first lookups without an index of all keys, and most members agree.
+            verdicts = {past: matches(past, backup, export.key_count) for past in set(pasts.values()) if past}
+            found = {host: verdicts[past] for host, past in pasts.items() if past}
     # One corrupt member is no reason to doubt what the other members of its cluster show.
     shown = {host: is_same for host, is_same in found.items() if is_same is not None}
     assumed = all(shown.values()) if shown else None
     return {host: shown.get(host, assumed) for host in hosts}
 
 
-def matches(past: calls.Past, backup: read.SnapshotAtRevision) -> bool | None:
+def matches(past: calls.Past, backup: read.SnapshotAtRevision, key_count: int | None = None) -> bool | None:
     """Return whether a backup has the past of a member, or `None` if a compaction has left nothing to compare."""
     if past.count is None and not past.digests:
         return None
     has_entries = all(_digest(backup.get(bytes.fromhex(key))) == digest for key, digest in past.digests)
-    return has_entries and past.count in (None, len(backup))
+    return has_entries and (past.count is None or past.count == (key_count or len(backup)))
 
 
 def read_member(setup: MemberSetup, revision: int) -> calls.Past | None:

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import os
 import secrets
 import tempfile
 from dataclasses import dataclass, replace
 from datetime import datetime, timezone
+from functools import partial
 from typing import IO, TYPE_CHECKING, Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._calls.rewrite import Rewrite
-from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._cluster.fleet import membership
 from dcos_etcd._cluster.fleet.calls import expect
 from dcos_etcd._cluster.fleet.hosts import describe_failures
@@ -25,7 +24,8 @@ from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd._cluster.judge.steps import judge
 from dcos_etcd._cluster.recover import calls, identity, locks, loss, risks
-from dcos_etcd._cluster.recover.export import Export, export_snapshot, list_root_users
+from dcos_etcd._cluster.recover.export import ChosenData, Export, export_snapshot
+from dcos_etcd._cluster.recover.reading import Reading
 from dcos_etcd._machine.data_dir import WAL_SPACE
 from dcos_etcd._machine.journal import Journal, Recovery, newest_journals
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.fleet.hosts import Fleet, Host
     from dcos_etcd._cluster.judge.evidence import Evidence
     from dcos_etcd._cluster.judge.verdict import Verdict
-    from dcos_etcd.models import Member, Progress, RecoveryRisk
+    from dcos_etcd.models import Member, RecoveryRisk
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -49,6 +49,7 @@ class Request:
     Attributes:
         choice: The arguments of `export_snapshot` that choose the data.
         changes: The arguments of `restore` that change it.
+        dry_run: True if the plan is only shown, so that no archive is needed.
     """
 
     path: StrPath | None
@@ -60,16 +61,16 @@ class Request:
     changes: Rewrite
     skip_peer_check: bool
     salvage: bool | str
+    dry_run: bool = False
 
 
 @dataclass(kw_only=True, slots=True)
 class Draft:
-    """A new recovery that can be carried out. `file` has its data, and no name."""
+    """A new recovery that can be carried out."""
 
     request: Request
     recovery: Recovery
-    export: Export
-    file: IO[bytes]
+    data: ChosenData
     surveys: dict[str, Survey]
     risks: list[RecoveryRisk]
     warnings: list[str]
@@ -109,23 +110,19 @@ class _Planner:
         hosts = request.hosts
         if hosts is None:
             hosts = self._masters
-        if hosts is not None:
-            # The hosts come first, because reading a backup can take minutes.
-            self._add_hosts(host for host in hosts if host not in request.without)
-            self._add_listed()
         if request.survivor is None:
-            survivor, export = None, self._export_backup()
-            if hosts is None:
-                self._add_hosts(membership.default_hosts(export.members, request.without, export.path))
-                self._add_listed()
+            survivor, data = None, self._read_backup(hosts)
         else:
+            if hosts is not None:
+                self._add_named(hosts)
             survivor = self._find_survivor(request.survivor, has_hosts=hosts is not None)
-            export = self._export_survivor(survivor)
+            data = self._export_survivor(survivor)
+        export = data.export
         target_risks = check_members(self._fleet.access.named, self._surveys)
         targets = membership.choose_targets(self._surveys)
         self._surveys = {target.host: self._surveys[target.host] for target in targets}
         left_out = self._leave_out(export.members)
-        self._check_members(export)
+        self._check_members(data)
         if not request.skip_peer_check:
             check_peers(self._fleet, self._surveys, {one.host: one.peer_urls for one in targets}, "the new cluster")
         verdict = self._judge()
@@ -164,8 +161,7 @@ class _Planner:
         return Draft(
             request=request,
             recovery=recovery,
-            export=export,
-            file=self._file,
+            data=data,
             surveys=self._surveys,
             risks=found,
             warnings=warnings,
@@ -239,15 +235,32 @@ class _Planner:
         command = self._fleet.access.command(action, self._surveys, self._request.without, recovery_id)
         raise RecoveryError(f'the recovery {recovery_id} is unfinished; first end it with "{command}"{other}')
 
-    def _export_backup(self) -> Export:
-        def report(progress: Progress) -> None:
-            event = RecoveryProgress(host=None, step="reading", done=progress.done, total=progress.total)
-            self._fleet.caller.report(event)
+    def _add_named(self, hosts: Iterable[str]) -> None:
+        self._add_hosts(host for host in hosts if host not in self._request.without)
+        self._add_listed()
 
+    def _add_members(self, source: str, members: Sequence[Member]) -> None:
+        """Survey the members of a backup, in place of those of another one."""
+        self._surveys = {}
+        self._add_hosts(membership.default_hosts(members, self._request.without, source))
+        self._add_listed()
+
+    def _read_backup(self, hosts: list[str] | None) -> ChosenData:
+        """Read the backup, which can take minutes, while the hosts are surveyed. A wrong host ends it at once."""
         request = self._request
-        path = request.path or ""
         options = {"user": self._fleet.access.login, "changes": request.changes, **request.choice}
-        return run_task(export_snapshot(path, self._file, progress=report, **options))
+        export = partial(export_snapshot, request.path or "", self._file, **options)
+        with Reading(export, self._fleet.caller, packs=not request.dry_run) as reading:
+            if hosts is not None:
+                self._add_named(hosts)
+                return reading.wait()
+            if listed := reading.wait_for_members():
+                self._add_members(*listed)
+            data = reading.wait()
+        # The file has no manifest, or the first backup was corrupt.
+        if listed != (data.export.path, data.export.members):
+            self._add_members(data.export.path, data.export.members)
+        return data
 
     def _find_survivor(self, name: str, *, has_hosts: bool) -> str:
         """Return the host of a member. Without a list of hosts, the others are those in its data."""
@@ -274,7 +287,7 @@ class _Planner:
             )
         return host
 
-    def _export_survivor(self, survivor: str) -> Export:
+    def _export_survivor(self, survivor: str) -> ChosenData:
         request, survey = self._request, self._surveys[survivor]
         if request.salvage and survey.is_older:
             raise RecoveryError(f"{survivor} can't do {switch('salvage')}: {OTHER_RELEASE}")
@@ -293,7 +306,8 @@ class _Planner:
                 salvage=request.salvage or False,
                 has_base=has_base,
             )
-            host.fetch(self._file)
+            if not request.dry_run:
+                host.fetch(self._file)
             if has_base:
                 self._warnings.append(f"the salvage had the data of {lender} as its base")
             return export
@@ -306,7 +320,9 @@ class _Planner:
                 f"{survivor} has never stored a key, so it may have started an empty cluster; use "
                 f"{option('from_member', others[0])}, or a backup"
             )
-        return replace(export, cluster_id=self._surveys[survivor].cluster_id)
+        export = replace(export, cluster_id=self._surveys[survivor].cluster_id)
+        fetch_later = partial(self._fleet.run, [survivor], lambda host: host.fetch(self._file))
+        return ChosenData(export=export, file=self._file, fill=fetch_later if request.dry_run else None)
 
     def _fetch_base(self, survivor: str) -> str | None:
         """Copy the data of the best other member of the same timeline, and return its host. It has the older keys."""
@@ -370,11 +386,11 @@ class _Planner:
     def _answers(self, member: Member) -> bool:
         return ask_peer(self._fleet, self._surveys, member.peer_urls).is_listening
 
-    def _check_members(self, export: Export) -> None:
+    def _check_members(self, data: ChosenData) -> None:
         """Refuse members that lack space, or credentials for the final proof."""
-        is_rewritten = any(self._request.changes._replace(disable_auth=False))
+        export, is_rewritten = data.export, any(self._request.changes._replace(disable_auth=False))
         count = 2 if is_rewritten or export.cut_revision else 1
-        needed = os.fstat(self._file.fileno()).st_size + count * export.database_size + WAL_SPACE
+        restored = count * export.database_size + WAL_SPACE
         if export.login_error:
             raise RecoveryError(
                 f"the result could not be checked, because {export.path} {export.login_error}; give {option('user')} "
@@ -383,13 +399,14 @@ class _Planner:
             )
         # The new data decides who is root afterwards, whatever the running cluster says.
         is_doubted = export.auth_enabled and any(survey.status.cert_names for survey in self._surveys.values())
-        roots = list_root_users(self._file) if is_doubted else set()
+        roots = data.list_root_users() if is_doubted else set()
         failures: dict[str, str] = {}
         for host, survey in self._surveys.items():
             setup, status = survey.setup, survey.status
             is_accepted = not roots.isdisjoint(status.cert_names) if status.cert_names else not status.denied
             has_name = setup.tls is not None and setup.tls.cert is not None and is_accepted
-            if survey.free_space is not None and survey.free_space < needed:
+            if survey.free_space is not None and not data.fits(survey.free_space - restored):
+                needed = restored + data.measure()
                 failures[host] = (
                     f"not enough free space in {setup.data_dir}: the new data needs {format_size(needed)} next to the "
                     f"old data, and {format_size(survey.free_space)} are free; free some space or enlarge the volume"

@@ -92,7 +92,7 @@ def _make_plan(flags: argparse.Namespace, progress: Callable[[RecoveryProgress],
         if flags.id is not None:
             raise UsageError("--id needs --undo or --resume")
         with guard_target(flags, access["user"]):
-            return plan_recovery(flags.path, without=without, progress=progress, **new, **access)
+            return plan_recovery(flags.path, without=without, dry_run=not flags.yes, progress=progress, **new, **access)
     if unused := [name for name, value in new.items() if value and name not in ("unit", "skip_peer_check")]:
         flag = f"--{unused[0].replace('_', '-').replace('prefixes', 'prefix')}"
         raise UsageError(f"{flag} cannot be used with {given[0]}", "the members already have the data; omit the flag")

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use super::pack::Target;
-use super::{Export, describe, wrong_database};
+use super::{ChosenData, Export, describe, simulate, wrong_database};
 use crate::base::advice::shell_word;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
@@ -22,7 +22,8 @@ const RESTART: &str = "first stop etcd on every member that has lost its data, b
 
 const OTHER_SOURCE: &str = "Use another member that has its data, or a backup. To save what is left, add --salvage";
 
-/// Writes the data of the member in `data_dir` into the empty file `target`, with the writes that are only in its WAL.
+/// Copies the data of the member in `data_dir`, with the writes that are only in its WAL. The empty file `target` is for
+/// its archive.
 ///
 /// # Errors
 /// [`Error::MemberData`] if the data is missing or damaged, if the database keeps changing, or if a write
@@ -34,17 +35,20 @@ pub fn export_member(
     user: Option<&(String, String)>,
     damaged: Option<&SalvageOptions>,
     progress: &dyn Progress,
-) -> Result<Export> {
+) -> Result<ChosenData> {
     options.validate()?;
     let target = Target::open(target)?;
+    let describe = |snapshot: &VerifiedSnapshot| {
+        describe(snapshot, data_dir.into(), options, user, &|content| simulate(content, progress))
+    };
     if let Some(damaged) = damaged {
         let file = salvage(&Location::local(data_dir), damaged, &Identities::default(), progress)?;
         let snapshot = VerifiedSnapshot::from_file(&file, true, progress)?;
-        let mut export = describe(&snapshot, data_dir.into(), options, user, progress)?;
+        let mut export = describe(&snapshot)?;
         export.salvage = snapshot.salvage().cloned();
         export.salvage_warning.clone_from(&file.origin().wal_warning);
         export.warnings.extend(file.origin().wal_warning.clone());
-        return target.write(&snapshot, &export, progress).map(|()| export);
+        return Ok(ChosenData { export, target, database: Some(snapshot), is_copied: false });
     }
     let member_dir = data_dir.join("member");
     let files = MemberFiles::Dir(member_dir.clone());
@@ -59,16 +63,9 @@ pub fn export_member(
     let stored = (copy.contents().meta.consistent_index.unwrap_or_default(), 0);
     let (raft_index, raft_term) = position.filter(|_| extended.is_some()).unwrap_or(stored);
     let snapshot = extended.unwrap_or(copy);
-    let mut export = Export {
-        last_write_index,
-        raft_index,
-        raft_term,
-        wal_writes,
-        ..describe(&snapshot, data_dir.into(), options, user, progress)?
-    };
+    let mut export = Export { last_write_index, raft_index, raft_term, wal_writes, ..describe(&snapshot)? };
     export.warnings.extend(snapshot.free_list_warning().into_iter().chain(warnings));
-    target.write(&snapshot, &export, progress)?;
-    Ok(export)
+    Ok(ChosenData { export, target, database: Some(snapshot), is_copied: false })
 }
 
 /// Writes and verifies the database with the changes of the WAL.

@@ -1,15 +1,19 @@
-//! Writes the data for a whole cluster into one archive, from which every member is restored.
+//! Chooses and verifies the data for a whole cluster, and makes one archive of it, from which every member is restored.
 //!
-//! The archive is verified, not encrypted, and has a hash for each block. So the members need no private key and no
-//! access to the repository, and they extract it with several threads. Options such as `--prefix` are applied by the
-//! members. The export only tries them, so that their errors and warnings are known before anything is sent.
+//! The archive is not encrypted, and has a hash for each block. So the members need no private key and no access to the
+//! repository, and they extract it with several threads. A backup of this program is such an archive already, and is only
+//! copied. Other data is packed when the caller asks for it, which a preview does not.
+//!
+//! Options such as `--prefix` are applied by the members. The export only tries them, so that their errors and warnings
+//! are known before anything is sent.
 
 mod member;
 mod pack;
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use bbolt::{DatabasePatch, Defect};
+use bbolt::{DatabasePatch, Defect, Outline, ReadAt};
 use serde::Serialize;
 
 pub use self::member::export_member;
@@ -25,9 +29,9 @@ use crate::base::error::{Error, Result, read_error};
 use crate::base::facts::{Member, known_cluster};
 use crate::base::progress::Progress;
 use crate::repository::{Policy, Request, Selection, Source, choose};
-use crate::snapshot::file::Salvage;
+use crate::snapshot::file::{Manifest, Salvage, SnapshotFile};
 use crate::snapshot::schema::{StoredMember, StoredUser, buckets};
-use crate::snapshot::verify::{Needs, VerifiedSnapshot, with_temp_file};
+use crate::snapshot::verify::{self, Needs, Scanned, StreamCheck, VerifiedSnapshot, with_temp_file};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
@@ -70,6 +74,8 @@ pub struct Export {
     pub members: Vec<Member>,
     /// Size of the database in the archive in bytes.
     pub database_size: u64,
+    /// Number of live keys before the options are applied. `None` with a `cut_revision`.
+    pub key_count: Option<u64>,
     /// True if authentication is enabled after the restore.
     pub auth_enabled: bool,
     /// Highest revision in the source, and in the repository around it.
@@ -101,73 +107,151 @@ pub struct Export {
     pub warnings: Vec<String>,
 }
 
-/// Writes the data of a snapshot file or a repository into the empty file `target`.
+/// Verified data, and the file for its archive.
+pub struct ChosenData {
+    /// What the members get.
+    pub export: Export,
+    target: Target,
+    /// `None` if the archive was verified as a stream.
+    database: Option<VerifiedSnapshot>,
+    /// True if `target` has a copy of the backup.
+    is_copied: bool,
+}
+
+impl ChosenData {
+    /// Returns the file with the unpacked database, if there is one. Otherwise the archive is complete.
+    pub fn database_file(&self) -> Option<&File> {
+        self.database.as_ref().map(|snapshot| snapshot.database().source().file())
+    }
+
+    /// Writes the archive, unless the backup is sent as it is.
+    pub fn pack(&self, progress: &dyn Progress) -> Result<()> {
+        let unpacked = self.database.as_ref().filter(|_| !self.is_copied);
+        unpacked.map_or(Ok(()), |snapshot| self.target.write(snapshot, &self.export, progress))
+    }
+}
+
+/// Chooses the data of a snapshot file or a repository. The empty file `target` is for its archive.
 ///
 /// The data is chosen only once. So unlike a restore, the search for the newest data skips bad backups, with a warning.
+/// `on_members` gets the members in the manifest of each backup that is tried, before that backup is read.
 pub fn export_snapshot(
     location: &Location,
     target: &Path,
     options: &ExportOptions,
+    on_members: &dyn Fn(&Path, &[Member]),
     progress: &dyn Progress,
-) -> Result<Export> {
+) -> Result<ChosenData> {
     options.rewrite.validate()?;
     let target = Target::open(target)?;
     let selection = Selection { at: options.at, revision: options.rewrite.revision, ..Selection::default() };
     let request =
         Request { location, selection, identities: &options.identities, policy: Policy::Cluster, salvage: None };
     let chosen = choose(request, progress, |source, highest| {
-        let (mut export, snapshot) = prepare(&source, options, progress)?;
+        let manifest = match &source {
+            Source::File { file, .. } | Source::Backup { file, .. } => file.manifest(),
+            Source::BackupWithChanges(composite) => composite.backup.manifest(),
+        };
+        manifest.into_iter().for_each(|manifest| on_members(&source.path(), &manifest.members));
+        let mut prepared = prepare(&source, target.clear()?, options, progress)?;
+        let export = &mut prepared.export;
         export.highest_revision = export.highest_revision.max(highest.map(|seen| seen.revision));
-        Ok((export.revision, (export, snapshot)))
+        Ok((export.revision, prepared))
     })?;
-    let (mut export, snapshot) = chosen.value;
+    let Prepared { mut export, database, is_copied } = chosen.value;
     export.warnings.extend(chosen.warnings);
     export.reset_warning = chosen.reset_warning;
     export.sharing_warning = chosen.sharing_warning;
     if let Some(time) = chosen.time.filter(|_| export.cut_revision.is_none()) {
         export.time = Some(format_rfc3339(time));
     }
-    target.write(&snapshot, &export, progress)?;
-    Ok(export)
+    Ok(ChosenData { export, target, database, is_copied })
 }
 
-/// Verifies the database of a source, and describes it.
-fn prepare(source: &Source, options: &ExportOptions, progress: &dyn Progress) -> Result<(Export, VerifiedSnapshot)> {
-    let Database { snapshot, built } = match source {
+/// The parts of [`ChosenData`] that depend on the source.
+struct Prepared {
+    export: Export,
+    database: Option<VerifiedSnapshot>,
+    is_copied: bool,
+}
+
+/// Verifies the database of a source, and describes it. A backup of this program is first copied to `target`, so that the
+/// verified bytes are those that the members get.
+fn prepare(source: &Source, target: &File, options: &ExportOptions, progress: &dyn Progress) -> Result<Prepared> {
+    let rewrite = &RewriteOptions { revision: source.revision_in_file(), ..options.rewrite.clone() };
+    let (user, mut is_copied) = (options.user.as_ref(), false);
+    let (Database { snapshot, built }, base) = match source {
         Source::File { file, .. } | Source::Backup { file, .. } => {
-            VerifiedSnapshot::for_rewrite(file, options.skip_hash_check, options.rewrite.compact, progress)?.into()
+            let copy = file.copy_plain(target, progress)?;
+            if let Some(copy) = &copy
+                && let Some(snapshot) = scan(copy, rewrite, options.skip_hash_check, progress)?
+            {
+                let mut export = describe(&snapshot, source.path(), rewrite, user, &|_| Ok(None))?;
+                export.add_origin(warn_about_file(&snapshot), Vec::new(), snapshot.manifest());
+                return Ok(Prepared { export, database: None, is_copied: true });
+            }
+            let file = copy.as_ref().unwrap_or(file);
+            let snapshot = VerifiedSnapshot::for_rewrite(file, options.skip_hash_check, rewrite.compact, progress)?;
+            // Packing drops a broken list of free pages.
+            is_copied = copy.is_some() && snapshot.free_list_warning().is_none();
+            (snapshot.into(), None)
         }
-        Source::BackupWithChanges(composite) => with_temp_file(composite.backup.path(), |file, dir| {
-            Database::build(composite, file, &|defects| wrong_database(dir, defects), progress)
-        })?,
+        Source::BackupWithChanges(composite) => {
+            let build = |file: &File, dir: &Path| {
+                Database::build(composite, file, &|defects| wrong_database(dir, defects), progress)
+            };
+            (with_temp_file(composite.backup.path(), build)?, Some(&composite.backup))
+        }
     };
-    let rewrite = RewriteOptions { revision: source.revision_in_file(), ..options.rewrite.clone() };
-    let mut export = describe(&snapshot, source.path(), &rewrite, options.user.as_ref(), progress)?;
-    let changes = warn_about_changes(source, built.as_ref(), &rewrite);
-    export.warnings = [warn_about_file(&snapshot), export.warnings, changes].concat();
-    export.warnings.extend(export.rollback_warning.take());
-    let manifest = match source {
-        Source::BackupWithChanges(composite) => composite.backup.manifest(),
-        _ => snapshot.manifest(),
+    let mut export = describe(&snapshot, source.path(), rewrite, user, &|content| simulate(content, progress))?;
+    let changes = warn_about_changes(source, built.as_ref(), rewrite);
+    export.add_origin(warn_about_file(&snapshot), changes, base.unwrap_or(&snapshot).manifest());
+    Ok(Prepared { export, database: Some(snapshot), is_copied })
+}
+
+/// Verifies an archive as a stream. Returns `None` if the options or a defect need the database in a file.
+fn scan(
+    archive: &SnapshotFile,
+    options: &RewriteOptions,
+    skip_hash_check: bool,
+    progress: &dyn Progress,
+) -> Result<Option<Box<VerifiedSnapshot<Outline>>>> {
+    let is_rewritten = |last_revision: Option<i64>| {
+        let revision = options.revision.filter(|wanted| Some(*wanted) != last_revision);
+        RewriteOptions { revision, ..options.clone() }.needs_new_database()
     };
-    if let Some(manifest) = manifest {
-        export.time = export.cut_revision.is_none().then(|| manifest.created_at.clone());
-        export.cluster_id = known_cluster(&manifest.cluster_id).map(str::to_owned);
+    if is_rewritten(archive.manifest().and_then(|manifest| manifest.check?.revision)) {
+        return Ok(None);
+    }
+    Ok(match verify::scan(archive, StreamCheck::with_leased_keys(), skip_hash_check, progress)? {
+        Scanned::Valid(snapshot) if !is_rewritten(Some(snapshot.contents().current_revision())) => Some(snapshot),
+        _ => None,
+    })
+}
+
+impl Export {
+    /// Adds the warnings about the file and its recorded changes, and what only the manifest of a backup shows.
+    fn add_origin(&mut self, about_file: Vec<String>, about_changes: Vec<String>, manifest: Option<&Manifest>) {
+        self.warnings.splice(..0, about_file);
+        self.warnings.extend(about_changes.into_iter().chain(self.rollback_warning.take()));
+        let Some(manifest) = manifest else { return };
+        self.time = self.cut_revision.is_none().then(|| manifest.created_at.clone());
+        self.cluster_id = known_cluster(&manifest.cluster_id).map(str::to_owned);
         // After a restore with etcdctl 3.4, the database also lists the members of the cluster before.
         if !manifest.members.is_empty() {
-            export.members.clone_from(&manifest.members);
+            self.members.clone_from(&manifest.members);
         }
     }
-    Ok((export, snapshot))
 }
 
-/// Describes what the members get if they restore `snapshot` with `options` and a raised revision.
-fn describe(
-    snapshot: &VerifiedSnapshot,
+/// Describes what the members get if they restore `snapshot` with `options` and a raised revision. `rewrite` applies the
+/// options that need a new database.
+fn describe<R: ReadAt>(
+    snapshot: &VerifiedSnapshot<R>,
     path: PathBuf,
     options: &RewriteOptions,
     user: Option<&(String, String)>,
-    progress: &dyn Progress,
+    rewrite: &dyn Fn(&Content<'_, R>) -> Result<Option<RewriteOutcome>>,
 ) -> Result<Export> {
     let (contents, last_revision) = (snapshot.contents(), snapshot.contents().current_revision());
     let revision = options.target_revision(contents)?;
@@ -175,7 +259,7 @@ fn describe(
     let options = &RewriteOptions { revision: cut_revision, ..options.clone() };
     let leased = &snapshot.confirm(Leased::read(snapshot, options, revision))?;
     let content = Content { snapshot, path, options, revision, is_bumped: true, leased };
-    let outcome = snapshot.confirm(options.needs_new_database().then(|| simulate(&content, progress)).transpose())?;
+    let outcome = snapshot.confirm(rewrite(&content))?;
     let mut warnings = content.warnings(outcome.as_ref());
     warnings.extend(warn_about_quota(outcome.as_ref().map_or(snapshot.database().size(), |outcome| outcome.size)));
     let members = buckets::bucket_entries(snapshot.database(), buckets::MEMBERS);
@@ -187,6 +271,7 @@ fn describe(
         cut_revision,
         members: members.filter_map(|(id, json)| StoredMember::parse(&id, &json).ok()).map(Member::from).collect(),
         database_size: snapshot.database().size(),
+        key_count: cut_revision.is_none().then(|| contents.client_key_count()),
         auth_enabled,
         login_error: login.transpose()?.flatten(),
         highest_revision: Some(last_revision),
@@ -201,7 +286,7 @@ fn describe(
 }
 
 /// Returns why etcd would refuse a user the hash of the key space.
-fn check_login(snapshot: &VerifiedSnapshot, name: &str, password: &str) -> Result<Option<&'static str>> {
+fn check_login(snapshot: &VerifiedSnapshot<impl ReadAt>, name: &str, password: &str) -> Result<Option<&'static str>> {
     let users = buckets::bucket_entries(snapshot.database(), buckets::AUTH_USERS);
     let users = users.map_err(|error| read_error(error, snapshot.path()))?.into_iter();
     let mut users = users.filter_map(|(key, value)| StoredUser::parse(&key, &value).ok());
@@ -215,11 +300,14 @@ fn check_login(snapshot: &VerifiedSnapshot, name: &str, password: &str) -> Resul
     })
 }
 
-/// Applies the options in a temporary file.
-fn simulate(content: &Content<'_>, progress: &dyn Progress) -> Result<RewriteOutcome> {
+/// Applies the options in a temporary file, if they need a new database.
+fn simulate(content: &Content<'_>, progress: &dyn Progress) -> Result<Option<RewriteOutcome>> {
+    if !content.options.needs_new_database() {
+        return Ok(None);
+    }
     with_temp_file(content.snapshot.path(), |file, dir| {
         let reject = |defects: Vec<_>| if defects.is_empty() { Ok(()) } else { Err(wrong_database(dir, defects)) };
-        content.rewrite(&DatabasePatch::default(), file, dir, &reject, progress)
+        content.rewrite(&DatabasePatch::default(), file, dir, &reject, progress).map(Some)
     })
 }
 

@@ -1,6 +1,7 @@
 //! Packs a verified database into an archive.
 
 use std::fs::{File, OpenOptions};
+use std::io::Seek;
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{Context, SHA256};
@@ -14,16 +15,16 @@ use crate::member::read_blocks;
 use crate::snapshot::file::{ArchiveWriter, Codec, HASH_LEN, Manifest};
 use crate::snapshot::verify::VerifiedSnapshot;
 
-/// The empty file that gets the archive.
+/// The file that gets the archive.
 pub(super) struct Target {
     file: File,
     path: PathBuf,
 }
 
 impl Target {
-    /// Opens a file that the caller has created, usually as `/proc/self/fd/N`.
+    /// Opens an empty file that the caller has created, usually as `/proc/self/fd/N`.
     pub(super) fn open(path: &Path) -> Result<Self> {
-        let file = OpenOptions::new().write(true).open(path).map_err(Error::io("opening", path))?;
+        let file = OpenOptions::new().read(true).write(true).open(path).map_err(Error::io("opening", path))?;
         let metadata = file.metadata().map_err(Error::io("opening", path))?;
         if !metadata.is_file() || metadata.len() > 0 {
             return Err(Error::invalid_argument(format!("{} is not an empty file", path.display())));
@@ -31,11 +32,17 @@ impl Target {
         Ok(Self { file, path: path.to_owned() })
     }
 
+    /// Removes what an earlier attempt has written, and returns the file.
+    pub(super) fn clear(&self) -> Result<&File> {
+        self.file.set_len(0).and_then(|()| (&self.file).rewind()).map_err(Error::io("truncating", &self.path))?;
+        Ok(&self.file)
+    }
+
     /// Writes the pages in use, their SHA-256 and a manifest.
     pub(super) fn write(&self, snapshot: &VerifiedSnapshot, export: &Export, progress: &dyn Progress) -> Result<()> {
         let write_error = |error| Error::io("writing the chosen data to the temporary file", &self.path)(error);
         let (size, now) = (snapshot.database().size(), now_seconds());
-        let mut writer = ArchiveWriter::new(&self.file, Codec::Zstd, size + HASH_LEN, now).map_err(write_error)?;
+        let mut writer = ArchiveWriter::new(self.clear()?, Codec::Zstd, size + HASH_LEN, now).map_err(write_error)?;
         let mut hash = Context::new(&SHA256);
         snapshot.confirm(read_blocks(snapshot.database(), snapshot.path(), &mut |block, offset| {
             progress.report_progress(ProgressStage::Write, offset, Some(size))?;
