@@ -104,7 +104,7 @@ def show_progress(
             if is_listed and flags.progress and steps.get(event.host) != event.step:
                 steps[event.host] = event.step
                 clear_progress_line()
-                write_line(escape_line(f"{event.host}: {event.step}"))
+                write_line(escape_line(f"{event.host or 'backup'}: {event.step}"))
             if event.obstacle:
                 clear_progress_line()
                 print_warnings([event.obstacle])

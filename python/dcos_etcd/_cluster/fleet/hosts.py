@@ -327,6 +327,11 @@ class Fleet:
         """Return whether a machine has not answered at all, so that it may be gone."""
         return self.is_lost(name) and not self._hosts[name].is_refusing
 
+    def report(self, names: Iterable[str], step: Step) -> None:
+        """Announce a step in the order of the hosts, before any of them is connected."""
+        for name in names:
+            self.caller.report(RecoveryProgress(host=name, step=step))
+
     def attempt(self, names: Iterable[str], step: Callable[[Host], R]) -> tuple[dict[str, R], dict[str, str]]:
         """Run a step on several hosts at the same time. Returns the results and the error messages, by host."""
         hosts = [self._hosts.setdefault(name, Host(name, self.access, self.caller)) for name in names]

@@ -153,6 +153,8 @@ def _refuse_obstacles(pending: Pending, without: Collection[str]) -> None:
 
 
 def _survey(fleet: Fleet, hosts: Iterable[str], without: Collection[str], recovery_id: str | None) -> dict[str, Survey]:
+    hosts = list(hosts)
+    fleet.report(hosts, "checking")
     surveys, failures = survey_hosts(fleet, hosts, recovery_id=recovery_id, as_is=True)
     if failures:
         raise RecoveryError(f"{describe_failures(failures)}. {_advise_skip(without, failures)}")

@@ -29,7 +29,6 @@ from dcos_etcd._cluster.recover.reading import Reading
 from dcos_etcd._machine.data_dir import WAL_SPACE
 from dcos_etcd._machine.journal import Journal, Recovery, newest_journals
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-from dcos_etcd.models import RecoveryProgress
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -174,8 +173,7 @@ class _Planner:
         request, hosts = self._request, list(hosts)
         if request.hosts is None and not self._surveys:
             refuse_hosts(self._fleet.access.named, hosts, are_peer_addresses=request.survivor is None)
-        for host in hosts:
-            self._fleet.caller.report(RecoveryProgress(host=host, step="checking"))
+        self._fleet.report(hosts, "checking")
         surveys, failures = survey_hosts(self._fleet, hosts, request.unit)
         self._known_names |= {survey.setup.name for survey in surveys.values()}
         self._surveys |= {host: one for host, one in surveys.items() if one.setup.name not in request.without}

@@ -48,7 +48,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(flags: argparse.Namespace) -> int:
-    with show_progress(flags) as progress:
+    with show_progress(flags, is_listed=True) as progress:
         plan = _make_plan(flags, progress)
     print_warnings(plan.warnings)
     as_json = flags.write_out == "json"
@@ -98,7 +98,7 @@ def _make_plan(flags: argparse.Namespace, progress: Callable[[RecoveryProgress],
         raise UsageError(f"{flag} cannot be used with {given[0]}", "the members already have the data; omit the flag")
     plan = plan_undo if flags.undo else plan_resume
     with guard_target(flags, access["user"]):
-        return plan(without=without, recovery_id=flags.id, unit=flags.unit, **access)
+        return plan(without=without, recovery_id=flags.id, unit=flags.unit, progress=progress, **access)
 
 
 SPEC = Spec(
