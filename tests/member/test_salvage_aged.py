@@ -9,7 +9,6 @@ from dataclasses import replace
 import pytest
 
 import dcos_etcd
-from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._cluster.recover.export import export_member
 from dcos_etcd._cluster.recover.planning import _doubt_older_salvage
 from dcos_etcd._cluster.recover.risks import check_salvage
@@ -18,6 +17,7 @@ from oracle.bbolt import PAGE_SIZE
 from support.command_line import call_main
 from support.etcd.member_history import History
 from support.etcd.releases import find_etcd
+from support.exports import pack
 
 pytestmark = [pytest.mark.damages, pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")]
 
@@ -146,7 +146,7 @@ def test_the_wal_is_not_added_to_an_export_without_a_raft_index(aged, tmp_path):
     history, moment, _ = aged
     data_dir = history.write(tmp_path / "etcd", moment.database, history.wal_at(-1))
     with (tmp_path / "base").open("wb") as base:
-        run_task(export_member(data_dir, base, salvage=True))
+        pack(export_member(data_dir, base, salvage=True))
 
     found, report = salvage(data_dir, tmp_path / "base")
 
@@ -177,7 +177,7 @@ def test_the_risk_of_a_salvage_has_its_report_among_other_warnings(aged, tmp_pat
     history, moment, _ = aged
     data_dir = history.write(tmp_path / "etcd", moment.database, history.wal_at(-1))
     with tempfile.TemporaryFile() as target:
-        export = run_task(export_member(data_dir, target, salvage=True))
+        export = pack(export_member(data_dir, target, salvage=True))
     export = replace(
         export,
         # Version 0.2.0 calls a salvage exact, but never complete.

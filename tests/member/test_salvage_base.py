@@ -9,13 +9,13 @@ from contextlib import closing
 import pytest
 
 import dcos_etcd
-from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._cluster.recover.export import export_member
 from dcos_etcd.testing import Cluster
 from member.salvaging import erase_entry, salvage
 from support.etcd.flags import QUICK_START, STABLE_LEADER
 from support.etcd.gateway import connect, encode_base64, open_connection, put_op, wait_until_writes_are_applied
 from support.etcd.releases import oldest_and_newest
+from support.exports import pack
 from support.waiting import wait_until
 
 pytestmark = [pytest.mark.damages, pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")]
@@ -104,8 +104,8 @@ def start_restored(etcd_cluster, directory):
 def salvage_with_export(damaged, other):
     """Exports `other`, and with this base `damaged`, as a recovery does. Returns the keys and both results."""
     with tempfile.TemporaryFile() as base, tempfile.NamedTemporaryFile() as target:
-        exported = run_task(export_member(other.data_dir, base))
-        saved = run_task(export_member(damaged.data_dir, target, salvage=f"/proc/self/fd/{base.fileno()}"))
+        exported = pack(export_member(other.data_dir, base))
+        saved = pack(export_member(damaged.data_dir, target, salvage=f"/proc/self/fd/{base.fileno()}"))
         with dcos_etcd.open(target.name) as snapshot:
             return {entry.key: entry for entry in snapshot.range()}, saved.salvage, exported
 

@@ -12,7 +12,6 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd._calls.rewrite import Rewrite
-from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._cluster.recover.export import export_member
 from dcos_etcd.testing import Cluster
 from support.etcd.flags import QUICK_START, STABLE_LEADER
@@ -30,6 +29,7 @@ from support.etcd.gateway import (
 from support.etcd.random_requests import RandomRequests
 from support.etcd.releases import each_line, oldest_and_newest
 from support.etcd.wal_segment import WalSegment
+from support.exports import pack
 from support.file_trees import read_tree
 from support.waiting import wait_until
 
@@ -63,7 +63,7 @@ def read_cluster(cluster):
 def export(member, **options):
     """Returns the result of an export, and the data in its archive."""
     with tempfile.NamedTemporaryFile() as target:
-        result = run_task(export_member(member.data_dir, target, **options))
+        result = pack(export_member(member.data_dir, target, **options))
         assert dcos_etcd.verify(target.name).hash_checked
         with dcos_etcd.open(target.name) as snapshot:
             hashed = snapshot.hash_kv()
@@ -156,7 +156,7 @@ def test_a_killed_member_loses_no_acknowledged_write(etcd_cluster, tmp_path):
     files = read_tree(member.data_dir)
 
     with (tmp_path / "export").open("wb") as target:
-        result = run_task(export_member(member.data_dir, target))
+        result = pack(export_member(member.data_dir, target))
 
     assert read_tree(member.data_dir) == files
     assert (result.revision, result.wal_writes) == (22, 22)

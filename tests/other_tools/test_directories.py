@@ -18,10 +18,10 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd import Repository
-from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._cluster.recover.export import export_snapshot
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, run
+from support.exports import pack
 from support.faults.faulty_servers import FaultyHttpProxy
 from support.file_trees import read_tree
 from support.stores import age
@@ -163,7 +163,7 @@ def test_a_recovery_names_the_damaged_backup_that_it_skips(sample, tmp_path):
     newest.write_bytes(newest.read_bytes()[:-40])
 
     with tempfile.NamedTemporaryFile() as target:
-        export = run_task(export_snapshot(tmp_path, target))
+        export = pack(export_snapshot(tmp_path, target))
 
     assert export.revision == 5
     assert any(f"the newer backup {newest.name} is left out" in warning for warning in export.warnings)

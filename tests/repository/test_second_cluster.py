@@ -80,7 +80,7 @@ def test_backup_warns_only_the_first_time(site):
 def test_recover_has_a_risk_until_a_backup_is_named(site, tmp_path):
     def find_risk(path):
         with (tmp_path / "export").open("w+b") as file:
-            found = risks.check_source(export_snapshot(path, file).run(), {})
+            found = risks.check_source(export_snapshot(path, file).run().export, {})
         return [find_named(site, risk.message) for risk in found if risk.code == "second-cluster"]
 
     assert [*map(find_risk, [site.stages[2], site.stages[4], site.reports[2].path])] == [[[1, 2]], [[3, 4]], []]

@@ -11,11 +11,11 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd._calls.rewrite import Rewrite
-from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._cluster.recover.export import export_snapshot
 from dcos_etcd.testing import Cluster, make_snapshot
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
+from support.exports import pack
 from support.stores.fake_backups import add_drill_result
 from support.waiting import wait_for_next_second, wait_until
 
@@ -23,7 +23,7 @@ from support.waiting import wait_for_next_second, wait_until
 def export(path, **options):
     """Returns the result of an export, and the keys that a member gets from it."""
     with tempfile.NamedTemporaryFile() as target:
-        result = run_task(export_snapshot(path, target, **options))
+        result = pack(export_snapshot(path, target, **options))
         report = dcos_etcd.verify(target.name)
         assert (report.kind, report.hash_checked, report.database_size) == ("tar.zst", True, result.database_size)
         with dcos_etcd.open(target.name) as snapshot:

@@ -7,13 +7,13 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd._calls.rewrite import Rewrite
-from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._cluster.recover.export import export_snapshot
 from dcos_etcd.testing import Cluster, make_snapshot
 from oracle.bbolt import BRANCH, LEAF, PAGE_SIZE, fnv1a_hash
 from support.command_line import call_main
 from support.etcd.flags import QUICK_START
 from support.etcd.trailer import append_trailer, read_without_trailer
+from support.exports import pack
 
 KEYS = {f"/{number:03}".encode(): b"v" * 500 for number in range(40)}
 FREE_LIST = 0x10
@@ -118,7 +118,7 @@ def test_a_recovery_sends_a_valid_database(database):
     BROKEN_LISTS["points to a leaf"](database)
 
     with tempfile.NamedTemporaryFile() as target:
-        export = run_task(export_snapshot(database.save(), target, changes=Rewrite(compact=True)))
+        export = pack(export_snapshot(database.save(), target, changes=Rewrite(compact=True)))
 
         assert any("list of free pages" in warning for warning in export.warnings)
         assert (dcos_etcd.verify(target.name).warnings, read_keys(target.name)) == ((), KEYS)

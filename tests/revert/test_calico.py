@@ -8,12 +8,12 @@ import tempfile
 import pytest
 
 import dcos_etcd
-from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._cluster.recover.export import export_member, export_snapshot
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main, cluster_flags
 from support.docs.documents import read_code_blocks
 from support.etcd.gateway import connect, delete_op
+from support.exports import pack
 from support.paths import ROOT
 
 pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
@@ -79,8 +79,8 @@ def test_the_data_of_recover_has_the_warning_unless_it_is_from_a_member(cluster,
     member.stop()
 
     with tempfile.NamedTemporaryFile() as first, tempfile.NamedTemporaryFile() as second:
-        assert count_warnings(run_task(export_snapshot(backup, first))) == 1
-        assert count_warnings(run_task(export_member(member.data_dir, second))) == 0
+        assert count_warnings(pack(export_snapshot(backup, first))) == 1
+        assert count_warnings(pack(export_member(member.data_dir, second))) == 0
 
 
 def test_put_back_warns_if_it_writes_older_assignments(cluster, tmp_path):

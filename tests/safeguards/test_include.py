@@ -111,7 +111,7 @@ def test_no_other_command_passes_the_files_on(back_up):
         call_main("export", "out/repo/", "out/export.tar", "--identity=key", "--debug"),
     ]
     with Path("for-members").open("w+b") as file:
-        export_snapshot("out/repo/", file, identity="key").run()
+        export_snapshot("out/repo/", file, identity="key").run().pack()
 
     assert [done.returncode for done in runs] == [0, 0, 0]
     outputs = [(done.stdout + done.stderr).encode() for done in runs] + [age.call("tar", "-xOf", "for-members")]
