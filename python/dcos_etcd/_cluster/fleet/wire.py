@@ -6,6 +6,7 @@ a second, and give up a side that is silent, so a frozen process or a dead machi
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
 import select
@@ -46,6 +47,9 @@ CHUNK_SIZE = 4 << 20
 
 _HEARTBEAT_INTERVAL = 0.5
 
+_PIPE_SIZE = 1 << 18
+"""With the usual 64 KiB, the switches between processes slow a transfer down."""
+
 Message: TypeAlias = dict[str, Any]
 
 
@@ -60,7 +64,10 @@ class Channel:
         self.silence = silence
         self._input, self._output = input_fd, output_fd
         os.set_blocking(output_fd, False)
-        self._buffer = bytearray()
+        for descriptor in (input_fd, output_fd):
+            with suppress(OSError):  # a socket, or a lower limit
+                fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, _PIPE_SIZE)
+        self._buffer, self._piece = bytearray(), memoryview(bytearray(_PIPE_SIZE))
         self._sending = threading.Lock()
         self._closed = threading.Event()
         self._heart = threading.Thread(target=self._beat, daemon=True)
@@ -97,21 +104,21 @@ class Channel:
         return message, self._take(size)
 
     def _take(self, size: int) -> bytes:
-        taken = bytes(self._buffer[:size])
+        taken = bytes(memoryview(self._buffer)[:size])
         del self._buffer[:size]
         return taken
 
     def _fill(self, on_data: Callable[[], object]) -> None:
         self._wait(self._input, select.POLLIN)
         try:
-            data = os.read(self._input, 1 << 16)
+            size = os.readv(self._input, [self._piece])
         except BlockingIOError:  # both ends can be one socket
             return
         except OSError:
-            data = b""
-        if not data:
+            size = 0
+        if not size:
             raise ChannelLostError("the connection has ended")
-        self._buffer += data
+        self._buffer += self._piece[:size]
         on_data()
 
     def _write(self, *parts: bytes) -> None:
