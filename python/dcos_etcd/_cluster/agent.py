@@ -15,6 +15,7 @@ import traceback
 import warnings
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
 from urllib.parse import urlsplit
@@ -27,6 +28,7 @@ from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import run_quietly, run_task
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._cluster.examine import peers
+from dcos_etcd._cluster.examine.kept import MAX_IDLE, KeptKeys
 from dcos_etcd._cluster.examine.local import Examination, Examiner, to_flags
 from dcos_etcd._cluster.examine.survey import (
     check_setup,
@@ -110,6 +112,7 @@ class Agent:
         self._file: IO[bytes] | None = None
         self._file_dir: Path | None = None
         self._chosen: ChosenData | None = None
+        self._keys = KeptKeys()
         self._user: tuple[str, str] | None = None
         self._timeout = SILENCE
         self._level = 1
@@ -161,7 +164,7 @@ class Agent:
     def run(self) -> None:
         handlers = self.bind_calls()
         threading.Thread(target=self._read, daemon=True).start()
-        while (call := self._calls.get()) and not self._is_lost:
+        while (call := self._next_call()) and not self._is_lost:
             arguments, payload = call
             if self._relay and arguments.get("call") == "data":
                 self._relay.deliver(arguments, payload)
@@ -178,6 +181,13 @@ class Agent:
                     self._channel.send({"result": None}, result)
                 else:
                     self._channel.send({"result": result})
+
+    def _next_call(self) -> tuple[Message, bytes] | None:
+        try:
+            return self._calls.get(timeout=MAX_IDLE)
+        except queue.Empty:
+            self._keys.close()
+            return self._calls.get()
 
     def _read(self) -> None:
         try:
@@ -253,6 +263,7 @@ class Agent:
 
     def on_survey(self, unit: str | None, recovery_id: str | None, *, as_is: bool = False) -> Survey:
         """Look at the member. For the recovery in the journal, the settings come from there."""
+        self._keys.close()
         journal = self.on_journal(recovery_id)
         if journal is not None and journal.recovery.id == recovery_id:
             obstacle = find_platform(journal.setup).find_obstacle() if as_is else None
@@ -267,7 +278,8 @@ class Agent:
             obstacle = error.message
         # A repair holds the lock, and a diagnosis only wants the newest log after its examination.
         is_for_plan = self._lock is None and not self._has_examined
-        return replace(take_survey(setup, journal, self._user, is_for_plan=is_for_plan), obstacle=obstacle)
+        found = take_survey(setup, journal, self._user, is_for_plan=is_for_plan, kept_keys=self._keys)
+        return replace(found, obstacle=obstacle)
 
     def on_examine(self, unit: str | None, flags: Sequence[str], **timeouts: float) -> Examination:
         """Do what `diagnostic` does on this machine. `flags` are for the commands that reach all members."""
@@ -311,6 +323,7 @@ class Agent:
         self, setup: MemberSetup, changes: Rewrite, *, salvage: bool | str = False, has_base: bool = False
     ) -> Export:
         """With `has_base`, the file that was received last is the base of the salvage."""
+        self._keys.close()
         data_dir = setup.data_dir
         if isinstance(salvage, str) and (path := as_local_path(salvage)) and not os.access(path, os.R_OK):
             fix = find_platform(setup).wording.name_base
@@ -341,11 +354,11 @@ class Agent:
             return self._chosen.export.reword(view.translate)
 
     def on_moved_locks(self, setup: MemberSetup, holders: tuple[Holder, ...]) -> list[str]:
-        with open_view(setup.data_dir, setup.wal_dir) as view:
-            return locks.find_moved(view.path, holders)
+        moved = self._keys.ask(partial(locks.find_moved, holders=holders))
+        return locks.read_member(setup, holders) if moved is None else moved
 
     def on_past(self, setup: MemberSetup, revision: int) -> recover_calls.Past | None:
-        return past.read_member(setup, revision)
+        return self._keys.ask(partial(past.find_past, revision=revision)) or past.read_member(setup, revision)
 
     def on_members(self, setup: MemberSetup) -> tuple[Member, ...]:
         return list_members(setup, self._user)
@@ -368,6 +381,7 @@ class Agent:
     # Calls that need the lock.
 
     def on_lock(self, recovery_id: str) -> str:
+        self._keys.close()
         self._lock = self._lock or lock.MemberLock(self._pause)
         journal = read_journal(recovery_id)
         self._member = LocalMember(journal) if journal and journal.recovery.id == recovery_id else None

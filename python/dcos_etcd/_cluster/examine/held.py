@@ -48,9 +48,8 @@ def read_keys(
     """Open the data as `recover` would, which compares the database with the WAL, unless it is `opened` already."""
 
     def summarize(snapshot: read.Snapshot) -> Reading:
-        with snapshot:
-            is_held = bool(endpoints) and not data.in_use and _is_held(snapshot, endpoints, access)
-            return Reading(is_read=True, is_held=is_held, key_count=len(snapshot), hash=snapshot.hash_kv())
+        is_held = bool(endpoints) and not data.in_use and _is_held(snapshot, endpoints, access)
+        return Reading(is_read=True, is_held=is_held, key_count=len(snapshot), hash=snapshot.hash_kv())
 
     if opened is not None:
         with suppress(EtcdError, OSError):  # etcd has started since, so a copy is needed
@@ -63,7 +62,8 @@ def read_keys(
                 warnings.simplefilter("ignore", SnapshotWarning)
                 if data.in_use:
                     verify(data.data_dir, skip_hash_check=True)
-                return summarize(read.open(data.data_dir))
+                with read.open(data.data_dir) as snapshot:
+                    return summarize(snapshot)
         except UnsupportedStorageVersionError:
             raise
         except SnapshotError as error:

@@ -34,6 +34,7 @@ class MemberExaminer:
 
     Attributes:
         data: The data directory, if it was read.
+        keys: The open keys of a stopped member without defects.
         search: The search for data in other directories.
         findings: What was found besides the evidence.
         is_here: False for a mounted file system, about which users, disks and ports say nothing.
@@ -43,9 +44,9 @@ class MemberExaminer:
         self._setup, self._root = setup, root
         self.is_here = root == Path("/")
         self.data: DataDirInspection | None = None
+        self.keys: _core.SnapshotReader | None = None
         self.search = Search(setup)
         self.findings: list[Finding] = []
-        self._keys: _core.SnapshotReader | None = None
 
     def add_data(self, own: Evidence) -> Evidence:
         """Add the database and the log. The pages are checked only if no etcd can change them meanwhile."""
@@ -56,7 +57,7 @@ class MemberExaminer:
             if self.data is None and (own.is_running or _core.find_users(str(setup.data_dir))):
                 self.data = data_dir.read_data(setup.data_dir, setup.wal_dir)
             elif self.data is None:
-                self.data, self._keys = data_dir.open_stopped(setup.data_dir, setup.wal_dir)
+                self.data, self.keys = data_dir.open_stopped(setup.data_dir, setup.wal_dir)
         except OSError as error:
             return sources.add_data(own, Unknown(f"{error.filename}: {error.strerror}"))
         found = sources.add_data(own, self.data, _read_origin(self.data) if self.is_here else None)
@@ -95,8 +96,6 @@ class MemberExaminer:
 
     def add_keys(self, own: Evidence, serving: Sequence[str], access: Mapping[str, Any]) -> Evidence:
         """Read the keys of a member that is in doubt, and look for its last writes at the `serving` endpoints."""
-        # Other commands take each process with an open database for a running etcd, so it must not stay open.
-        opened, self._keys = self._keys, None
         if self.data is None:
             return own
         self.findings += filter(None, [causes.check_cut_write(self.data)])
@@ -109,7 +108,7 @@ class MemberExaminer:
             return own
         from dcos_etcd._cluster.examine.held import read_keys  # noqa: PLC0415 - slow, and mostly not needed
 
-        reading = read_keys(self.data, serving, access, opened)
+        reading = read_keys(self.data, serving, access, self.keys)
         if reading.damage is not None:
             return replace(own, database="damaged", damage=own.damage or reading.damage)
         if not reading.is_read:

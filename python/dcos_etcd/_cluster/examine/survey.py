@@ -27,6 +27,8 @@ from dcos_etcd.models._convert import build_model
 if TYPE_CHECKING:
     from typing import Literal
 
+    from dcos_etcd._cluster.examine.kept import KeptKeys
+
 _STATUS_TIMEOUT = 2.0
 
 _MAX_TERMS = 10_000
@@ -301,7 +303,12 @@ def check_setup(setup: MemberSetup, journal: Journal | None) -> None:
 
 
 def take_survey(
-    setup: MemberSetup, journal: Journal | None, user: tuple[str, str] | None, *, is_for_plan: bool = False
+    setup: MemberSetup,
+    journal: Journal | None,
+    user: tuple[str, str] | None,
+    *,
+    is_for_plan: bool = False,
+    kept_keys: KeptKeys | None = None,
 ) -> Survey:
     """Only a plan checks all pages and keys. The later surveys of a repair would make its downtime longer."""
     status, data = request_status(setup, user), inspect(setup.data_dir, setup.wal_dir)
@@ -321,7 +328,7 @@ def take_survey(
         _from_status(setup, status, is_started=False),
         ids=sources.to_ids(status.cluster_id, status.member_id, listed, is_live=True),
     )
-    own = _examine(setup, answered, data, is_for_plan=is_for_plan)
+    own = _examine(setup, answered, data, kept_keys, is_for_plan=is_for_plan)
     is_new = journal is not None and journal.staged is not None and journal.staged.inode == inode
     # All surveys of a repair must agree about this, so the checks of a plan don't count.
     is_ruined = is_new and data is not None and sources.add_data(answered, data).is_damaged and not status.answers
@@ -388,7 +395,9 @@ def _read_names(path: str) -> tuple[str, ...]:
     return (names[-1].decode(errors="replace"),)
 
 
-def _examine(setup: MemberSetup, own: Evidence, data: DataDirInspection | None, *, is_for_plan: bool) -> Evidence:
+def _examine(
+    setup: MemberSetup, own: Evidence, data: DataDirInspection | None, kept_keys: KeptKeys | None, *, is_for_plan: bool
+) -> Evidence:
     from dcos_etcd._cluster.examine.causes import read_version  # noqa: PLC0415 - slow, and only the agent needs them
     from dcos_etcd._cluster.examine.member import MemberExaminer  # noqa: PLC0415
 
@@ -396,6 +405,8 @@ def _examine(setup: MemberSetup, own: Evidence, data: DataDirInspection | None, 
     if own.is_running or not is_for_plan:
         examiner.data = data
     own = examiner.add_data(own)
+    if kept_keys is not None:
+        kept_keys.keep(setup, examiner.keys)
     if not is_for_plan:
         return own if own.is_running else replace(own, version=read_version(setup))
     own = examiner.add_process(own, is_alone=data is None or len(data.members_at_start) <= 1)

@@ -9,28 +9,34 @@ from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._base.output.options import option
 from dcos_etcd._cluster.recover import calls
 from dcos_etcd._commands import read
+from dcos_etcd._machine.member_files import open_view
 from dcos_etcd.exceptions import SnapshotWarning
 from dcos_etcd.kubernetes._errors import list_some
 from dcos_etcd.models import RecoveryRisk
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
-    from pathlib import Path
 
     from dcos_etcd._cluster.examine.survey import Survey
     from dcos_etcd._cluster.fleet.hosts import Fleet, Host
     from dcos_etcd._cluster.recover.export import Export, Holder
+    from dcos_etcd.models import MemberSetup
 
 _NO_LEASE = 0
 _WAY = "Pause these clients first, and leave their keys out with"
 
 
-def find_moved(data_dir: Path, holders: Iterable[Holder]) -> list[str]:
-    """Return the keys that another lease has in the data of a member."""
+def read_member(setup: MemberSetup, holders: Iterable[Holder]) -> list[str]:
+    """Apply `find_moved` to a copy of a member's data."""
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", SnapshotWarning)
-        with read.open(data_dir) as snapshot:
-            return [holder.key for holder in holders if _has_moved(snapshot, holder)]
+        with open_view(setup.data_dir, setup.wal_dir) as view, read.open(view.path) as snapshot:
+            return find_moved(snapshot, holders)
+
+
+def find_moved(snapshot: read.Snapshot, holders: Iterable[Holder]) -> list[str]:
+    """Return the keys that another lease has in the data of a member."""
+    return [holder.key for holder in holders if _has_moved(snapshot, holder)]
 
 
 def _has_moved(snapshot: read.Snapshot, holder: Holder) -> bool:

@@ -94,18 +94,22 @@ def read_member(setup: MemberSetup, revision: int) -> calls.Past | None:
 
 
 def read_past(path: Path, revision: int) -> calls.Past | None:
-    """Return `None` if the data has not reached the revision."""
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", SnapshotWarning)
         with read.open(path) as snapshot:
-            if snapshot.revision < revision:
-                return None
-            view = snapshot.at_revision(max(revision, snapshot.compact_revision))
-            last = run_raw(snapshot._core.last_written(_COMPARED_KEYS, up_to=revision, revision=view.revision))
-            return calls.Past(
-                digests=tuple((key.hex(), _digest(view[key])) for key in last),
-                count=len(view) if view.revision == revision else None,
-            )
+            return find_past(snapshot, revision)
+
+
+def find_past(snapshot: read.Snapshot, revision: int) -> calls.Past | None:
+    """Return `None` if the data has not reached the revision."""
+    if snapshot.revision < revision:
+        return None
+    view = snapshot.at_revision(max(revision, snapshot.compact_revision))
+    last = run_raw(snapshot._core.last_written(_COMPARED_KEYS, up_to=revision, revision=view.revision))
+    return calls.Past(
+        digests=tuple((key.hex(), _digest(view[key])) for key in last),
+        count=len(view) if view.revision == revision else None,
+    )
 
 
 def _digest(entry: Entry | None) -> str:
