@@ -137,15 +137,3 @@ def _to_json(report: JobReport) -> dict[str, Any]:
     """The keys of a plain backup stay at the top, so that a script can add the flags of a job."""
     job, problems = to_json_value(report), to_json_value(report.all_problems)
     return {**(job.pop("backup") or {}), "warnings": report.warnings, "problems": problems, "job": job}
-
-
-def tune_malloc() -> None:
-    """Make glibc return the memory of each freed buffer of 512 KiB or more. Other C libraries do this by default.
-
-    Otherwise, glibc keeps about 35 MB of freed buffers after the first backup.
-    """
-    mmap_threshold_option = -3  # M_MMAP_THRESHOLD in malloc.h
-    with suppress(ImportError, AttributeError):
-        import ctypes  # noqa: PLC0415 - some builds of Python lack it
-
-        ctypes.CDLL(None).mallopt(mmap_threshold_option, 512 << 10)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need, UserFlags, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import check_pair, to_list, to_seconds
 from dcos_etcd._cluster.examine.local import to_flags
-from dcos_etcd._cluster.fleet.hosts import Access, Fleet
+from dcos_etcd._cluster.fleet.hosts import Access, Fleet, Host
 from dcos_etcd._cluster.fleet.runtime import Runtime
 from dcos_etcd._cluster.fleet.target import NAMED_CLUSTER
 from dcos_etcd._cluster.fleet.transport import Transport, check_host, split_command
@@ -26,6 +27,8 @@ if TYPE_CHECKING:
 
 # The kubelet waits up to five minutes before it starts a container that has crashed.
 TIMEOUT = 360.0
+
+_KEPT: ContextVar[dict[str, Host] | None] = ContextVar("KEPT", default=None)
 
 
 class Choice(NamedTuple):
@@ -60,9 +63,23 @@ def check_access(
 ) -> Access:
     transport = Transport(split_command("ssh", ssh), split_command("remote_command", remote_command))
     login, seconds = check_pair("user", user, str, '("name", "password")'), to_seconds("timeout", timeout)
-    return Access(
-        (choice and _choose_runtime(choice, transport, seconds)) or transport, login, seconds, NAMED_CLUSTER.get()
-    )
+    # The agent of a container gets its settings at the start, so only a new agent notices that they have changed.
+    if runtime := choice and _choose_runtime(choice, transport, seconds):
+        return Access(runtime, login, seconds, NAMED_CLUSTER.get())
+    return Access(transport, login, seconds, NAMED_CLUSTER.get(), _KEPT.get())
+
+
+@contextmanager
+def keep_connections() -> Generator[None]:
+    """Let a plan that is applied within the block use the SSH connections and the agents that have made it."""
+    kept: dict[str, Host] = {}
+    token = _KEPT.set(kept)
+    try:
+        yield
+    finally:
+        _KEPT.reset(token)
+        for host in kept.values():
+            host.close()
 
 
 def _choose_runtime(choice: Choice, ssh: Transport, timeout: float) -> Runtime | None:
@@ -100,6 +117,7 @@ def planning(access: Access, caller: Caller, unit: str | None = None) -> Generat
     try:
         with Fleet(access, caller) as fleet, using(flags):
             yield fleet
+            fleet.keep()
     except RecoveryError as error:
         raise RecoveryError(f"{error}; {caller.note}") from None
 

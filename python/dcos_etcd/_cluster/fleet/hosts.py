@@ -63,12 +63,13 @@ _EXIT_TIME = 2.0
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Access:
-    """How the members are reached. `user` has the password for etcd."""
+    """How the members are reached. `user` has the password for etcd, and `kept` is from `keep_connections`."""
 
     transport: Transport | Runtime
     user: tuple[str, str] | None
     timeout: float
     named: NamedCluster | None = None
+    kept: dict[str, Host] | None = None
 
     @property
     def runtime(self) -> Runtime | None:
@@ -110,6 +111,7 @@ class Host:
 
     Attributes:
         name: The host, as `ssh` gets it.
+        caller: Gets the progress, and can cancel a call.
         is_lost: True if `ssh` can't reach the machine. Later steps then fail at once.
         is_refusing: True if the machine has answered, but `ssh` has not logged in.
         is_current: False if the agent lacks the calls of level 2.
@@ -120,7 +122,7 @@ class Host:
     def __init__(self, name: str, access: Access, caller: Caller) -> None:
         self.name = name
         self.is_lost = self.is_refusing = self.is_current = self.can_examine = self.has_blake3 = False
-        self._access, self._caller = access, caller
+        self._access, self.caller = access, caller
         self._resources = ExitStack()
         self._channel: Channel | None = None
         self._step: Step = "checking"
@@ -159,7 +161,7 @@ class Host:
         arguments, payload = call.write_arguments(*args, **kwargs)
         self.channel.send({"call": call.name, **arguments}, payload)
         while True:
-            answer, data = self.channel.receive(self._caller.check, skip_text=call.name == session.hello.name)
+            answer, data = self.channel.receive(self.caller.check, skip_text=call.name == session.hello.name)
             if "error" in answer:
                 for line in str(answer.get("traceback", "")).splitlines():
                     log.debug("agent", line)
@@ -191,7 +193,7 @@ class Host:
 
     def report(self, step: Step, done: int = 0, total: int | None = None) -> None:
         self._step = step
-        self._caller.report(RecoveryProgress(host=self.name, step=step, done=done, total=total))
+        self.caller.report(RecoveryProgress(host=self.name, step=step, done=done, total=total))
 
     def lock(self, recovery_id: str, coordinator: str) -> None:
         """Lock the machine, now and after each lost connection."""
@@ -311,7 +313,11 @@ class Fleet:
 
     def __init__(self, access: Access, caller: Caller) -> None:
         self.access, self.caller = access, caller
-        self._hosts: dict[str, Host] = {}
+        self._hosts = dict(access.kept or {})
+        for host in self._hosts.values():
+            host.caller = caller
+        if access.kept:
+            access.kept.clear()
 
     def __enter__(self) -> Self:
         return self
@@ -319,6 +325,12 @@ class Fleet:
     def __exit__(self, *_: object) -> None:
         for host in self._hosts.values():
             host.close()
+
+    def keep(self) -> None:
+        """Leave the connections to the next fleet, if the command has asked for that."""
+        if self.access.kept is not None:
+            self.access.kept.update(self._hosts)
+            self._hosts = {}
 
     def is_lost(self, name: str) -> bool:
         return name in self._hosts and self._hosts[name].is_lost

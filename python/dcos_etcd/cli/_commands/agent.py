@@ -6,6 +6,7 @@ from pathlib import Path
 
 from dcos_etcd._base import clock
 from dcos_etcd._calls.waiting import pause
+from dcos_etcd.cli._memory import tune_malloc
 from dcos_etcd.cli._output import DONE
 from dcos_etcd.cli._parsing.spec import Spec
 
@@ -22,6 +23,7 @@ def _run(flags: argparse.Namespace) -> int:
         return DONE
     from dcos_etcd._cluster.agent import serve  # noqa: PLC0415 - a container that only waits should stay small
 
+    tune_malloc()
     serve()
     return DONE
 

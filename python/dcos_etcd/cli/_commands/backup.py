@@ -21,6 +21,7 @@ from dcos_etcd._commands.backup import require_files
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd.cli import _job
 from dcos_etcd.cli._local_member import complete_connection
+from dcos_etcd.cli._memory import tune_malloc
 from dcos_etcd.cli._output import DONE, UsageError, failure_note, print_json, print_stderr, print_warnings, set_hint
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import given_connection_flags, read_connection
@@ -99,7 +100,7 @@ def _is_service(flags: argparse.Namespace) -> bool:
 def _run(flags: argparse.Namespace) -> int:
     if not _is_service(flags):
         return _run_once(flags)
-    _job.tune_malloc()
+    tune_malloc()
     # A signal is the normal end of a service.
     with suppress(KeyboardInterrupt, SystemExit), pinging_errors(flags.ping_url), _job.counting_errors(flags):
         job = _job.read_job_flags(flags)._replace(

@@ -16,6 +16,7 @@ from dcos_etcd._commands.record import CHANGES_SAVED_NOTE
 from dcos_etcd.cli import _job
 from dcos_etcd.cli._commands.backup import add_backup_flags, backup_options
 from dcos_etcd.cli._local_member import complete_connection
+from dcos_etcd.cli._memory import tune_malloc
 from dcos_etcd.cli._output import DONE, UsageError
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
@@ -62,7 +63,7 @@ def _record(flags: argparse.Namespace) -> int:
             _job.plan_job(flags.path, job)
         _plans.print_backup(flags, plan, is_recording=True)
         return DONE
-    _job.tune_malloc()
+    tune_malloc()
     started = threading.Event()
     try:
         open_repository(flags.path).record(

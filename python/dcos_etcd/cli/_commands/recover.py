@@ -5,6 +5,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
+from dcos_etcd._cluster.fleet.access import keep_connections
 from dcos_etcd._cluster.recover.api import RecoveryPlan, plan_recovery, plan_resume, plan_undo
 from dcos_etcd.cli._members import add_member_flags, guard_target, read_access, show_progress
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, failure_note, print_json, print_warnings
@@ -47,6 +48,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     add_member_flags(parser)
 
 
+@keep_connections()
 def _run(flags: argparse.Namespace) -> int:
     with show_progress(flags, is_listed=True) as progress:
         plan = _make_plan(flags, progress)
