@@ -47,7 +47,7 @@ class Outage:
 
     def compare(self) -> str:
         """Measure all ways, and return the tables."""
-        ways = {
+        ways: dict[str, Callable[[], None]] = {
             START: self.cluster.start,
             BY_HAND: self.cluster.restore_by_hand,
             DCOS_STEPS: self.cluster.restore_like_dcos,

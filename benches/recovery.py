@@ -229,7 +229,7 @@ class RecoveryBenchmark:
 
     def compare_downtimes(self) -> str:
         """Measure each procedure on the running cluster, and return the tables."""
-        procedures = {
+        procedures: dict[str, Callable[[], None]] = {
             RECOVER: self.recover,
             RESTART: partial(self.stop_for, self.start),
             DCOS_STEPS: partial(self.stop_for, self.restore_like_dcos),

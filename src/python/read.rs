@@ -313,7 +313,7 @@ impl PySnapshotReader {
     fn last_written(&self, py: Python<'_>, count: usize, up_to: i64, revision: i64) -> PyResult<PyStartableTask> {
         self.create_task(py, move |store, progress| {
             let index = store.ensure_index(progress)?;
-            Ok(Vec::from_iter(index.last_written(up_to, revision, count).into_iter().map(<[u8]>::to_vec)))
+            Ok(index.last_written(up_to, revision, count).into_iter().map(<[u8]>::to_vec).collect::<Vec<_>>())
         })
     }
 

@@ -152,7 +152,9 @@ pub fn export_snapshot(
             Source::File { file, .. } | Source::Backup { file, .. } => file.manifest(),
             Source::BackupWithChanges(composite) => composite.backup.manifest(),
         };
-        manifest.into_iter().for_each(|manifest| on_members(&source.path(), &manifest.members));
+        if let Some(manifest) = manifest {
+            on_members(&source.path(), &manifest.members);
+        }
         let mut prepared = prepare(&source, target.clear()?, options, progress)?;
         let export = &mut prepared.export;
         export.highest_revision = export.highest_revision.max(highest.map(|seen| seen.revision));
