@@ -86,8 +86,8 @@ def test_program_that_is_no_agent(backup: Path, tmp_path: Path, code: str, messa
 
     result = call_main("recover", backup, "--hosts=m1", "--ssh", program, "--yes")
 
-    [line] = result.stderr.splitlines()
-    assert (result.returncode, result.stdout) == (1, "")
+    *phases, line = result.stderr.splitlines()
+    assert (result.returncode, result.stdout, phases) == (1, "", ["backup: reading", "m1: checking"])
     assert line.startswith("dcos-etcdctl: error: m1: ")
     assert message in line
     assert line.endswith("nothing was changed")
