@@ -29,7 +29,7 @@ from dcos_etcd._cluster.judge.steps import can_replace, judge
 from dcos_etcd._machine.system import is_local, resolve, url_hosts
 from dcos_etcd._machine.unfinished import WAIT_FOR_REPLACEMENT, put_first
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-from dcos_etcd.models import Finding, RecoveryProgress, Tls
+from dcos_etcd.models import Finding, Tls
 from dcos_etcd.models.advice import (
     advise,
 )
@@ -237,8 +237,7 @@ class _Cluster:
             )
             return replace(found, own=replace(found.own, host=host.name))
 
-        for host in hosts:
-            self._fleet.caller.report(RecoveryProgress(host=host, step="checking"))
+        self._fleet.report(hosts, "checking")
         found, failures = self._fleet.attempt(hosts, examine)
         self._failures |= failures
         if request.hosts:
