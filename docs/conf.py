@@ -37,6 +37,7 @@ html_show_sphinx = False
 html_copy_source = False
 html_static_path = ["_static"]
 html_css_files = ["manual.css"]
+html_search_scorer = str(ROOT / "docs/search_scorer.js")
 
 # A button copies only commands: no prompts (.gp) and no output (.go). Output and diagrams have no button.
 copybutton_exclude = ".linenos, .gp, .go"
