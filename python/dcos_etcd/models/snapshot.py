@@ -93,18 +93,21 @@ class IncludedSummary:
     Attributes:
         count: The number of saved files.
         complete: False if a path could not be saved.
-        lacks_keys: True if values are encrypted at rest with a key that none of the files names.
+        lacks_keys: True if values are encrypted at rest with a key that none of the files names. `None` if the
+            database was not checked.
     """
 
     count: int
     complete: bool
-    lacks_keys: bool = False
+    lacks_keys: bool | None = None
 
     def __str__(self) -> str:
-        faults = ["others could not be saved"] * (not self.complete) + [
-            "an encryption key is missing"
-        ] * self.lacks_keys
-        return "; ".join([format_count(self.count, "file"), *faults])
+        parts = [format_count(self.count, "file")]
+        if not self.complete:
+            parts.append("others could not be saved")
+        if self.lacks_keys:
+            parts.append("an encryption key is missing")
+        return "; ".join(parts)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

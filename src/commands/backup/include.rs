@@ -51,13 +51,13 @@ pub(super) fn error(included: &Included) -> Option<String> {
 /// Notes whether the files name each key that the data needs, and returns a warning if they don't. Without the note,
 /// `prune` could delete the last backup that has a key, after the encryption configuration has left an included folder.
 pub(super) fn check_keys(included: &mut Included, list_keys: ListKeys, needs: &Needs) -> Option<String> {
-    if included.saved.is_empty() || needs.encryption_keys.is_empty() {
+    if included.saved.is_empty() {
         return None;
     }
     let labels: Vec<_> = included.saved.iter().flat_map(|file| list_keys(&file.content)).collect();
     let missing: Vec<_> = needs.missing_keys(&labels).into_iter().map(str::to_owned).collect();
-    included.lacks_keys = !missing.is_empty();
-    included.lacks_keys.then(|| {
+    included.lacks_keys = Some(!missing.is_empty());
+    (!missing.is_empty()).then(|| {
         format!(
             "no included file has these keys, with which values are encrypted at rest: {}. After a total loss, this \
              backup alone can't open those values. Add the API server's --encryption-provider-config file to {INCLUDE}",
@@ -93,7 +93,7 @@ impl Walk {
         }
         let warnings = shorten(walk.skipped).into_iter().map(|path| format!("{INCLUDE} skips {path}")).collect();
         let (saved, missed) = (walk.files.into_values().collect(), shorten(walk.missed));
-        (Included { saved, missed, lacks_keys: false }, warnings)
+        (Included { saved, missed, lacks_keys: None }, warnings)
     }
 
     fn visit(&mut self, path: &Path) -> io::Result<()> {

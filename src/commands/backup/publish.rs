@@ -71,8 +71,10 @@ impl Publisher {
         let name = self.admission.past.as_ref()?.dropped_files(manifest.included)?;
         let lack = match manifest.included {
             None => "includes no files",
-            Some(included) if included.complete => "lacks a key that its data needs",
-            Some(_) => "lacks some of its files",
+            Some(included) if !included.complete => "lacks some of its files",
+            Some(included) if included.lacks_keys == Some(true) => "lacks a key that its data needs",
+            // A dry run reads no database, and a backup that could not check it has a warning of its own.
+            Some(_) => return None,
         };
         Some(format!(
             "this backup {lack}, unlike {name}. 'prune' keeps that backup until a later one has all files and \

@@ -77,15 +77,19 @@ pub struct IncludedSummary {
     /// False if a path could not be saved.
     pub complete: bool,
     /// See [`Included::lacks_keys`].
-    #[serde(default)]
-    pub lacks_keys: bool,
+    pub lacks_keys: Option<bool>,
 }
 
 impl IncludedSummary {
     /// Returns whether these files are as good for a rebuild as the `old` ones.
     pub fn replaces(self, old: Self) -> bool {
         let has_paths = self.complete || (!old.complete && self.count >= old.count);
-        has_paths && (old.lacks_keys || !self.lacks_keys)
+        let has_keys = match self.lacks_keys {
+            Some(false) => true,
+            None => old.lacks_keys != Some(false),
+            Some(true) => old.lacks_keys == Some(true),
+        };
+        has_paths && has_keys
     }
 }
 
@@ -96,9 +100,9 @@ pub struct Included {
     pub saved: Vec<IncludedFile>,
     /// The paths that could not be saved, each with the reason.
     pub missed: Vec<String>,
-    /// True if the data has values that are encrypted at rest with a key that none of the files names.
-    #[serde(default)]
-    pub lacks_keys: bool,
+    /// True if the data has values that are encrypted at rest with a key that none of the files names. `None` if
+    /// the database was not checked.
+    pub lacks_keys: Option<bool>,
 }
 
 /// Only the field `files` of `manifest.json`.
@@ -176,4 +180,19 @@ impl Included {
 
 fn defect(reason: &str) -> Defect {
     Defect::new("included-files", format!("the included files are corrupt: {reason}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::IncludedSummary;
+
+    #[test]
+    fn files_of_an_unchecked_database_never_replace_those_with_all_keys() {
+        let best_first = [Some(false), None, Some(true)];
+        let summaries = best_first.map(|lacks_keys| IncludedSummary { count: 1, complete: true, lacks_keys });
+
+        let replaced = summaries.map(|new| summaries.map(|old| new.replaces(old)));
+
+        assert_eq!(replaced, [[true, true, true], [false, true, true], [false, false, true]]);
+    }
 }
