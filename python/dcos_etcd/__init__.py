@@ -13,6 +13,7 @@
   of a snapshot to a live cluster.
 - `log` lists the changes of a span of time, and `revert` undoes a mistake.
 - `Repository` keeps all backups of a cluster in one directory or bucket. `drill` tests a restore.
+- `install_etcd` downloads an etcd for drills and test servers.
 - `diagnose_all_members` examines all members, and names the next step for a broken cluster.
 - `plan_recovery` restores all members of a cluster. `resume_recovery` and `undo_recovery` continue it.
 - `replace_member` replaces one member while the others serve.
@@ -82,7 +83,7 @@ _MODULE_OF_NAME = {
     "log": "change_log",
     "compare": "comparing",
     **dict.fromkeys(("diagnose_member", "discover_access", "discover_member"), "discovery"),
-    "drill": "drilling",
+    **dict.fromkeys(("drill", "install_etcd"), "drilling"),
     **dict.fromkeys(("RecoveryPlan", "plan_recovery", "plan_undo", "resume_recovery", "undo_recovery"), "recovering"),
     **dict.fromkeys(("ReplacementPlan", "diagnose_all_members", "plan_replacement", "plan_resume"), "recovering"),
     **dict.fromkeys(("Repository", "ping"), "repository"),

@@ -64,6 +64,7 @@ __all__ = [
     "drill",
     "export",
     "files",
+    "install_etcd",
     "log",
     "member_list",
     "ping",
@@ -121,6 +122,7 @@ status: Final = _make_async(api.status)
 restore: Final = _make_async(api.restore)
 export: Final = _make_async(api.export)
 files: Final = _make_async(api.files)
+install_etcd: Final = _make_async(drilling.install_etcd)
 defrag: Final = _make_async(api.defrag)
 diagnose: Final = _make_async(api.diagnose)
 diagnose_all_members: Final = _make_async(recovering.diagnose_all_members)

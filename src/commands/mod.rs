@@ -9,6 +9,8 @@ pub mod compare;
 pub mod defrag;
 #[cfg(feature = "client")]
 pub mod diagnose;
+#[cfg(feature = "client")]
+pub mod download;
 pub mod drill;
 #[cfg(feature = "client")]
 pub mod export;

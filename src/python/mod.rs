@@ -17,6 +17,7 @@ mod compare;
 mod defrag;
 mod diagnose;
 mod discovery;
+mod download;
 mod drill;
 mod error;
 mod files;
@@ -63,6 +64,8 @@ mod _core {
         certificate_has_name, check_peer_certificate, decode_text, find_lock_pid, is_signed_by, parse_yaml,
         read_certificates, read_expiries, read_stored_members,
     };
+    #[pymodule_export]
+    use super::download::download;
     #[pymodule_export]
     use super::drill::{add_drill_result, check_drill_source, find_backup, mark_corrupt, plan_drill};
     #[pymodule_export]

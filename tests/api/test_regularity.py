@@ -388,6 +388,7 @@ COUNTERPARTS = {
     "export": "export",
     "files": "files",
     "get": "open Snapshot.range",
+    "install-etcd": "install_etcd",
     "keys": "open Snapshot.range",
     "list": "Repository.list",
     "log": "log",
@@ -441,7 +442,7 @@ FOR_THE_EYE = {
 GUARDS = {"recover": {"endpoints"}, "replace-member": {"endpoints"}}
 
 
-@pytest.mark.parametrize("command", sorted(set(COMMANDS) - {"completion", "install-etcd"}))
+@pytest.mark.parametrize("command", sorted(set(COMMANDS) - {"completion"}))
 def test_each_flag_has_a_counterpart(command):
     groups = [one for one in build_command_parser(command)._action_groups if one.title != "cluster flags"]
     shown = [action for one in groups for action in one._group_actions if action.help != argparse.SUPPRESS]

@@ -1,5 +1,6 @@
 """Tests `install-etcd` against a mirror on 127.0.0.1."""
 
+import asyncio
 import json
 import random
 import signal
@@ -10,8 +11,9 @@ import sys
 import pytest
 
 import dcos_etcd
+from dcos_etcd._commands.install_etcd import download
 from dcos_etcd._servers import install
-from dcos_etcd.testing import EtcdBinaries, make_snapshot
+from dcos_etcd.testing import Certificates, EtcdBinaries, make_snapshot
 from support.command_line import call_main
 from support.etcd.mirror import fake_binaries, serve_mirror, write_checksum
 from support.stores.http_server import FixedAnswerServer, raw_answer
@@ -91,6 +93,35 @@ def test_installs_from_a_directory_into_the_first_directory_of_the_variable(mirr
     report(VERSION, f"--mirror={copy.as_uri()}/", DCOS_ETCD_BINARIES=f"{tmp_path}/a:{tmp_path}/b")
 
     assert (tmp_path / "a" / VERSION / "etcdutl").exists()
+
+
+def test_python_installs_a_release(mirror, cache):
+    mirror.publish(VERSION)
+
+    planned = dcos_etcd.install_etcd(VERSION, dry_run=True)
+    installed = asyncio.run(dcos_etcd.aio.install_etcd(VERSION))
+
+    assert (planned.state, installed.state, installed.directory) == ("not installed", "installed", cache / VERSION)
+    assert dcos_etcd.install_etcd(VERSION).to_dict() == report(VERSION)
+
+
+@pytest.mark.parametrize("variable", ["SSL_CERT_FILE", "REQUESTS_CA_BUNDLE"])
+def test_trusts_the_same_servers_as_a_ping(variable, cache, tmp_path, monkeypatch):
+    certificates = Certificates.create(tmp_path / "tls")
+    with serve_mirror(tmp_path / "secured", certificates) as secured:
+        secured.publish(VERSION)
+        assert "not signed by a trusted CA" in failure(cache, "--mirror", secured.url)
+        with pytest.raises(dcos_etcd.EtcdError, match="not signed by a trusted CA"):
+            dcos_etcd.ping(f"{secured.url}/")
+
+        monkeypatch.setenv(variable, str(certificates.ca))
+
+        assert dcos_etcd.install_etcd(VERSION, mirror=secured.url).state == "installed"
+        dcos_etcd.ping(f"{secured.url}/")
+
+
+def test_names_a_missing_file_of_a_local_mirror(cache, tmp_path):
+    assert "SHA256SUMS: No such file or directory" in failure(cache, f"--mirror={tmp_path.as_uri()}")
 
 
 def test_follows_redirects(mirror):
@@ -177,7 +208,7 @@ def test_two_installations_can_overlap(mirror, cache):
     mirror.publish(VERSION)
 
     def fetch(directory):
-        install.fetch_official(install.archive_url(VERSION), directory)
+        install.fetch_official(download, install.archive_url(VERSION), directory)
         assert EtcdBinaries.available([cache]) == []
         report(VERSION)
 

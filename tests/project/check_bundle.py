@@ -17,8 +17,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from dcos_etcd.testing import Cluster
+from dcos_etcd.testing import Certificates, Cluster
 from support.docs.documents import group_code_blocks
+from support.etcd.mirror import serve_mirror
 from support.machines.etcd_machines import ManagedMachines
 from support.machines.hosts import BUNDLE, LINK
 from support.paths import ROOT
@@ -29,7 +30,26 @@ CENTOS = ROOT / "target" / "centos7"
 """glibc 2.17, bash, coreutils and bubblewrap, which `make` installs there."""
 
 
-def run_isolated(options: list[str], command: list[str], file_descriptors: tuple[int, ...] = ()) -> str:
+CENTOS_FILES = [
+    *("--ro-bind", f"{CENTOS}/x86_64-conda-linux-gnu/sysroot/lib64", "/lib64"),
+    *("--ro-bind", f"{CENTOS}/bin", "/usr/bin", "--ro-bind", f"{CENTOS}/lib", "/usr/lib"),
+    *("--symlink", "/usr/bin/bash", "/bin/sh"),
+]
+
+on_centos = pytest.mark.skipif(platform.machine() != "x86_64", reason="CentOS 7 is simulated only on x86_64")
+
+
+def unpack(directory: Path) -> Path:
+    """Unpacks the bundle below a directory, and returns its launcher."""
+    [archive] = DIST.glob("dcos-etcd-*-linux-*.tar.xz")
+    subprocess.run(["tar", "--extract", "--file", archive, "--directory", directory], check=True)
+    [launcher] = directory.glob("*/bin/dcos-etcdctl")
+    return launcher
+
+
+def run_isolated(
+    options: list[str], command: list[str], file_descriptors: tuple[int, ...] = (), status: int = 0
+) -> str:
     """Runs a command that sees only the files in the options of bubblewrap. Returns its output."""
     # The options can mount a root directory, which would cover /proc and /dev if they were mounted before it.
     mounts = ["--proc", "/proc", "--dev", "/dev"]
@@ -41,7 +61,7 @@ def run_isolated(options: list[str], command: list[str], file_descriptors: tuple
         check=False,
         pass_fds=file_descriptors,
     )
-    assert done.returncode == 0, f"{command}: exit status {done.returncode}\n{done.stdout}"
+    assert done.returncode == status, f"{command}: exit status {done.returncode}\n{done.stdout}"
     return done.stdout
 
 
@@ -75,11 +95,9 @@ def make_linux_3_10_filter() -> bytes:
     return b"".join(struct.pack("HBBI", *instruction) for instruction in program)
 
 
-@pytest.mark.skipif(platform.machine() != "x86_64", reason="CentOS 7 is simulated only on x86_64")
+@on_centos
 def test_bundle_on_centos_7(tmp_path: Path) -> None:
-    [archive] = DIST.glob("dcos-etcd-*-linux-*.tar.xz")
-    subprocess.run(["tar", "--extract", "--file", archive, "--directory", tmp_path], check=True)
-    [launcher] = tmp_path.glob("*/bin/dcos-etcdctl")
+    launcher = unpack(tmp_path)
     command = tmp_path / "dcos-etcdctl"
     command.symlink_to(launcher)
     # Variables of a DC/OS shell can name directories with modules and libraries that the package must not load.
@@ -88,9 +106,8 @@ def test_bundle_on_centos_7(tmp_path: Path) -> None:
     system_call_filter = tmp_path / "filter"
     system_call_filter.write_bytes(make_linux_3_10_filter())
     options = [
-        *("--ro-bind", f"{CENTOS}/x86_64-conda-linux-gnu/sysroot/lib64", "/lib64"),
-        *("--ro-bind", f"{CENTOS}/bin", "/usr/bin", "--ro-bind", f"{CENTOS}/lib", "/usr/lib"),
-        *("--symlink", "/usr/bin/bash", "/bin/sh", "--setenv", "PATH", "/usr/bin"),
+        *CENTOS_FILES,
+        *("--setenv", "PATH", "/usr/bin"),
         *("--bind", str(tmp_path), str(tmp_path), "--chdir", str(tmp_path)),
         *("--setenv", "PYTHONPATH", str(tmp_path), "--setenv", "LD_LIBRARY_PATH", str(tmp_path)),
     ]
@@ -117,6 +134,27 @@ def test_bundle_on_centos_7(tmp_path: Path) -> None:
         cluster.start()
         assert cluster.etcdctl("get", "key", "--print-value-only") == "saved\n"
         assert run("diagnostic", "--endpoints", cluster.endpoints[0]).startswith("healthy\n")
+
+
+@on_centos
+@pytest.mark.parametrize("store", ["/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/certs/ca-certificates.crt"])
+def test_trusts_the_authorities_of_the_system_with_an_empty_environment(store, member, tmp_path):
+    launcher, certificates = str(unpack(tmp_path)), Certificates.create(tmp_path / "tls")
+    (tmp_path / "passwd").write_text(f"operator:x:{os.getuid()}:{os.getgid()}::{tmp_path}:/bin/sh\n")
+    system = [*CENTOS_FILES, "--bind", str(tmp_path), str(tmp_path), "--ro-bind", f"{tmp_path}/passwd", "/etc/passwd"]
+    trusting = [*system, "--ro-bind", str(certificates.ca), store]
+
+    with serve_mirror(tmp_path / "mirror", certificates) as mirror:
+        mirror.publish("3.6.2")
+        install = [launcher, "install-etcd", "3.6.2", f"--mirror={mirror.url}"]
+        backup = [launcher, "backup", f"--endpoints={member.endpoints[0]}", f"--ping-url={mirror.url}/"]
+
+        assert "not signed by a trusted CA" in run_isolated(system, install, status=1)
+        assert "not signed by a trusted CA" in run_isolated(system, [*backup, f"{tmp_path}/first.tar.zst"])
+        run_isolated(trusting, install)
+        assert "warning" not in run_isolated(trusting, [*backup, f"{tmp_path}/second.tar.zst"])
+
+    assert (tmp_path / ".cache/dcos-etcd/etcd/3.6.2/etcd").is_file()
 
 
 def test_the_bundle_alone_sets_up_the_services_of_the_systemd_guide(tmp_path):
@@ -161,9 +199,6 @@ def list_licenses(directory):
 
 
 def test_bundle_has_the_licenses_of_its_libraries(tmp_path):
-    [archive] = DIST.glob("dcos-etcd-*-linux-*.tar.xz")
-    subprocess.run(["tar", "--extract", "--file", archive, "--directory", tmp_path, "--strip-components=1"], check=True)
-
-    names = list_licenses(tmp_path / "python/share/licenses")
+    names = list_licenses(unpack(tmp_path).parents[1] / "python/share/licenses")
 
     assert [name for name in (*LIBRARIES, "openssl") if name not in names] == []

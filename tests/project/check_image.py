@@ -9,8 +9,10 @@ import yaml
 import dcos_etcd
 from containers import steps
 from dcos_etcd.cli._parsing.help import COMMANDS, HIDDEN_COMMANDS
+from dcos_etcd.testing import Certificates
 from support.command_line import has_crashed
 from support.docs.documents import group_code_blocks
+from support.etcd.mirror import Mirror
 from support.etcd.releases import find_etcd
 from support.first_run import OUTCOMES, SERVICES, WRITERS, list_required, write_backups
 from support.machines.containers.compose import Project, start_docker
@@ -22,6 +24,16 @@ GUIDE = group_code_blocks(ROOT / "docs/guide/containers.md")
 
 IN_IMAGE = OUTCOMES | {"drill": (1, "no etcd"), "recover etcd.tar.zst": (1, "ssh can't be run")}
 """The image has neither etcd nor ssh."""
+
+SERVE_HTTPS = """
+import http.server, ssl
+server = http.server.HTTPServer(("127.0.0.1", 8443), http.server.SimpleHTTPRequestHandler)
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+context.load_cert_chain("server.pem", "server-key.pem")
+server.socket = context.wrap_socket(server.socket, server_side=True)
+print("listening")
+server.serve_forever()
+"""
 
 
 @pytest.fixture(scope="module")
@@ -91,6 +103,33 @@ def test_a_new_volume_takes_a_backup_that_a_mounted_etcd_drills(host):
     report = host.docker(*run, *binaries, PRODUCT, "drill", "backups/", "--json")
 
     assert json.loads(report)["ok"]
+
+
+def test_trusts_the_authorities_of_the_system_with_an_empty_environment(host):
+    mirror = Mirror(host.host_path("/srv/mirror"), "https://127.0.0.1:8443")
+    mirror.publish("3.6.2")
+    Certificates.create(mirror.directory)
+    serve = ["--user=0", "--volume=/srv/mirror:/data", "--entrypoint=python3", PRODUCT, "-uc", SERVE_HTTPS]
+    server = host.docker("run", "--detach", "--network=none", *serve).strip()
+    repeat_until(lambda: host.docker("logs", server), lambda output: "listening" in output)
+    # The image's user has no home directory, so this is the only variable.
+    install = [
+        "--entrypoint=env",
+        PRODUCT,
+        "-i",
+        "DCOS_ETCD_BINARIES=/data",
+        "/usr/local/bin/python3",
+        "-m",
+        "dcos_etcd",
+    ]
+    install += ["install-etcd", "3.6.2", f"--mirror={mirror.url}", "--json"]
+    run = ["run", "--rm", f"--network=container:{server}"]
+
+    refused = host.machine.run("docker", *run, *install)
+    trusted = host.docker(*run, "--volume=/srv/mirror/ca.pem:/etc/ssl/certs/ca-certificates.crt:ro", *install)
+
+    assert "not signed by a trusted CA" in refused.stderr
+    assert json.loads(trusted)["state"] == "installed"
 
 
 @pytest.mark.parametrize("has_command", [True, False], ids=["recover", "only the image"])

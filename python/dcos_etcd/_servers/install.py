@@ -12,12 +12,8 @@ import platform
 import re
 import tarfile
 import tempfile
-import urllib.error
-import urllib.request
 import zlib
 from collections.abc import Callable
-from http import HTTPStatus
-from http.client import HTTPException
 from pathlib import Path
 from typing import IO
 
@@ -38,6 +34,9 @@ MAX_UNPACKED_MIB = 512
 
 STALL_TIMEOUT = 30.0
 """Seconds without data from the server, after which a download fails."""
+
+Download = Callable[[str, int], bytes]
+"""Returns the content at a URL, or raises `EtcdError`. It may stop as soon as it has more than the given bytes."""
 
 _MIB = 1 << 20
 _GO_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
@@ -123,11 +122,11 @@ def archive_url(version: str, mirror: str | None = None) -> str:
     return f"{base}/v{version}/etcd-v{version}-linux-{architecture}.tar.gz"
 
 
-def fetch_official(url: str, directory: Path) -> None:
+def fetch_official(download: Download, url: str, directory: Path) -> None:
     """Download an archive, compare it with the `SHA256SUMS` beside it, and unpack its binaries into a directory."""
     folder, _, name = url.rpartition("/")
-    expected = _read_checksum(f"{folder}/SHA256SUMS", name)
-    archive = _download(url, MAX_ARCHIVE_MIB)
+    expected = _read_checksum(download, f"{folder}/SHA256SUMS", name)
+    archive = _read(download, url, MAX_ARCHIVE_MIB)
     found = hashlib.sha256(archive).hexdigest()
     if found != expected:
         raise EtcdError(f"{url} is corrupt: its SHA-256 is {found}, but SHA256SUMS lists {expected}; {_RETRY}")
@@ -137,29 +136,18 @@ def fetch_official(url: str, directory: Path) -> None:
         raise EtcdError(f"{url} is not a valid tar.gz archive; {_RETRY}") from error
 
 
-def _read_checksum(url: str, name: str) -> str:
-    text = _download(url, MAX_CHECKSUMS_MIB).decode(errors="replace")
+def _read_checksum(download: Download, url: str, name: str) -> str:
+    text = _read(download, url, MAX_CHECKSUMS_MIB).decode(errors="replace")
     found = re.search(rf"^([0-9a-f]{{64}}) [ *]{re.escape(name)}\r?$", text, re.MULTILINE)
     if found is None:
         raise EtcdError(f"{url} has no checksum for {name}; choose another version, or another mirror")
     return found[1]
 
 
-def _download(url: str, max_mib: int) -> bytes:
-    content = io.BytesIO()
-    try:
-        with urllib.request.build_opener().open(url, timeout=STALL_TIMEOUT) as response:
-            _copy(response, content, url, max_mib)
-    except urllib.error.HTTPError as error:
-        error.close()
-        fix = "check that the server has this version" if error.code == HTTPStatus.NOT_FOUND else _RETRY
-        raise EtcdError(f"can't download {url}: HTTP status {error.code}; {fix}") from error
-    except OSError as error:
-        cause = error.reason if isinstance(error, urllib.error.URLError) else error
-        raise EtcdError(f"can't download {url}: {getattr(cause, 'strerror', None) or cause}; {_RETRY}") from error
-    except (HTTPException, ValueError) as error:
-        raise EtcdError(f"can't download {url}: the address or the server's answer is not valid; {_RETRY}") from error
-    return content.getvalue()
+def _read(download: Download, url: str, max_mib: int) -> bytes:
+    content = download(url, max_mib * _MIB)
+    _check_size(url, len(content), max_mib)
+    return content
 
 
 def _unpack(archive: bytes, name: str, directory: Path) -> None:
@@ -179,6 +167,10 @@ def _unpack(archive: bytes, name: str, directory: Path) -> None:
 
 def _copy(source: IO[bytes] | gzip.GzipFile, target: IO[bytes], name: str, max_mib: int) -> None:
     while chunk := source.read(_MIB):
-        if target.tell() + len(chunk) > max_mib * _MIB:
-            raise EtcdError(f"{name} exceeds the limit of {max_mib} MiB; {_RETRY}")
+        _check_size(name, target.tell() + len(chunk), max_mib)
         target.write(chunk)
+
+
+def _check_size(name: str, size: int, max_mib: int) -> None:
+    if size > max_mib * _MIB:
+        raise EtcdError(f"{name} exceeds the limit of {max_mib} MiB; {_RETRY}")

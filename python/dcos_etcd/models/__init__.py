@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from dcos_etcd.models.diagnosis import Diagnosis, Finding
     from dcos_etcd.models.export import ExportReport
     from dcos_etcd.models.files import FilesReport, IncludedFile
+    from dcos_etcd.models.install import InstallReport
     from dcos_etcd.models.job import FailedStep, JobReport
     from dcos_etcd.models.needs import RestoreNeeds
     from dcos_etcd.models.problem import Problem
@@ -112,6 +113,7 @@ __all__ = [
     "Finding",
     "HashKv",
     "IncludedFile",
+    "InstallReport",
     "IncludedSummary",
     "JobReport",
     "KeyDifference",
@@ -193,6 +195,7 @@ _NAMES_OF_MODULE = {
     "models.diagnosis": ("Diagnosis", "Finding"),
     "models.export": ("ExportReport",),
     "models.files": ("FilesReport", "IncludedFile"),
+    "models.install": ("InstallReport",),
     "models.job": ("FailedStep", "JobReport"),
     "models.needs": ("RestoreNeeds",),
     "models.problem": ("Problem",),

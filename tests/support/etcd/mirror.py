@@ -3,6 +3,7 @@
 import hashlib
 import io
 import platform
+import ssl
 import tarfile
 import threading
 from contextlib import contextmanager
@@ -50,10 +51,15 @@ class _QuietHandler(SimpleHTTPRequestHandler):
 
 
 @contextmanager
-def serve_mirror(directory):
+def serve_mirror(directory, certificates=None):
+    """With `Certificates`, the server speaks HTTPS."""
     with HTTPServer(("127.0.0.1", 0), partial(_QuietHandler, directory=directory)) as server:
+        if certificates:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(certificates.server_cert, certificates.server_key)
+            server.socket = context.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
         try:
-            yield Mirror(directory, f"http://127.0.0.1:{server.server_port}")
+            yield Mirror(directory, f"{'https' if certificates else 'http'}://127.0.0.1:{server.server_port}")
         finally:
             server.shutdown()

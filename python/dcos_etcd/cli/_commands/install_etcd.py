@@ -1,19 +1,13 @@
 """The command `dcos-etcdctl install-etcd`: downloads an official etcd release for drills and test servers."""
 
 import argparse
-import re
-from functools import partial
 
-from dcos_etcd._base.output.printable import FieldList, PrintableReport
+from dcos_etcd._commands.install_etcd import install_etcd
 from dcos_etcd._servers import install
-from dcos_etcd.cli._output import DONE, UsageError, print_json, would
+from dcos_etcd.cli._output import DONE, would
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
-from dcos_etcd.cli._report import print_report
-from dcos_etcd.exceptions import EtcdError
-
-# Messages show the address, so it must not contain a password or a token.
-_MIRROR = re.compile(r"(https?://[^/@?#\s]|file:///)[^@?#\s]*")
+from dcos_etcd.cli._report import print_result
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -30,26 +24,10 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(flags: argparse.Namespace) -> int:
-    if flags.mirror is not None and not _MIRROR.fullmatch(flags.mirror):
-        raise UsageError("argument --mirror: give an https://, http:// or file:/// URL without a login or a query")
-    version = install.resolve_version(flags.release)
-    directory, url = install.cache_dir() / version, install.archive_url(version, flags.mirror)
-    if install.is_complete(directory):
-        state = "already installed"
-    elif flags.dry_run:
-        would(f"download {url}")
-        state = "not installed"
-    else:
-        try:
-            install.install(partial(install.fetch_official, url), re.escape(version))
-        except EtcdError as error:
-            raise EtcdError(f"etcd {version} was not installed: {error}") from error
-        state = "installed"
-    report = {"version": version, "directory": str(directory), "state": state}
-    if flags.write_out == "json":
-        print_json(report)
-    else:
-        print_report(PrintableReport("etcd", (FieldList(list(report.items())),)))
+    report = install_etcd(flags.release, mirror=flags.mirror, dry_run=flags.dry_run)
+    if report.state == "not installed":
+        would(f"download {install.archive_url(report.version, flags.mirror)}")
+    print_result(report, flags.write_out)
     return DONE
 
 
