@@ -16,7 +16,7 @@ spec:
         runAsGroup: 0
       containers:
         - name: volume
-          image: localhost/dcos-etcd:0.5.0
+          image: localhost/dcos-etcd:0.6.0
           args: [ARGUMENTS]
           volumeMounts:
             - {name: data, mountPath: /volume}
