@@ -219,7 +219,7 @@ campaign: $(TOOLS) $(MODULE) etcd-binaries machines ## Run ROUNDS recoveries and
 test-all: ## Run .ci/run, which installs Debian packages, and all other tests. Takes hours
 	RELEASE_TESTS=all .ci/run check-supply test-versions test-long test-integrations test-stores test-kubernetes \
 		test-root test-machines test-client test-releases test-patroni test-image test-kubeadm test-containers \
-		test-total-loss campaign test-wheels test-bundle
+		test-total-loss campaign test-wheels test-bundle test-arm64
 
 ##@ Packages
 
@@ -270,6 +270,17 @@ test-bundle: $(TOOLS) $(MODULE) bundle etcd-binaries machines target/centos7 tar
 	$(PYTEST) $(ARGS) tests/project/check_bundle.py
 	rm -rf target/bundle && mkdir target/bundle && tar -xf dist/*-linux-*.tar.xz -C target/bundle --strip-components=1
 	$(PYTEST) $(ARGS) tests/client/check_*.py
+
+# The Python of the tests is emulated, and the etcd that it starts is not.
+test-arm64: $(BUILDER) LICENSE-crates.txt etcd-binaries target/arm64-rust target/arm64-python ## Build the wheel for ARM64, and test it under qemu
+	@command -v qemu-aarch64 > /dev/null || { echo "qemu-aarch64 is missing: install the package qemu-user" >&2; exit 1; }
+	$(PIP_INSTALL) --group dist
+	rm -rf target/arm64/wheel
+	PATH="$(CURDIR)/target/arm64-rust/bin:$$PATH" $(MATURIN_BUILD) --release --locked --zig \
+		--target aarch64-unknown-linux-gnu --target-dir target/arm64 --out target/arm64/wheel
+	$(PIP_INSTALL) --upgrade --only-binary=:all: --platform manylinux2014_aarch64 --python-version 3.13 \
+		--target target/arm64-python/lib/python3.13/site-packages target/arm64/wheel/*.whl pytest pytest-timeout trustme
+	tools/arm64_python.sh -m pytest $(STRICT) $(ARGS) tests/project/check_arm64.py tests/project/test_release_files.py
 
 test-image: $(TOOLS) $(MODULE) etcd-binaries nodes target/docker $(TEST_IMAGE) ## Load the image into Docker and containerd, and run each command in it
 	$(PYTEST) $(ARGS) tests/project/check_image.py
@@ -422,6 +433,15 @@ target/centos7:
 	rm -rf $@.new
 	$(MICROMAMBA) --prefix $(CURDIR)/$@.new sysroot_linux-64=2.17 bash coreutils bubblewrap
 	mv $@.new $@
+
+# A Rust of its own, because a Rust that rustup has not installed can't add a target.
+target/arm64-rust:
+	rm -rf $@
+	$(MICROMAMBA) --prefix $(CURDIR)/$@ rust=1.94 rust-std-aarch64-unknown-linux-gnu=1.94 || { rm -rf $@; false; }
+
+target/arm64-python:
+	rm -rf $@
+	$(MICROMAMBA) --prefix $(CURDIR)/$@ --platform linux-aarch64 python=3.13 sysroot_linux-aarch64=2.17 || { rm -rf $@; false; }
 
 target/docker: tools/docker_programs.sh
 	rm -rf $@
