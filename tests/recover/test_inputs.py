@@ -76,6 +76,16 @@ def test_no_right_to_sudo(site: Site) -> None:
     member.write("/etc/sudoers", ssh.SUDO_DEFAULTS + ssh.SUDO_RULE, 0o440)
 
 
+def test_a_recovery_logs_in_to_each_host_once(site: Site) -> None:
+    script, logins = f"{OPERATOR_HOME}/counting/ssh", f"{OPERATOR_HOME}/logins"
+    site.workstation.write(script, f'#!/bin/sh\necho login >> {logins}\nexec /usr/bin/ssh "$@"\n', 0o755)
+
+    site.succeed(BACKUP, "--yes", site.hosts, f"--ssh={script}")
+
+    site.check_new()
+    assert site.workstation.host_path(logins).read_text() == "login\n" * 3
+
+
 def test_key_is_not_accepted(site: Site) -> None:
     member = site.members[2]
     with hide(member.host_path(f"{OPERATOR_HOME}/.ssh/authorized_keys")):

@@ -1,8 +1,10 @@
 """What `recover` sends to the members, and that a changed byte stops it before the swap."""
 
+import glob
 import os
 import random
 import tempfile
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from unittest import mock
@@ -19,7 +21,7 @@ from support.command_line import call_main
 from support.etcd.gateway import connect, put_op
 from support.faults.agent_calls import answering, failing, intercept
 from support.stores.age import KEYS
-from support.waiting import TIMEOUT
+from support.waiting import TIMEOUT, wait_until
 
 DAMAGING_AGENT = """
 from dcos_etcd._cluster.recover import member
@@ -147,6 +149,30 @@ def test_a_changed_byte_in_a_staged_database_stops_no_member(site, tmp_path, mon
         plan.apply()
 
     assert [digest.startswith("blake3:") for digest in digests] == [level == 4] * 3
+
+
+def is_open(path):
+    for link in glob.glob("/proc/[0-9]*/fd/*"):  # noqa: PTH207 - Path.glob fails for a process that ends
+        with suppress(OSError):
+            if Path(link).readlink() == path:
+                return True
+    return False
+
+
+@pytest.mark.parametrize(("max_idle", "stays_open"), [(10 * TIMEOUT, True), (0.01, False)])
+def test_an_idle_agent_closes_the_surveyed_database(single, tmp_path, monkeypatch, max_idle, stays_open):
+    code = f"from dcos_etcd._cluster import agent\nagent.MAX_IDLE = {max_idle}"
+    (tmp_path / "sitecustomize.py").write_text(code)
+    single.members[0].stop()
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+
+    def look(send):
+        survey = send()
+        wait_until(lambda: is_open(single.members[0].data_dir / "member/snap/db") == stays_open)
+        return survey
+
+    with intercept("survey", look):
+        assert single.plan().lost_revisions == 1
 
 
 def test_each_phase_has_a_line_on_a_pipe(single):
