@@ -17,6 +17,10 @@ from support.kubernetes.values import config_map
         ("snapshots", "dcos-etcdctl list REPO"),
         ("forget --keep-last 1", "dcos-etcdctl prune REPO"),
         ("ls", "dcos-etcdctl keys PATH"),
+        ("check a --read-data", "'dcos-etcdctl verify REPO --all'"),
+        ("check a --read-data-subset=10%", "'dcos-etcdctl verify REPO --all'"),
+        ("check --read-data-subset 1/5 a", "'dcos-etcdctl verify REPO --all'"),
+        ("verify a --read-data", "'dcos-etcdctl verify REPO --all'"),
         ("log a -n shop", "-n NAMESPACE --history"),
         ("log a --deleted 3-5", "add --revisions"),
         ("log a --keys-only", "--keys prints"),
@@ -34,6 +38,39 @@ def test_gives_the_hint(arguments, hint):
 
     assert done.returncode == 2
     assert hint in done.stderr.partition("\nhint: ")[2]
+
+
+@pytest.mark.parametrize(
+    ("command", "flag"),
+    [
+        ("list", "--read-data"),
+        ("prune", "--keep-tag"),
+        ("prune", "--keep-minutely"),
+        ("prune", "--keep-within-daily"),
+        ("backup", "--password-file"),
+        ("backup", "--exclude"),
+        ("backup", "--no-strict"),
+        ("restore", "--path"),
+    ],
+)
+def test_suggests_no_flag_with_another_meaning(command, flag):
+    done = call_main(command, "a", flag)
+
+    assert done.stderr.partition("\nhint: ")[2] == f"'dcos-etcdctl {command} --help' lists all flags\n"
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [
+        ("--dryrun", "--dry-run"),
+        ("--data-dri", "--data-dir"),
+        ("--revizion", "--revision"),
+        ("--initial_cluster_token", "--initial-cluster-token"),
+        ("--bump", "--bump-revision"),
+    ],
+)
+def test_suggests_the_flag_after_a_typo(typed, meant):
+    assert f"hint: did you mean {meant}? " in call_main("restore", "a", typed).stderr
 
 
 def test_objects_accepts_the_verb_of_kubectl(tmp_path):

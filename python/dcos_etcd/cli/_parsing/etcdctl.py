@@ -9,6 +9,10 @@ from functools import partial
 from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd.exceptions import CorruptSnapshotError
 
+_MIN_SIMILARITY = 0.75
+# A wrong letter leaves one character of each name without a match.
+_MAX_UNMATCHED = 2
+
 _SNAPSHOT_COMMANDS = {"save": "backup", "status": "status", "restore": "restore"}
 _COMMANDS_LIKE_DIAGNOSTIC = ("alarm", "endpoint", "health", "member")
 _COMMANDS_ONLY_IN_ETCDCTL = (
@@ -130,8 +134,22 @@ def flag_hint(unknown_flag: str, program: str, known_flags: Collection[str]) -> 
     if unknown_flag in _SYNONYMS:
         meant = [f"{flag} {effect}" for flag, effect in _SYNONYMS[unknown_flag].items() if flag in known_flags]
         return "; ".join([*meant, help_command])
-    suggestion = _suggest(unknown_flag, known_flags)
+    candidates = [flag for flag in known_flags if flag.startswith(unknown_flag) or _is_typo(unknown_flag, flag)]
+    suggestion = _suggest(unknown_flag, candidates)
     return f"{suggestion} {help_command}" if suggestion else help_command
+
+
+def _is_typo(typed: str, flag: str) -> bool:
+    """Return whether two flags differ only by a typo, such as a wrong letter or two swapped ones.
+
+    A flag with another word has another meaning: `--keep-tag` is not `--keep-last`, nor `--password-file` `--password`.
+    """
+    from difflib import SequenceMatcher  # noqa: PLC0415 - needed only after an error
+
+    typed, flag = typed.lstrip("-").replace("_", "-"), flag.lstrip("-")
+    matcher = SequenceMatcher(None, typed, flag)
+    unmatched = len(typed) + len(flag) - 2 * sum(block.size for block in matcher.get_matching_blocks())
+    return unmatched <= _MAX_UNMATCHED and matcher.ratio() >= _MIN_SIMILARITY
 
 
 def _suggest(unknown_name: str, known_names: Collection[str]) -> str | None:
@@ -139,6 +157,6 @@ def _suggest(unknown_name: str, known_names: Collection[str]) -> str | None:
     from difflib import get_close_matches  # noqa: PLC0415 - needed only after an error
 
     similar = [known for known in known_names if known.startswith(unknown_name)] or get_close_matches(
-        unknown_name, known_names, n=1, cutoff=0.75
+        unknown_name, known_names, n=1, cutoff=_MIN_SIMILARITY
     )
     return f"did you mean {similar[0]}?" if similar else None

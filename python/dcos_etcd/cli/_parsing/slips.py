@@ -1,8 +1,11 @@
-"""Hints for a flag that means something else in another command or program."""
+"""Hints for a flag or an argument that means something else in another command or program."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
-from dcos_etcd._base.output.commands import PROGRAM
+from dcos_etcd._base.output.commands import PROGRAM, quote
+from dcos_etcd._calls.times import parse_time
+
+_ENDPOINT_SCHEMES = ("http://", "https://", "unix://", "unixs://")
 
 _UNKNOWN = "unknown flag: {flag}"
 _UNEXPECTED = "unexpected argument"
@@ -16,9 +19,16 @@ _NEXT_TO_ETCD = (
     "give --endpoints, or run the command next to etcd: docker run --rm --user 0 --network container:NAME "
     "--volumes-from NAME IMAGE COMMAND"
 )
+_READS_DATA = f"'{PROGRAM} verify REPO --all' reads the data of every backup, and finds corrupt ones"
 
 _SLIPS = (
+    *(
+        (command, flag, _UNKNOWN, _READS_DATA)
+        for command in ("check", "verify")
+        for flag in ("--read-data", "--read-data-subset")
+    ),
     *((command, "--containers", _UNKNOWN, _NEXT_TO_ETCD) for command in ("defrag", "put-back", "revert")),
+    ("backup", "--backup-every", _UNKNOWN, "write --every DURATION"),
     ("log", "-n", _UNKNOWN, _NAMESPACE),
     ("log", "--namespace", _UNKNOWN, _NAMESPACE),
     ("log", "--revision", _UNKNOWN, "write --revisions FIRST-LAST"),
@@ -50,3 +60,17 @@ def slip_hint(command: str, arguments: Sequence[str], message: str) -> str | Non
         if name == command and flag in given and matches:
             return hint
     return None
+
+
+def argument_hint(argument: str, known_flags: Collection[str]) -> str | None:
+    """Return the flag that an unexpected argument lacks, if the argument is an endpoint or a time."""
+    flag = "--endpoints" if argument.startswith(_ENDPOINT_SCHEMES) else "--at" if _is_time(argument) else None
+    return f"did you mean {flag} {quote(argument)}?" if flag in known_flags else None
+
+
+def _is_time(text: str) -> bool:
+    try:
+        parse_time(text)
+    except ValueError:
+        return False
+    return True
