@@ -196,7 +196,8 @@ def test_names_replaced_bytes(files, path, kind):
     [
         (b"<!DOCTYPE html>\n<html><title>404 Not Found</title></html>", "HTML ('404 Not Found')"),
         (b'<?xml version="1.0"?><Error><Code>AccessDenied</Code></Error>', "XML ('AccessDenied')"),
-        (b'{"kind":"Status","code":403}', "JSON"),
+        (b'{"kind":"Status","code":403}', "JSON, such as the error page"),
+        (b'{"header":{"revision":2},"kvs":[{"key":"YQ==","mod_revision":2}],"count":1}', "JSON can't be imported"),
         (b"version https://git-lfs.github.com/spec/v1\noid sha256:00\nsize 20512\n", "git lfs pull"),
         (LOG, "messages of 'etcdctl snapshot save'"),
     ],

@@ -39,6 +39,8 @@ pub(super) enum Cause {
     Encoded { encoding: Encoding, is_utf16: bool },
     /// The file has a web page, XML or JSON.
     Answer { language: &'static str, title: Option<String> },
+    /// The file has keys as JSON, from `get` or `keys` of this program or from `etcdctl get`.
+    Keys,
     /// The file has the pointer that Git LFS stores in a repository.
     LfsPointer,
     /// The file has the messages of `etcdctl snapshot save`.
@@ -76,6 +78,8 @@ impl Cause {
         let start = text.chars().take(PROBE_LEN).collect::<String>().to_ascii_lowercase();
         if text.starts_with("version https://git-lfs.") {
             Some(Self::LfsPointer)
+        } else if text.starts_with('{') && text.contains("\"mod_revision\"") {
+            Some(Self::Keys)
         } else if text.contains("Snapshot saved at") {
             Some(Self::Messages)
         } else if text.starts_with('<') && start.contains("html") {
@@ -138,6 +142,9 @@ impl Cause {
                 let title = title.as_ref().map(|title| format!(" ({title})")).unwrap_or_default();
                 format!("it is a text file with {language}{title}, such as the error page of a server. {FETCH_AGAIN}")
             }
+            Self::Keys => "it is a text file with keys as JSON, as 'get' prints them, and JSON can't be imported. \
+                           Pass a backup that has these keys, or its repository"
+                .to_owned(),
             Self::LfsPointer => {
                 "it is a pointer of Git LFS. Run 'git lfs pull' in its repository to get the content".to_owned()
             }
