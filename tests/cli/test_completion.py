@@ -81,7 +81,7 @@ def test_shells_accept_the_syntax_of_their_scripts(shell: str, tmp_path: Path) -
     path.write_text(script.stdout, encoding="utf-8")
 
     assert (script.returncode, script.stderr) == (0, "")
-    assert "save a snapshot" in script.stdout or shell == "bash"
+    assert "back up a cluster" in script.stdout or shell == "bash"
     program = shutil.which(shell)
     if program is None:
         pytest.skip(f"{shell} is not on this machine")

@@ -22,6 +22,23 @@ def test_help_fits_80_columns(command: str, monkeypatch: pytest.MonkeyPatch) -> 
     assert max(map(len, result.stdout.splitlines())) <= 80
 
 
+@pytest.mark.parametrize("command", COMMANDS)
+def test_help_names_env_file_where_variables_apply(command: str) -> None:
+    text = call_main(command, "--help").stdout
+
+    assert text.count("\n  --env-file FILE ") == (command not in ("completion", "install-etcd"))
+
+
+def test_help_explains_time_once() -> None:
+    text = " ".join(call_main("diff", "--help").stdout.split())
+
+    assert text.count("now for the newest recorded data") == 1
+
+
+def test_usage_of_keys_has_the_prefix() -> None:
+    assert call_main("keys", "--help").stdout.startswith("usage: dcos-etcdctl keys PATH [P] [flags]\n")
+
+
 def test_the_program_alone_lists_its_commands() -> None:
     result = call_main()
 

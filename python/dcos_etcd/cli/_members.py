@@ -32,7 +32,7 @@ def add_member_flags(parser: argparse.ArgumentParser) -> None:
         metavar="URL,...",
         action="append",
         default=argparse.SUPPRESS,
-        help="stop if another cluster than that of the members answers there",
+        help="stop if these URLs belong to a different cluster",
     )
     add("--skip-peer-check", action="store_true", help="do not check that the members can reach each other")
     add_secret = partial(add, default=argparse.SUPPRESS)

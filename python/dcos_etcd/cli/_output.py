@@ -132,6 +132,8 @@ def describe_error(error: BaseException) -> tuple[str, str | None] | None:
         # Root has no more rights in an object store than other users.
         is_denied = isinstance(error, PermissionError) and os.geteuid() != 0 and "://" not in prefix
         hint = "run the command as root, or as a user that may access this file" if is_denied else None
+        if isinstance(error, FileNotFoundError) and prefix == "-: ":
+            hint = "- does not stand for standard input here: save the data to a file, and give the name of that file"
         return f"{prefix}{error.strerror}{notes}", getattr(error, "_shell_hint", hint)
     return None
 

@@ -15,8 +15,11 @@ from dcos_etcd.cli._printed_keys import choose_prefixes
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
+    parser.usage = f"{parser.prog} PATH [P] [flags]"
     parser.add_argument("path", metavar="PATH", help="snapshot to read")
-    parser.add_argument("start", metavar="P", nargs="?", type=os.fsencode, help="the same as --prefix P")
+    parser.add_argument(
+        "start", metavar="P", nargs="?", type=os.fsencode, help="a prefix of the keys to list, as with --prefix"
+    )
     shared.add_prefix_flag(parser, "list only keys that start with P")
     parser.add_argument("--keys-only", action="store_true", help="print only the keys, like -w simple")
     shared.add_moment_flags(parser)

@@ -31,7 +31,11 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         parser, "--max-delay", "collect changes for this time, and then save them (default 1.5s)", default=1.5
     )
     shared.add_duration_flag(
-        parser, "--backup-every", "time between two backups (default 6h)", default=6 * 3600.0, alias="--snapshot-every"
+        parser,
+        "--backup-every",
+        "time between two backups (default 6h)",
+        default=6 * 3600.0,
+        aliases=("--every", "--snapshot-every"),
     )
     add_backup_flags(parser)
     parser.add_argument(

@@ -23,7 +23,7 @@ _REPLACED: dict[str, str | None] = {}
 
 
 def add_env_flag(parser: argparse.ArgumentParser) -> None:
-    """Add `--env-file`. Only the help of the program lists it, because all commands have it."""
+    """Add `--env-file`. All commands have it, so their help shows `ENV_FILE_HELP` apart from their own flags."""
     parser.add_argument("--env-file", dest="env_files", action="append", default=[], help=argparse.SUPPRESS)
 
 

@@ -2,7 +2,7 @@
 
 GROUPS = {
     "back up": {
-        "backup": "save a snapshot of a cluster to a file, and verify it",
+        "backup": "back up a cluster to a file or repository, once or regularly",
         "record": "record all changes of a cluster in a repository",
         "list": "list the backups in a repository",
         "prune": "delete old backups in a repository",
@@ -17,7 +17,7 @@ GROUPS = {
         "drill": "test whether a backup can be restored",
     },
     "restore": {
-        "recover": "restore all members of a cluster, or undo this",
+        "recover": "restore all members of a cluster, or undo a recovery",
         "replace-member": "replace one broken member, while the others serve",
         "restore": "create the data directory of one member from a snapshot",
         "export": "save any point in time as a snapshot file for other tools",
@@ -89,6 +89,8 @@ EXAMPLES = {
 }
 """The command lines at the end of the help of each command."""
 
+ENV_FILE_HELP = "  --env-file FILE  read variables from FILE, such as /etc/backup-etcd.env"
+
 _COMMAND_LINES = "\n\n".join(
     "\n".join([f"{job}:", *(f"  {name:16}{summary}" for name, summary in group.items())])
     for job, group in GROUPS.items()
@@ -102,7 +104,7 @@ Back up an etcd v3 cluster, restore it as a new cluster, and check its health.
 options:
   -h, --help       show this help message and exit
   --version        print the version and exit
-  --env-file FILE  read variables from FILE, such as /etc/backup-etcd.env
+{ENV_FILE_HELP}
   -v, --verbose    log endpoints, retries, chosen files and times to stderr
   --debug          also log each request, without keys, values and secrets, and
                    show the traceback of a bug

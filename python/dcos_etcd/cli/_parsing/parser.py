@@ -20,7 +20,7 @@ from dcos_etcd.cli._parsing.defaults import allow_omitted_path, fill_keys, fill_
 from dcos_etcd.cli._parsing.env_file import add_env_flag
 from dcos_etcd.cli._parsing.etcdctl import command_hint, flag_hint, run_like_etcdctl, translate_command
 from dcos_etcd.cli._parsing.groups import group_flags
-from dcos_etcd.cli._parsing.help import COMMANDS, EXAMPLES, HIDDEN_COMMANDS, PROGRAM_HELP
+from dcos_etcd.cli._parsing.help import COMMANDS, ENV_FILE_HELP, EXAMPLES, HIDDEN_COMMANDS, PROGRAM_HELP
 from dcos_etcd.cli._parsing.ignored import ALWAYS_ON, accept_always_on, accept_ignored, describe_ignored
 from dcos_etcd.cli._parsing.shared import (
     GivenFlags,
@@ -63,15 +63,25 @@ class CommandLineParser(argparse.ArgumentParser):
         return [flag for flag, action in actions.items() if action.dest not in ignored]
 
     def format_help(self) -> str:
-        """Add the examples, which are not wrapped, so that they can be pasted."""
+        """Add `--env-file` where variables apply, and the examples. They are not wrapped, so they can be pasted."""
+        spec: Spec | None = self.get_default("spec")
+        reads_variables = spec is not None and (spec.has_repository or spec.ignores_endpoints is None)
+        variables = ["\nvariables:\n", f"{ENV_FILE_HELP}\n"] if reads_variables else []
         examples = EXAMPLES.get(self.prog.removeprefix(f"{PROGRAM} "), ())
         lines = [f"  {PROGRAM} {example}\n" for example in examples]
-        return super().format_help() + "".join(["\nexamples:\n", *lines] if lines else [])
+        return super().format_help() + "".join([*variables, *(["\nexamples:\n", *lines] if lines else [])])
+
+    @property
+    def help_hint(self) -> str:
+        return f"'{self.prog} --help' explains all arguments"
+
+    @property
+    def usage_hint(self) -> str:
+        return f"usage: {self.usage}; {self.help_hint}"
 
     def error(self, message: str) -> NoReturn:
-        help_command = f"'{self.prog} --help' explains all arguments"
         is_argument_missing = message.startswith("the following arguments are required")
-        raise UsageError(message, f"usage: {self.usage}; {help_command}" if is_argument_missing else help_command)
+        raise UsageError(message, self.usage_hint if is_argument_missing else self.help_hint)
 
 
 class _GlobalParser(CommandLineParser):
@@ -254,8 +264,9 @@ def _reject_unknown(unknown: list[str], parser: CommandLineParser) -> None:
     if not unknown:
         return
     if not unknown[0].startswith("-"):
-        is_endpoint = "://" in unknown[0] and "--endpoints" in parser.list_effective_flags()
-        hint = f"did you mean --endpoints {unknown[0]}?" if is_endpoint else f"usage: {parser.usage}"
+        from dcos_etcd.cli._parsing.slips import argument_hint  # noqa: PLC0415 - needed only after an error
+
+        hint = argument_hint(unknown[0], parser.list_effective_flags()) or parser.usage_hint
         raise UsageError(f"unexpected argument: {unknown[0]}", hint)
     flag = unknown[0].partition("=")[0]
     hint = flag_hint(flag, parser.prog, parser.list_effective_flags())

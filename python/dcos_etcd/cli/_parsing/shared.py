@@ -254,11 +254,15 @@ def choose_format(flags: argparse.Namespace, environment: Mapping[str, str]) -> 
 
 
 def add_duration_flag(
-    parser: argparse._ActionsContainer, flag: str, help_text: str, default: float | None = None, *, alias: str = ""
+    parser: argparse._ActionsContainer,
+    flag: str,
+    help_text: str,
+    default: float | None = None,
+    *,
+    aliases: Sequence[str] = (),
 ) -> None:
-    names = [flag, alias] if alias else [flag]
     parse = partial(parse_duration, allow_zero=default == 0)
-    parser.add_argument(*names, metavar="DURATION", type=parse, default=default, help=help_text)
+    parser.add_argument(flag, *aliases, metavar="DURATION", type=parse, default=default, help=help_text)
 
 
 def add_hash_flag(parser: argparse.ArgumentParser) -> None:
@@ -323,14 +327,11 @@ def add_prefix_flag(parser: argparse.ArgumentParser, help_text: str, *, required
 
 
 def add_at_flag(parser: argparse.ArgumentParser, help_start: str, flag: str = "--at") -> None:
-    """Add the flag `--at`. Its help text is `help_start`, followed by "at TIME in UTC, ..."."""
-    parser.add_argument(
-        flag,
-        metavar="TIME",
-        type=parse_time,
-        help=f"{help_start} at TIME in UTC, such as 2026-12-17T06:00:00, 2h for two hours ago, the NAME of a backup "
-        "or a timeline, or now for the newest recorded data; without recorded changes, the newest backup before TIME "
-        "is used",
+    """Add the flag `--at`. Its help text is `help_start` and "at TIME". The end of the help explains TIME."""
+    parser.add_argument(flag, metavar="TIME", type=parse_time, help=f"{help_start} at TIME, such as 2h or now")
+    parser.epilog = (
+        "TIME is a time in UTC such as 2026-12-17T06:00:00, 2h for two hours ago, the name of a backup or a timeline, "
+        "or now for the newest recorded data. Without recorded changes, the newest backup before TIME is used."
     )
 
 
