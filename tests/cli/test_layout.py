@@ -9,6 +9,7 @@ import pytest
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.printable import ReportTable
 from dcos_etcd._base.output.text import format_blocks
+from dcos_etcd.cli._commands.objects import history
 from dcos_etcd.cli._output import format_message
 from dcos_etcd.models import Finding, RevertStep
 from dcos_etcd.models.diagnosis import FOLLOW_FIRST
@@ -72,6 +73,34 @@ def test_a_table_breaks_no_word() -> None:
     lines = show(ReportTable("", ("MANAGER", "CHANGE"), [("m" * 50, f"{field}  1 -> 2")]))
 
     assert lines[1:] == ["m" * 50, f"  {field}  1 -> 2"]
+
+
+def test_a_usage_line_is_not_broken() -> None:
+    shown = terminal.run_python(MAIN, "restore", "a.db", "m1.etcd")[1]
+
+    assert "    dcos-etcdctl restore PATH [flags]" in shown.splitlines()
+
+
+def test_the_changes_of_an_object_stand_below_their_revision() -> None:
+    image = "spec.template.spec.containers[web].image  registry.example/web:1.0 -> registry.example/web:1.1"
+    time = "2026-12-27T07:46:46Z"
+    rows = [
+        (9, time, "helm", "created"),
+        (477, time, "kubectl", image),
+        (477, time, "kubectl", "spec.replicas  2 -> 3"),
+    ]
+    table = ReportTable("", ("REVISION", "TIME", "MANAGER", "CHANGE"), rows, right_aligned=["REVISION"])
+
+    assert history._format_block(table, terminal.COLUMNS).splitlines() == [
+        "REVISION  TIME                  MANAGER",
+        "       9  2026-12-27T07:46:46Z  helm",
+        "          created",
+        "     477  2026-12-27T07:46:46Z  kubectl",
+        "          spec.template.spec.containers[web].image  registry.example/web:1.0 ->",
+        "            registry.example/web:1.1",
+        "          spec.replicas  2 -> 3",
+    ]
+    assert history._format_block(table, 200) == history._format_block(table, None) == format_blocks([table])
 
 
 def test_a_diagnosis_ends_with_the_command_and_its_machine() -> None:

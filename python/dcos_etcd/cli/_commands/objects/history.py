@@ -2,8 +2,11 @@
 
 import argparse
 import sys
+from itertools import groupby
+from textwrap import TextWrapper
 
-from dcos_etcd._base.output.formats import escape_text
+from dcos_etcd._base.output.formats import escape_line, escape_text
+from dcos_etcd._base.output.printable import ReportBlock, ReportTable
 from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd.cli._commands.objects.targets import find_targets, split_words
 from dcos_etcd.cli._objects import add_secrets_flag, open_cluster
@@ -65,13 +68,36 @@ def print_history(flags: argparse.Namespace) -> int:
     elif flags.write_out == "yaml":
         print(escape_text(history.to_yaml()), end="")
     else:
-        print(format_blocks(history._printable("--all-fields").blocks, terminal_width(sys.stdout)))
+        width = terminal_width(sys.stdout)
+        print("\n\n".join(_format_block(block, width) for block in history._printable("--all-fields").blocks))
     if not history.errors:
         return DONE
     print_error(ObjectDecodeError, "the history is incomplete, because versions can't be decrypted or are corrupt")
     for hint in dict.fromkeys(filter(None, (error._shell_hint for error in history.errors))):
         print_stderr("hint", hint)
     return FAILED
+
+
+def _format_block(block: ReportBlock, width: int | None) -> str:
+    """Format a block. If the table is wider than the terminal, the changes stand below their revision and manager."""
+    if width is None or not isinstance(block, ReportTable) or _measure(format_blocks([block])) <= width:
+        return format_blocks([block], width)
+    groups = [(origin, [row[-1] for row in rows]) for origin, rows in groupby(block.rows, lambda row: row[:-1])]
+    origins = ReportTable("", block.columns[:-1], (origin for origin, _ in groups), right_aligned=block.right_aligned)
+    table = format_blocks([origins])
+    if _measure(table) > width:
+        return format_blocks([block], width)
+    heading, *origin_lines = table.split("\n")
+    indent = " " * heading.index(block.columns[1])
+    wrapper = TextWrapper(width, initial_indent=indent, subsequent_indent=f"{indent}  ", break_on_hyphens=False)
+    lines = [heading]
+    for origin_line, (_, changes) in zip(origin_lines, groups, strict=True):
+        lines += [origin_line, *(wrapper.fill(escape_line(change)) for change in changes)]
+    return "\n".join(lines)
+
+
+def _measure(text: str) -> int:
+    return max(map(len, text.split("\n")))
 
 
 def _needs_one_kind() -> UsageError:
