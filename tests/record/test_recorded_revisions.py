@@ -81,7 +81,8 @@ def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> N
     new = Cluster(1, binaries=find_etcd(release_line), directory=scratch / "cluster", extra_args=QUICK_START)
     last_backup = dcos_etcd.restore(repository, data_dir=scratch / "last-backup.etcd")
     assert last_backup.revision < end
-    assert f"restore every member with revision={end}, at=" in last_backup.warnings[-1]
+    assert f"recorded up to revision {end} " in last_backup.warnings[-1]
+    assert last_backup.warnings[-1].endswith('To add them, pass at="now"')
     assert dcos_etcd.restore(repository, revision=end, **new.members[0].restore_arguments).revision == end
     with new:
         assert connect(new).read_keys() == keys

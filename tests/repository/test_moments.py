@@ -69,7 +69,7 @@ def test_commands_name_the_changes_after_the_backup(recording):
     for command, suffix in list_readers(recording):
         stderr = call_main(*command).stderr
         assert stderr.count("this backup ends at revision 2, but changes were recorded") == 1, command
-        assert f" --revision{suffix} {recording.last}" in stderr, command
+        assert f"Z). These newer writes are left out. To add them, pass --at{suffix} now\n" in stderr, command
 
         advised = call_main(*command, f"--revision{suffix}={recording.last}")
         assert (advised.returncode, advised.stderr) == (0, ""), command

@@ -198,5 +198,5 @@ def test_a_full_disk_is_named_and_keeps_no_part(flags, tmp_path):
 def test_newer_changes_and_a_lower_revision_are_named(past, tmp_path):
     done = call_main("export", past[0] / "repo", tmp_path / "a.db")
 
-    assert "To add them, pass --revision 6" in done.stderr
+    assert "are left out. To add them, pass --at now\n" in done.stderr
     assert "export again with --bump-revision 1000000000 --mark-compacted" in done.stderr

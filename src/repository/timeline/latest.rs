@@ -100,13 +100,19 @@ impl Timeline {
                 (", from another cluster or from before a restore", "To use them instead")
             } else if time < created_at {
                 (", before this backup", "Unless the cluster was restored in between")
-            } else if at.is_none() {
-                ("", &*format!("These newer writes are left out without {}. To add them", self.choice.at.text("now")))
             } else {
                 ("", "These newer writes are left out. To add them")
             };
             let named = self.are_apart(recording, backup).then(|| self.address_history(way, last)).flatten();
-            let advice = named.unwrap_or_else(|| self.address(way, last)).advice_with(verb);
+            // `address` also has the change files checked, so that `now` is not advised for corrupt ones.
+            let address = named.unwrap_or_else(|| self.address(way, last));
+            let continues_backup = time >= created_at && !self.are_apart(recording, backup);
+            let advice = if continues_backup && at.is_none() && self.is_latest(way, last) {
+                // `verb` is left out: while a recorder runs, `now` would give each member other data.
+                format!("pass {}", self.choice.at.text("now"))
+            } else {
+                address.advice_with(verb)
+            };
             format!(
                 "this backup ends at revision {revision}, but changes were recorded up to revision {last} ({}){order}. \
                  {condition}, {advice}",
@@ -139,6 +145,12 @@ impl Timeline {
             warnings.extend(self.lost_end().into_iter().chain(self.lost_backup()));
         }
         warnings
+    }
+
+    /// Returns whether `--at now`, added to the path that the user gave, selects this revision of a way.
+    fn is_latest(&self, way: Way<'_>, revision: i64) -> bool {
+        !self.names_repository
+            && self.plan_latest().is_ok_and(|plan| plan.backup == way.backup && plan.revision == Some(revision))
     }
 
     /// Returns a warning if an older history with lower revisions was still recorded after the newest backup.
