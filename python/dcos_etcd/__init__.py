@@ -5,7 +5,7 @@
     >>> dcos_etcd.verify("etcd.tar.gz").status.revision
     6
 
-- `backup` saves a cluster to one archive. `verify` and `status` check a snapshot file.
+- `backup` saves a cluster to one archive, and `plan_backup` is its dry run. `verify` and `status` check a snapshot.
 - `restore` creates a data directory from a snapshot. `export` writes the same data as a snapshot for other tools.
 - `files` lists or extracts the files that a backup includes, such as certificates.
 - `diagnose` and `member_list` query a live cluster. `defrag` makes its databases smaller.
@@ -79,7 +79,7 @@ _MODULE_OF_NAME = {
     "__version__": "_core",
     **dict.fromkeys(("backup", "defrag", "diagnose", "export", "member_list", "restore", "status", "verify"), "api"),
     **dict.fromkeys(("Snapshot", "SnapshotAtRevision", "open"), "reader"),
-    "files": "api",
+    **dict.fromkeys(("BackupPlan", "files", "plan_backup"), "api"),
     "log": "change_log",
     "compare": "comparing",
     **dict.fromkeys(("diagnose_member", "discover_access", "discover_member"), "discovery"),

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._calls.arguments import ProgressArgument
     from dcos_etcd._cluster.fleet.progress import ProgressArgument as RecoveryProgressArgument
-    from dcos_etcd.models import PutBackReport, RecoveryReport, ReplacementReport, RevertReport
+    from dcos_etcd.models import BackupReport, PutBackReport, RecoveryReport, ReplacementReport, RevertReport
 
     P = ParamSpec("P")
 
@@ -68,6 +68,7 @@ __all__ = [
     "log",
     "member_list",
     "ping",
+    "plan_backup",
     "plan_put_back",
     "plan_recovery",
     "plan_replacement",
@@ -117,6 +118,7 @@ def _make_async(blocking_function: Callable[P, R]) -> Callable[P, Coroutine[Any,
 
 
 backup: Final = _make_async(api.backup)
+plan_backup: Final = _make_async(api.plan_backup)
 verify: Final = _make_async(api.verify)
 status: Final = _make_async(api.status)
 restore: Final = _make_async(api.restore)
@@ -146,6 +148,7 @@ undo_recovery: Final = _make_async(recovering.undo_recovery)
 
 _apply_put_back = _make_async(putting_back.PutBackPlan.apply)
 _APPLY_OTHERS: dict[type, Callable[..., Coroutine[Any, Any, object]]] = {
+    api.BackupPlan: _make_async(api.BackupPlan.apply),
     recovering.RecoveryPlan: _make_async(recovering.RecoveryPlan.apply),
     recovering.ReplacementPlan: _make_async(recovering.ReplacementPlan.apply),
     reverting.RevertPlan: _make_async(reverting.RevertPlan.apply),
@@ -165,6 +168,8 @@ class _Apply(Protocol):
     ) -> ReplacementReport: ...
     @overload
     async def __call__(self, plan: reverting.RevertPlan, *, progress: ProgressArgument = None) -> RevertReport: ...
+    @overload
+    async def __call__(self, plan: api.BackupPlan, *, progress: ProgressArgument = None) -> BackupReport: ...
 
 
 @wraps(_apply_put_back)

@@ -45,10 +45,22 @@ that needs the arguments, files or servers:
 
 from dcos_etcd._cluster.defrag.api import defrag
 from dcos_etcd._cluster.diagnose.endpoints import diagnose, member_list
-from dcos_etcd._commands.backup import backup
+from dcos_etcd._commands.backup import BackupPlan, backup, plan_backup
 from dcos_etcd._commands.export import export
 from dcos_etcd._commands.files import files
 from dcos_etcd._commands.restore import restore
 from dcos_etcd._commands.verify import status, verify
 
-__all__ = ["backup", "defrag", "diagnose", "export", "files", "member_list", "restore", "status", "verify"]
+__all__ = [
+    "BackupPlan",
+    "backup",
+    "defrag",
+    "diagnose",
+    "export",
+    "files",
+    "member_list",
+    "plan_backup",
+    "restore",
+    "status",
+    "verify",
+]

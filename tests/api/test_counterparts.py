@@ -15,7 +15,7 @@ from dcos_etcd import InvalidArgumentError, Repository, aio, dcos
 from dcos_etcd.kubernetes import KubernetesWarning
 from dcos_etcd.testing import Cluster, make_snapshot
 from discovery.trees import Tree
-from support.command_line import call_main
+from support.command_line import call_main, cluster_flags
 from support.etcd.flags import QUICK_START
 from support.kubernetes.stored_cluster import DIRECTORY, StoredCluster
 from support.stores.age import KEYS
@@ -145,6 +145,100 @@ def test_ping_reports_a_success_or_a_failure(call):
     assert [request[1:] for request in service.requests] == [("/token", ""), ("/token/fail", "too old")]
     with pytest.raises(InvalidArgumentError, match="must begin with"):
         call("ping", "token")
+
+
+def test_a_backup_to_a_file_reports_to_the_ping_url_as_the_command_does(cluster, call):
+    with FixedAnswerServer() as service:
+        url = f"{service.url}/token"
+        report = call("backup", "a.db", ping_url=url, **cluster.access)
+        with pytest.raises(dcos_etcd.ArchiveExistsError) as caught:
+            call("backup", "a.db", ping_url=url, **cluster.access)
+        call_main("backup", "a.db", "--ping-url", url, *cluster_flags(cluster.access))
+
+    assert dcos_etcd.verify(report).status.total_key == 1
+    failure = ("/token/fail", str(caught.value))
+    assert [request[1:] for request in service.requests] == [("/token", ""), failure, failure]
+
+
+def test_a_missed_file_or_key_fails_the_ping_of_a_backup_to_a_file(cluster, call):
+    with FixedAnswerServer() as service:
+        options = {"ping_url": service.url, **cluster.access}
+        with pytest.raises(dcos_etcd.JobError):
+            call("backup", "a.tar.age", recipients=KEYS[0].public, include="no-file", **options)
+        with pytest.raises((OSError, InvalidArgumentError)):
+            call("backup", "b.tar.age", recipients_file="no-keys", **options)
+
+    assert [path for _, path, _ in service.requests] == ["/fail", "/fail"]
+    assert "the data is saved, but" in service.requests[0][2]
+    assert "no-keys" in service.requests[1][2]
+
+
+def test_a_backup_to_a_file_outlives_its_ping_and_has_no_other_step(cluster, call, caplog):
+    assert call("backup", "a.db", ping_url="http://127.0.0.1:1/token", **cluster.access).path.is_file()
+
+    assert ("did not get the result" in caplog.text, "token" in caplog.text) == (True, False)
+    for options, message in (({"ping_url": "token"}, "must begin with"), ({"keep_last": 1}, "need a repository")):
+        with pytest.raises(InvalidArgumentError, match=message):
+            call("backup", "b.db", **{"ping_url": "http://127.0.0.1:1"} | options, **cluster.access)
+    assert not Path("b.db").exists()
+
+
+def test_the_plan_of_a_backup_is_the_dry_run_of_the_command(cluster, call):
+    plan = call("plan_backup", "a.db", **cluster.access)
+    printed = json.loads(call_main("backup", "a.db", "--dry-run", "--json", *cluster_flags(cluster.access)).stdout)
+
+    expected = {
+        "path": "a.db",
+        "kind": "db",
+        "endpoint": cluster.endpoints[0],
+        "skipped": [],
+        "revision": 2,
+        "size": plan.size,
+        "included_files": 0,
+        "warnings": list(plan.warnings),
+        "encrypted": False,
+    }
+    assert printed["plan"] == expected
+    others = {"is_repository": False, "include_error": None, "is_job": False, "prunes": False, "ok": True}
+    assert plan.to_dict() == expected | others
+    assert not any(Path().iterdir())
+    assert asyncio.run(aio.apply(plan)).manifest.size == plan.size
+    with pytest.raises(dcos_etcd.ArchiveExistsError):
+        call("plan_backup", "a.db", **cluster.access)
+
+
+def test_the_plan_of_a_job_takes_no_step(repository, cluster, call):
+    before, reports = repository.list().backups, []
+    with FixedAnswerServer() as service:
+        options = {"keep_within": "6m", "textfile": "m.prom", "ping_url": service.url, "on_report": reports.append}
+        plan = call("plan_backup", repository, every="1h", **options, **cluster.access)
+
+    assert (plan.path, plan.is_job, plan.prunes) == (repository.path, True, True)
+    assert "`keep_within` keeps only the last 6 min" in plan.warnings[0]
+    assert (repository.list().backups, service.requests, reports, Path("m.prom").exists()) == (before, [], [], False)
+    with pytest.raises(dcos_etcd.EtcdError, match=r"`textfile`: the directory .* is missing"):
+        call("plan_backup", repository, textfile="no/m.prom", **cluster.access)
+    with pytest.raises(InvalidArgumentError, match="need a repository"):
+        call("plan_backup", "a.db", keep_last=1, **cluster.access)
+
+
+def test_an_applied_plan_runs_its_job(cluster):
+    reports, events = [], []
+    plan = dcos_etcd.plan_backup("new/", on_report=reports.append, **cluster.access)
+
+    report = plan.apply(progress=events.append)
+
+    assert [(one.backup.path, one.confirmed) for one in reports] == [(report.path, True)]
+    assert events
+
+
+def test_a_plan_that_would_miss_a_file_is_not_ok(cluster, call):
+    Path("present").touch()
+
+    plan = call("plan_backup", "a.tar.age", recipients=KEYS[0].public, include=["present", "absent"], **cluster.access)
+
+    assert (plan.ok, plan.encrypted, plan.included_files) == (False, True, 1)
+    assert "absent" in plan.include_error
 
 
 def test_released_names_work_without_a_warning(cluster):

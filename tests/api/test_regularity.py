@@ -157,6 +157,7 @@ CALLS = {
     "files": ({}, lambda report: report.path.parent.name == "snapshots"),
     "log": ({}, lambda log: log.has_times),
     "open": ({}, lambda snapshot: snapshot.revision == 5),
+    "plan_backup": ({}, lambda plan: plan.is_repository),
     "plan_put_back": ({"prefix": ""}, lambda plan: len(plan) == 1),
     "plan_revert": ({"revisions": 6}, lambda plan: [step.key for step in plan.steps] == [b"/c/1"]),
     "put_back": ({"prefix": "/a/"}, lambda report: report.planned.unchanged == 2),
@@ -309,6 +310,7 @@ INEXACT = build(dcos_etcd.Salvage, is_exact=False)
 # The other reports: attributes with which each is `ok`, and those of which each makes it fail.
 FLAWS = {
     "BackupList": {"damaged": ((), [1]), "failed_drills": ((), [1]), "snapshots": ((), [SimpleNamespace(problem="x")])},
+    "BackupPlan": {"include_error": (None, "/key: denied")},
     "ChangeLog": {"damaged": ((), [1])},
     "DataDirInspection": {"exists": (True, False), "defects": ((), [1])},
     "DefragReport": {"alarm": ("cleared", "active")},

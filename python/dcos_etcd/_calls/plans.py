@@ -1,4 +1,4 @@
-"""Makes one call of a function that plans, and of the `apply` of its plan."""
+"""Lets a function that plans and a function that acts share one list of arguments."""
 
 import inspect
 from collections.abc import Callable
@@ -40,19 +40,30 @@ def _add_warnings(report: Any, warnings: tuple[str, ...]) -> object:  # noqa: AN
 
 def apply_at_once(plan: Callable[P, _Plan[R]], name: str, report: type[R], documentation: str) -> Callable[P, R]:
     """Return a blocking function with the arguments of `plan`, which also applies the plan."""
-    signature = inspect.signature(plan)
+    return derive(plan, _AppliedTask, name, report, documentation)
+
+
+def derive(
+    function: Callable[P, object],
+    convert: Callable[[Any, Any], Task[R]],
+    name: str,
+    result: type[R],
+    documentation: str,
+) -> Callable[P, R]:
+    """Return a blocking function with the arguments of another. `convert` gets the other's task, and `progress`."""
+    signature = inspect.signature(function)
 
     def create(*args: P.args, **kwargs: P.kwargs) -> Task[R]:
         try:
             signature.bind_partial(*args, **kwargs)  # a misspelt name explains a missing argument, so it comes first
             signature.bind(*args, **kwargs)
         except TypeError as error:
-            # Python would blame `plan`, which the user has not called.
+            # Python would blame `function`, which the user has not called.
             raise TypeError(f"{name}() {error}") from None
-        return _AppliedTask(task_factory(plan)(*args, **kwargs), kwargs.get("progress"))
+        return convert(task_factory(function)(*args, **kwargs), kwargs.get("progress"))
 
     create.__name__ = create.__qualname__ = name
-    create.__module__, create.__doc__ = plan.__module__, documentation
-    create.__annotations__ = {**plan.__annotations__, "return": f"Task[{report.__name__}]"}
-    vars(create)["__signature__"] = signature.replace(return_annotation=report.__name__)
+    create.__module__, create.__doc__ = function.__module__, documentation
+    create.__annotations__ = {**function.__annotations__, "return": f"Task[{result.__name__}]"}
+    vars(create)["__signature__"] = signature.replace(return_annotation=result.__name__)
     return make_blocking(create)

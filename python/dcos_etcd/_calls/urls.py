@@ -3,7 +3,7 @@
 from typing import Literal
 
 from dcos_etcd import _core
-from dcos_etcd._calls.arguments import StrPath, core_path
+from dcos_etcd._calls.arguments import StrPath, core_path, is_repository
 from dcos_etcd._calls.tasks import StartableTask
 
 Purpose = Literal["read", "read-at", "repository"]
@@ -17,3 +17,8 @@ def locate_url(path: StrPath, purpose: Purpose) -> StartableTask[tuple[str, list
 def is_bare_url(path: StrPath) -> bool:
     """Return whether a bucket URL ends with neither a slash nor the extension of a backup. Sends no request."""
     return _core.is_bare_url(core_path(path))
+
+
+def may_be_repository(path: StrPath) -> bool:
+    """Return whether a job can use a path as its repository. Sends no request."""
+    return is_repository(path) or is_bare_url(path)

@@ -1,11 +1,15 @@
-"""Saves a snapshot of a cluster."""
+"""Saves a snapshot of a cluster, or plans that backup."""
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field, replace
 from functools import cache, partial
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Literal, TypedDict
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.formats import format_bytes, format_count
+from dcos_etcd._base.output.printable import FieldList, PrintableReport
+from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd._base.paths import resolve_path
 from dcos_etcd._calls.arguments import (
     COMMAND_TIMEOUT,
@@ -18,15 +22,17 @@ from dcos_etcd._calls.arguments import (
     to_rate,
     to_seconds,
 )
+from dcos_etcd._calls.plans import derive
 from dcos_etcd._calls.recipients import read_recipients
 from dcos_etcd._calls.results import issue_warnings
 from dcos_etcd._calls.steps import Steps
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
+from dcos_etcd._calls.urls import locate_url, may_be_repository
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.retention import Retention
 from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import InvalidArgumentError, JobError
-from dcos_etcd.models import BackupReport
+from dcos_etcd.models import BackupReport, SkippedEndpoint
 from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
@@ -34,6 +40,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._calls.arguments import Duration, ProgressArgument, Rate, StrPath
     from dcos_etcd._calls.steps import Runner
+    from dcos_etcd._core_types import BackupPlan as CorePlan
     from dcos_etcd.models import JobReport, Tls
 
 
@@ -88,7 +95,10 @@ def backup(  # noqa: PLR0913 - one argument for each flag
 
     Each argument from `every` to `on_report` turns the backup into a *job*, which needs a repository. The job reads the
     archive back, prunes if the backup is good and a `keep_` argument is set, and checks the repository. It sends one
-    result for all steps to the metrics, `ping_url` and `on_report`, even if the backup has failed.
+    result for all steps to the metrics, `ping_url` and `on_report`, even if the backup has failed. `ping_url` alone
+    also works for a single file, and then reports only the backup.
+
+    For a dry run, call `plan_backup` with the same arguments.
 
     Args:
         path: The new file, which must not exist. The extension decides what it contains: `.tar.zst`, `.tar.gz` and
@@ -155,43 +165,207 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     paths = list_includes(include)
 
     @cache
-    def read_keys() -> list[str]:
+    def read_options() -> CoreOptions:
         keys, warnings = read_recipients(recipients, recipients_file)
         issue_warnings(warnings)
-        return keys
-
-    def back_up(target: StrPath, access: ClusterAccess) -> StartableTask[BackupReport]:
-        core_task = _core.back_up_cluster(
-            core_path(target),
-            access=access,
-            stall_timeout=to_seconds("stall_timeout", stall_timeout),
-            max_rate=to_rate(max_rate),
-            kind="db" if as_database else kind,
-            recipients=read_keys(),
-            include=paths,
-            allow_other_cluster=allow_other_cluster,
-            pin=pin,
-        )
-        note = f"the archive {resolve_path(path)} is complete"
-        return StartableTask(
-            core_task, lambda report: build_model(BackupReport, report), progress, completion_note=note
-        )
+        return {
+            "stall_timeout": to_seconds("stall_timeout", stall_timeout),
+            "max_rate": to_rate(max_rate),
+            "kind": "db" if as_database else kind,
+            "recipients": keys,
+            "include": paths,
+            "allow_other_cluster": allow_other_cluster,
+            "pin": pin,
+        }
 
     retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
     job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report, bool(strict))
-    # A single run reads the keys in its first step, so that its monitors learn of a missing file.
-    if every is not None or not job.is_set:
-        read_keys()
-    if every is None and not job.is_set:
-        task = route.run(partial(back_up, path))
-        return Steps(partial(_back_up_all, task)) if paths else task
-    from dcos_etcd._commands.job.schedule import schedule  # noqa: PLC0415 - a plain backup starts faster
-
-    return schedule(path, lambda repository: route.run(partial(back_up, repository)), job, every)
+    return BackupTask(path, route, read_options, job, every, progress)
 
 
-async def _back_up_all(task: Task[BackupReport], run: Runner) -> BackupReport:
-    return require_files(await run(task))
+class CoreOptions(TypedDict):
+    """The arguments that the core takes for a backup and for its plan."""
+
+    stall_timeout: float
+    max_rate: int | None
+    kind: str | None
+    recipients: list[str]
+    include: list[str]
+    allow_other_cluster: bool
+    pin: str | None
+
+
+@dataclass(frozen=True)
+class BackupTask(Task[BackupReport]):
+    """A call of `backup` that was not started yet, and can be planned instead."""
+
+    path: StrPath
+    route: Route
+    read_options: Callable[[], CoreOptions]
+    job: JobSettings
+    every: Duration | None
+    progress: ProgressArgument
+
+    @property
+    def is_job(self) -> bool:
+        """A ping is the only step of a job that a single file can have."""
+        if self.every is not None or self.job._replace(ping_url=None).is_set:
+            return True
+        return self.job.ping_url is not None and may_be_repository(self.path)
+
+    def run(self) -> BackupReport:
+        __tracebackhide__ = True
+        return self._create().run()
+
+    async def run_async(self) -> BackupReport:
+        return await self._create().run_async()
+
+    def _create(self) -> Task[BackupReport]:
+        if self.every is None and not self.job.is_set:
+            return Steps(self._save_once)
+        from dcos_etcd._commands.job.schedule import monitor, schedule  # noqa: PLC0415 - a plain backup starts faster
+
+        if not self.is_job:
+            return monitor(Steps(self._save_once), self.job)
+        # A single run reads the keys in its first step, so that its monitors learn of a missing file.
+        if self.every is not None:
+            self.read_options()
+        return schedule(self.path, self._save, self.job, self.every)
+
+    async def _save_once(self, run: Runner) -> BackupReport:
+        self.read_options()  # a wrong argument must fail before a tunnel is opened
+        return require_files(await run(self._save(self.path)))
+
+    def _save(self, target: StrPath) -> Task[BackupReport]:
+        def create(access: ClusterAccess) -> StartableTask[BackupReport]:
+            core_task = _core.back_up_cluster(core_path(target), access=access, **self.read_options())
+            note = f"the archive {resolve_path(self.path)} is complete"
+            return StartableTask(core_task, partial(build_model, BackupReport), self.progress, completion_note=note)
+
+        return self.route.run(create)
+
+    async def plan(self, run: Runner) -> BackupPlan:
+        """Make the checks with which the backup and the steps of its job begin."""
+        options = self.read_options()
+        path, warnings = await self._check_job(run)
+
+        def build(found: CorePlan) -> BackupPlan:
+            unchecked = ["the right to write to the object store was not checked"] * _core.is_object_url(path)
+            return BackupPlan(
+                path=path,
+                kind=found["kind"],
+                is_repository=found["is_repository"],
+                endpoint=found["endpoint"],
+                skipped=tuple(build_model(SkippedEndpoint, one) for one in found["skipped"]),
+                revision=found["revision"],
+                size=found["size"],
+                encrypted=bool(options["recipients"]),
+                included_files=found["included_files"],
+                include_error=found["include_error"],
+                is_job=self.is_job,
+                prunes=self.job.prunes,
+                warnings=(*warnings, *found["warnings"], *unchecked),
+                _task=self,
+            )
+
+        def create(access: ClusterAccess) -> StartableTask[BackupPlan]:
+            return StartableTask(_core.back_up_cluster(path, access=access, **options, dry_run=True), build)
+
+        return await run(self.route.run(create))
+
+    async def _check_job(self, run: Runner) -> tuple[str, list[str]]:
+        """Return the destination of the backup, and warnings."""
+        if not self.is_job:
+            self.job.check()
+            return core_path(self.path), []
+        from dcos_etcd._commands.job import plan, schedule  # noqa: PLC0415 - a plain backup starts faster
+
+        schedule.check_schedule(self.path, self.job, self.every)
+        path, warnings = await run(locate_url(self.path, "repository"))
+        return path, [*warnings, *await plan.check_steps(path, self.job, run)]
+
+
+@dataclass(frozen=True, kw_only=True)
+class BackupPlan(TabularReport):
+    """What a backup would save. Nothing was written.
+
+    Attributes:
+        path: The file or the repository.
+        kind: The format of the file: `tar.zst`, `tar.gz`, `tar` or `db`.
+        is_repository: True if the backup would be added to a repository.
+        endpoint: The endpoint that would send the snapshot.
+        skipped: The endpoints that were tried before and can't be used.
+        revision: The current revision of that member.
+        size: The size of its database in bytes.
+        encrypted: True if the file would be encrypted.
+        included_files: The number of files that `include` would save.
+        include_error: Names the paths of `include` that can't be saved, or `None`.
+        is_job: True if the backup would be read back, and the repository checked.
+        prunes: True if the job would delete old backups. `Repository.prune` with `dry_run` lists them.
+        warnings: The warnings about the cluster, the destination and the arguments.
+    """
+
+    path: str
+    kind: str
+    is_repository: bool
+    endpoint: str
+    skipped: tuple[SkippedEndpoint, ...]
+    revision: int
+    size: int
+    encrypted: bool
+    included_files: int
+    include_error: str | None
+    is_job: bool
+    prunes: bool
+    warnings: tuple[str, ...]
+    _task: BackupTask = field(repr=False, compare=False, metadata={"json": False})
+
+    @property
+    def ok(self) -> bool:
+        """True unless a path of `include` can't be saved. Any other obstacle raises an exception."""
+        return self.include_error is None
+
+    @make_blocking
+    def apply(self, *, progress: ProgressArgument = None) -> Task[BackupReport]:
+        """Call `backup` with the arguments of the plan. It saves the data that the cluster has by then.
+
+        Args:
+            progress: See `dcos_etcd.api`. `None` keeps the argument of `plan_backup`.
+        """
+        return self._task if progress is None else replace(self._task, progress=progress)
+
+    def _printable(self) -> PrintableReport:
+        steps = f"read the backup back{', prune,' if self.prunes else ''} and check the repository"
+        pairs = [
+            ("repository" if self.is_repository else "snapshot", self.path),
+            ("format", self.kind),
+            ("encrypted", "yes" if self.encrypted else "no"),
+            ("database size", format_bytes(self.size)),
+            ("endpoint", self.endpoint),
+            *(("skipped", f"{skipped.endpoint}: {skipped.reason}") for skipped in self.skipped),
+            ("revision", self.revision),
+            *([("included", format_count(self.included_files, "file"))] if self.included_files else []),
+            *([("not included", self.include_error)] if self.include_error else []),
+            *([("job", steps)] if self.is_job else []),
+        ]
+        return PrintableReport("Backup plan", (FieldList(pairs, "plan, nothing was written:"),), self.warnings)
+
+
+plan_backup = derive(
+    backup,
+    lambda task, _progress: Steps(task.plan),
+    "plan_backup",
+    BackupPlan,
+    """Check the cluster and the destination of a backup, and write nothing. The arguments are those of `backup`.
+
+    >>> plan = dcos_etcd.plan_backup("backups/", endpoints="http://127.0.0.1:2379", keep_daily=14)
+    >>> plan.ok, plan.revision, plan.prunes
+    (True, 6, True)
+
+    This is the dry run of `backup`, and raises the errors with which a backup would begin. It sends no ping, writes no
+    metrics, and returns even with `every`. The right to write to an object store is not checked.
+    """,
+)
 
 
 def require_files(report: BackupReport) -> BackupReport:

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import either
+from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import PING_SCHEMES, check_text
-from dcos_etcd._calls.tasks import StartableTask, make_blocking
+from dcos_etcd._calls.tasks import StartableTask, make_blocking, task_factory
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
+
+if TYPE_CHECKING:
+    from dcos_etcd._calls.steps import Runner
 
 
 @make_blocking
@@ -29,6 +35,16 @@ def ping(url: str, *, failure: str | None = None) -> StartableTask[None]:
     # Paths in the message can contain bytes that are not valid UTF-8.
     message = None if failure is None else failure.encode(errors="replace").decode()
     return StartableTask(_core.report_result(url, failure=message), _check)
+
+
+async def send_result(run: Runner, url: str | None, failure: str | None) -> None:
+    """Ping `url`, if there is one. A failed ping is only logged: the service alerts by itself if it gets no result."""
+    if url is None:
+        return
+    try:
+        await run(task_factory(ping)(url, failure=failure))
+    except EtcdError as error:
+        log.warning("job", f"warning: {error}")
 
 
 def _check(reason: str | None) -> None:

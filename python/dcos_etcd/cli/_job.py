@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
 from contextlib import contextmanager, suppress
-from pathlib import Path
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from dcos_etcd import _core
 from dcos_etcd._base.output.formats import dump_json, to_json_value
-from dcos_etcd._base.paths import clean_repository_path, expand_path
+from dcos_etcd._base.paths import clean_repository_path
+from dcos_etcd._calls.steps import Steps
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.retention import Retention
 from dcos_etcd.cli._output import current_outcome, print_json, print_warnings, would
@@ -78,22 +77,23 @@ def read_job_flags(flags: argparse.Namespace) -> JobSettings:
     )
 
 
+def job_arguments(settings: JobSettings) -> dict[str, Any]:
+    """Convert the settings to the keyword arguments of `dcos_etcd.backup`."""
+    arguments = settings._asdict()
+    return {f"keep_{rule}": value for rule, value in arguments.pop("retention")._asdict().items()} | arguments
+
+
 def plan_job(path: str, settings: JobSettings) -> None:
     """For `--dry-run`, fail if a step after the backup can't work, and say what is left out."""
-    settings.check()
-    if _core.is_object_url(path):
-        from dcos_etcd._commands.check import check_backups  # noqa: PLC0415 - a plain backup starts faster
+    from dcos_etcd._commands.job.plan import check_steps  # noqa: PLC0415 - needed only for --dry-run
 
-        # A write-only key is enough for a backup, but not for a job.
-        check_backups(path)
-    if settings.textfile is not None:
-        directory = Path(expand_path(os.fspath(settings.textfile))).absolute().parent
-        # The backup creates the directories of its repository.
-        is_created = not directory.exists() and Path(expand_path(path)).absolute().is_relative_to(directory)
-        if not (is_created or os.access(directory, os.W_OK)):
-            raise EtcdError(f"--textfile: the directory {directory} is missing, or this user can't write to it")
-    print_warnings(settings.retention.warn())
-    pruning = ", delete the backups that 'prune' lists with the same --keep flags," if settings.prunes else ""
+    print_warnings(Steps(partial(check_steps, path, settings)).run())
+    announce_steps(prunes=settings.prunes)
+
+
+def announce_steps(*, prunes: bool) -> None:
+    """Say which steps of the job `--dry-run` leaves out."""
+    pruning = ", delete the backups that 'prune' lists with the same --keep flags," if prunes else ""
     would(f"read the backup back{pruning} and check the repository")
 
 

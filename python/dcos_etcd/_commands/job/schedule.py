@@ -11,11 +11,12 @@ from dcos_etcd._base import clock
 from dcos_etcd._base.output.formats import format_age
 from dcos_etcd._base.output.options import either, option
 from dcos_etcd._calls import log
-from dcos_etcd._calls.arguments import is_repository, to_seconds
+from dcos_etcd._calls.arguments import to_seconds
 from dcos_etcd._calls.steps import Pause, Steps
-from dcos_etcd._calls.urls import is_bare_url, locate_url
+from dcos_etcd._calls.urls import locate_url, may_be_repository
 from dcos_etcd._commands.job.advice import advising_prune, warn_about_restarts
 from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep, describe_failure
+from dcos_etcd._commands.ping import send_result
 from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, InvalidArgumentError, JobError
 
 if TYPE_CHECKING:
@@ -44,20 +45,42 @@ def schedule(
 
     After a failed step, a service calls `before_retry` before its next backup or check.
     """
-    if not (is_repository(path) or is_bare_url(path)):
+    check_schedule(path, settings, every)
+    if every is None:
+        return Steps(partial(_run_once, path, back_up, Upkeep(path, settings)))
+    upkeep = Upkeep(path, settings, "backup")
+    return Steps(partial(_serve, partial(_back_up, path, back_up), upkeep, to_seconds("every", every), before_retry))
+
+
+def check_schedule(path: StrPath, settings: JobSettings, every: Duration | None) -> None:
+    """Raise `InvalidArgumentError` for arguments with which a job can't start."""
+    if not may_be_repository(path):
         given = either("--keep-*, --every and the flags for alerts and metrics", "the arguments of a job")
         raise InvalidArgumentError(f"{given} need a repository, and not a single file: end the path with a slash")
-    upkeep = Upkeep(path, settings, None if every is None else "backup")
+    settings.check()
     if every is not None:
         warn_about_restarts(settings.retention)
-        return Steps(
-            partial(_serve, partial(_back_up, path, back_up), upkeep, to_seconds("every", every), before_retry)
-        )
-    if settings.metrics_address is not None:
+        to_seconds("every", every)
+    elif settings.metrics_address is not None:
         raise InvalidArgumentError(
             f"{option('metrics_address')} needs {option('every')}; a single run can write {option('textfile')}"
         )
-    return Steps(partial(_run_once, path, back_up, upkeep))
+
+
+def monitor(back_up: Task[BackupReport], settings: JobSettings) -> Task[BackupReport]:
+    """Return a backup to a single file, which sends its result to `ping_url`."""
+
+    async def work(run: Runner) -> BackupReport:
+        try:
+            report = await run(back_up)
+        except Exception as error:
+            await send_result(run, settings.ping_url, describe_failure("backup", error).message)
+            raise
+        await send_result(run, settings.ping_url, None)
+        return report
+
+    settings.check()
+    return Steps(work)
 
 
 async def _back_up(path: StrPath, back_up: BackupFactory, run: Runner) -> BackupReport:

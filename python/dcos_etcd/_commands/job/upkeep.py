@@ -14,11 +14,11 @@ from dcos_etcd._base.paths import clean_local_path, clean_repository_path
 from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import core_path
 from dcos_etcd._calls.steps import Callback
-from dcos_etcd._calls.tasks import BlockingTask, StartableTask, task_factory
+from dcos_etcd._calls.tasks import BlockingTask, StartableTask
 from dcos_etcd._commands.check import check_task
 from dcos_etcd._commands.job.settings import split_address
 from dcos_etcd._commands.metrics import format_metrics, write_textfile
-from dcos_etcd._commands.ping import ping
+from dcos_etcd._commands.ping import send_result
 from dcos_etcd._commands.prune import prune_task
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import BackupReport, FailedStep, JobReport, Problem
@@ -70,7 +70,7 @@ class Upkeep:
         report = await self._check(run, report)
         if self._service is not None:
             self._log(report)
-        await self._ping(run, report)
+        await send_result(run, self._settings.ping_url, report._describe_failure())
         if self._settings.on_report is not None:
             await run(Callback(self._settings.on_report, report))
         return report
@@ -88,7 +88,7 @@ class Upkeep:
         known = {problem.id for problem in last.all_problems}
         _log_problems(report, [problem for problem in report.all_problems if problem.id not in known])
         if last.ok and not report.ok:
-            await self._ping(run, report)
+            await send_result(run, self._settings.ping_url, report._describe_failure())
 
     def serve_metrics(self, interval: float) -> AbstractContextManager[None]:
         """Answer at `metrics_address` during a `with` block. `interval` is the time between two backups."""
@@ -148,15 +148,6 @@ class Upkeep:
         self._last = replace(report, failed_steps=tuple(failures))
         self._metrics, self._checked_at = format_metrics(self._path, self._last), clock.monotonic()
         return self._last
-
-    async def _ping(self, run: Runner, report: JobReport) -> None:
-        if self._settings.ping_url is None:
-            return
-        try:
-            await run(task_factory(ping)(self._settings.ping_url, failure=report._describe_failure()))
-        except EtcdError as error:
-            # The ping service alerts by itself if it gets no result.
-            log.warning("job", f"warning: {error}")
 
 
 def _log_problems(report: JobReport, problems: list[Problem]) -> None:

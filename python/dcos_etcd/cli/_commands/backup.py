@@ -34,6 +34,17 @@ from dcos_etcd.exceptions import ArchiveExistsError, CorruptSnapshotError, JobEr
 from dcos_etcd.models import BackupReport
 
 _SLASH_HINT = "to keep many backups in a repository, give a new name that ends with a slash, such as backups/"
+_PLAN_FIELDS = (
+    "kind",
+    "is_repository",
+    "endpoint",
+    "skipped",
+    "revision",
+    "size",
+    "included_files",
+    "warnings",
+    "encrypted",
+)
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -148,16 +159,11 @@ def _read_options(flags: argparse.Namespace) -> dict[str, Any]:
 def _save(flags: argparse.Namespace) -> None:
     options, job = _read_options(flags), _job.read_job_flags(flags)
     connection = read_connection(flags, os.environ)
-    if job.is_set or flags.every is not None:
-        task = _schedule(job._replace(on_report=partial(_job.print_run, flags=flags)), options, connection, flags)
-        if not flags.dry_run:
-            task.run()
-            return
-        flags.path, warnings = locate_url(flags.path, "repository").run()
-        print_warnings(warnings)
-        _job.plan_job(flags.path, job)
     if flags.dry_run:
-        _print_plan(options, connection, flags)
+        _print_plan(options | _job.job_arguments(job) | {"every": flags.every}, connection, flags)
+        return
+    if job.is_set:
+        _schedule(job._replace(on_report=partial(_job.print_run, flags=flags)), options, connection, flags).run()
         return
     if flags.path != "-":
         report = _back_up(flags.path, options, connection, flags)
@@ -195,8 +201,9 @@ def _back_up(path: str, options: dict[str, Any], connection: dict[str, Any], fla
     try:
         return _call_api(path, options, connection, flags)
     except JobError as error:
-        report: BackupReport = error.report.backup
-        return report
+        if error.report.backup is None:
+            raise
+        return error.report.backup
 
 
 def _call_api(
@@ -226,7 +233,23 @@ def _print_plan(options: dict[str, Any], connection: dict[str, Any], flags: argp
     path = flags.path
     if path == "-":
         path = f"{tempfile.gettempdir()}/{os.urandom(8).hex()}.tar.gz{'.age' if options['recipients'] else ''}"
-    _plans.print_backup(flags, _plans.plan_backup(path, options, _connect(flags, connection)))
+    plan = api.plan_backup(path, **options, **_connect(flags, connection))
+    if plan.is_job:
+        flags.path = plan.path
+        _job.announce_steps(prunes=plan.prunes)
+    _plans.print_backup(flags, review_plan(plan))
+
+
+def review_plan(plan: api.BackupPlan) -> dict[str, Any]:
+    """Print the warnings of a plan, fail if it is not `ok`, and return the fields that `--dry-run` shows."""
+    print_warnings(f"{one.endpoint} would be skipped: {one.reason}" for one in plan.skipped)
+    print_warnings(plan.warnings)
+    if error := plan.include_error:
+        from dcos_etcd.models import FailedStep, JobReport  # noqa: PLC0415 - a plain backup starts faster
+
+        report = JobReport(failed_steps=(FailedStep(step="include", message=error),))
+        raise JobError(f"the data would be saved, but {error}", report=report)
+    return {name: getattr(plan, name) for name in _PLAN_FIELDS}
 
 
 def _find_master(flags: argparse.Namespace, connection: dict[str, Any]) -> dict[str, Any] | None:

@@ -1,0 +1,36 @@
+"""Checks, without writing, whether the steps after a backup can work."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from dcos_etcd import _core
+from dcos_etcd._base.output.options import option
+from dcos_etcd._base.paths import expand_path
+from dcos_etcd._commands.check import check_task
+from dcos_etcd.exceptions import EtcdError
+
+if TYPE_CHECKING:
+    from dcos_etcd._calls.steps import Runner
+    from dcos_etcd._commands.job.settings import JobSettings
+
+
+async def check_steps(path: str, settings: JobSettings, run: Runner) -> list[str]:
+    """Raise the error of a step that can't work, and return the warnings."""
+    settings.check()
+    if _core.is_object_url(path):
+        # A write-only key is enough for a backup, but not for a job.
+        await run(check_task(path, None, None))
+    if settings.textfile is not None:
+        _check_textfile(expand_path(os.fspath(settings.textfile)), expand_path(path))
+    return settings.retention.warn()
+
+
+def _check_textfile(textfile: str, repository: str) -> None:
+    directory = Path(textfile).absolute().parent
+    # The backup creates the directories of its repository.
+    is_created = not directory.exists() and Path(repository).absolute().is_relative_to(directory)
+    if not (is_created or os.access(directory, os.W_OK)):
+        raise EtcdError(f"{option('textfile')}: the directory {directory} is missing, or this user can't write to it")
