@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from pathlib import Path
+from typing import Any
 
 from dcos_etcd._base import compat
 from dcos_etcd._base.notes import warn_caller
@@ -16,6 +17,7 @@ from dcos_etcd._base.output.formats import (
 from dcos_etcd._base.output.options import either, option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportBlock, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay, TabularReport
+from dcos_etcd.models._convert import rebuild_fields
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.snapshot import HOLD_DESCRIPTIONS, DatabaseCheck
@@ -124,9 +126,17 @@ class StoredBackup:
     recipients: tuple[str, ...] | None = None
     held: str | None = None
 
+    def __post_init__(self) -> None:
+        rebuild_fields(self, check=DatabaseCheck)
+
     def __fspath__(self) -> str:
         """Return the path or URL of the backup, so that `open`, `verify` and `restore` accept this object."""
         return str(self.path)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the attributes as plain data for `json.dumps`, as they appear in `BackupList.to_dict`."""
+        document: dict[str, Any] = to_json_value(self)
+        return document
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -165,6 +175,9 @@ class DrillResult(ReportDisplay):
     decrypted_with: tuple[str, ...] = field(default=(), compare=False)
     unproven: str | None = field(default=None, compare=False)
     _is_listed: bool = field(default=False, repr=False, compare=False, metadata={"json": False})
+
+    def __post_init__(self) -> None:
+        rebuild_fields(self, needs=RestoreNeeds)
 
     @property
     def ok(self) -> bool:
@@ -453,6 +466,9 @@ class RepositoryCheck(TabularReport):
     not_checked: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     named_warnings: tuple[Problem, ...] = ()
+
+    def __post_init__(self) -> None:
+        rebuild_fields(self, named_warnings=Problem)
 
     @property
     def ok(self) -> bool:

@@ -15,6 +15,7 @@ from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.exceptions import DataDefect
 from dcos_etcd.models._caches import RESTART_CACHES
+from dcos_etcd.models._convert import rebuild_fields
 from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.salvage import Salvage
@@ -123,6 +124,9 @@ class RestoreReport(TabularReport):
     leased_keys: tuple[LeasedKeys, ...] = ()
     data_time: datetime | None = None
     needs: RestoreNeeds | None = None
+
+    def __post_init__(self) -> None:
+        rebuild_fields(self, needs=RestoreNeeds)
 
     @property
     def ok(self) -> bool:

@@ -13,6 +13,7 @@ from dcos_etcd._base.output.formats import (
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay, TabularReport
+from dcos_etcd.models._convert import rebuild_fields
 from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.problem import Problem
@@ -151,6 +152,9 @@ class BackupManifest:
     check: DatabaseCheck | None = None
     included: IncludedSummary | None = None
 
+    def __post_init__(self) -> None:
+        rebuild_fields(self, check=DatabaseCheck, included=IncludedSummary)
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SkippedEndpoint:
@@ -208,6 +212,9 @@ class BackupReport(TabularReport):
     named_warnings: tuple[Problem, ...] = ()
     needs: RestoreNeeds | None = None
     include_error: str | None = None
+
+    def __post_init__(self) -> None:
+        rebuild_fields(self, named_warnings=Problem, needs=RestoreNeeds)
 
     @property
     def revision(self) -> int:
@@ -285,6 +292,9 @@ class VerifyReport(ReportDisplay):
     entry: str | None = None
     incr_revision: int | None = None
     needs: RestoreNeeds | None = None
+
+    def __post_init__(self) -> None:
+        rebuild_fields(self, needs=RestoreNeeds)
 
     def __fspath__(self) -> str:
         """Return the path or URL of the backup, so that `open`, `verify` and `restore` accept this object."""

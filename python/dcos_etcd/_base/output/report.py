@@ -38,7 +38,11 @@ class ReportDisplay:
         return self
 
     def to_dict(self) -> dict[str, Any]:
-        """Return the attributes and the verdict `ok` as plain data for `json.dumps`, written as in `--json`."""
+        """Return the attributes and the verdict `ok` as plain data for `json.dumps`.
+
+        Times, paths and keys are written as in `--json`. The layout can differ from that of the command's output, as it
+        does for `diagnostic`, `diff` and `put-back`.
+        """
         from dcos_etcd._base.output.formats import to_json_value  # noqa: PLC0415
 
         return {**to_json_value(self._content()), "ok": self.ok}
