@@ -55,3 +55,17 @@ def test_a_quiet_put_back_says_that_a_key_is_held(cluster, after_deletion, has_w
         "dcos-etcdctl: error: 1 key can't be written, because of the lease of another client"
     )
     assert "error" not in loud.stderr
+
+
+def test_a_listed_backup_as_the_state_is_refused_with_advice_that_works(cluster, tmp_path):
+    repository = dcos_etcd.Repository(tmp_path)
+    cluster.put("/a/1", "old")
+    repository.backup(**cluster.access)
+    [backup] = repository.list()
+    cluster.put("/a/1", "new")
+
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match=r"^to: StoredBackup is not a time.*to=backup\.name"):
+        dcos_etcd.revert(repository, to=backup, prefix="/a/", **cluster.access)
+
+    assert dcos_etcd.revert(repository, to=backup.name, prefix="/a/", **cluster.access).ok
+    assert cluster.get("/a/1") == "old"

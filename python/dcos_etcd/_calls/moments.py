@@ -82,14 +82,21 @@ def choose_moment(at: Time, revision: Revision, suffix: str = "", *, name: str =
     if type(at) is TypedTime:
         return Moment(max(0, int(at.timestamp())), number, (at.note,) if at.note else (), at.is_relative)
     if not isinstance(at, date):
-        raise InvalidArgumentError(
-            f'{name}{suffix}: {type(at).__name__} is not a time; pass a datetime, a timedelta, or text such as "2h ago"'
-        )
+        raise _refuse_type(f"{name}{suffix}", at)
     try:
         plain = _to_plain(at)
         return Moment(max(0, int(plain.timestamp())), number, _zone_notes(plain))
     except (OverflowError, ValueError, TypeError, OSError):
         raise InvalidArgumentError(f"{name}{suffix}: {at} is out of range") from None
+
+
+def _refuse_type(name: str, value: object) -> InvalidArgumentError:
+    from dcos_etcd.models import StoredBackup  # noqa: PLC0415 - needed only after an error
+
+    advice = 'pass a datetime, a timedelta, or text such as "2h ago"'
+    if isinstance(value, StoredBackup):
+        advice = f"for the data of this backup, pass {name}=backup.name"
+    return InvalidArgumentError(f"{name}: {type(value).__name__} is not a time; {advice}")
 
 
 def choose_time(name: str, time: Time) -> Moment:
