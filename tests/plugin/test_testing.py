@@ -16,6 +16,7 @@ from unittest import mock
 
 import pytest
 
+import dcos_etcd
 from dcos_etcd import testing
 from dcos_etcd.testing import (
     BinariesNotFoundError,
@@ -224,6 +225,18 @@ def test_error_without_etcd_says_how_to_install_it(tmp_path: Path, monkeypatch: 
 def test_the_user_of_a_cluster_can_have_any_name(etcd_cluster: ClusterFactory) -> None:
     with etcd_cluster(1, auth=("admin", "secret"), extra_args=QUICK_START) as cluster:
         assert cluster.etcdctl("user", "list").split() == ["admin", "root"]
+
+
+def test_a_reset_with_authentication_names_the_cause_and_a_call_that_works(etcd_cluster, etcd_snapshot):
+    path = etcd_snapshot({"/a": "1"})
+    with etcd_cluster(1, auth=True, tls=True, extra_args=QUICK_START) as cluster:
+        cluster.put("/extra", "2")
+        with pytest.raises(OSError, match="while authentication is enabled") as caught:
+            cluster.reset(path)
+
+        eval(str(caught.value).partition(" call ")[2], {"dcos_etcd": dcos_etcd, "cluster": cluster, "path": path})  # noqa: S307
+
+        assert cluster.etcdctl("get", "", "--prefix") == "/a\n1\n"
 
 
 def test_all_public_names_are_documented() -> None:

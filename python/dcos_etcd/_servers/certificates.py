@@ -59,7 +59,11 @@ class Certificates:
         return Tls(cacert=self.ca, cert=self.client_cert, key=self.client_key)
 
     def context(self) -> ssl.SSLContext:
-        """Return an SSL context with the client certificate, for the standard library."""
+        """Return an SSL context with the client certificate, for the standard library.
+
+        With authentication, etcd's HTTP gateway refuses this certificate, because it has a common name. Present
+        `server_cert` there, and log in with a password.
+        """
         context = ssl.create_default_context(cafile=str(self.ca))
         context.load_cert_chain(self.client_cert, self.client_key)
         return context

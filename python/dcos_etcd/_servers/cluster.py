@@ -519,13 +519,25 @@ class Cluster:
         """
         # Leases are revoked before `put_back` runs. `put_back` does not write keys that already have the right value,
         # so a lease that is revoked later would delete such keys.
-        for lease in self._post("lease/leases").get("leases", []):
-            self._revoke_lease(lease["ID"])
+        self._revoke_leases()
         with snapshot_path(snapshot) as path:
             for _ in range(RESET_ATTEMPTS):
                 if not put_back(path, prefix="", delete_extra=True, force=True, **self.access).conflicts:
                     return
         raise RuntimeError("another client writes to the cluster while it is reset")
+
+    def _revoke_leases(self) -> None:
+        try:
+            for lease in self._post("lease/leases").get("leases", []):
+                self._revoke_lease(lease["ID"])
+        except urllib.error.HTTPError as error:
+            if self.user is not None and error.code < HTTPStatus.INTERNAL_SERVER_ERROR:
+                error.close()
+                error.msg += (
+                    ": reset() can't revoke leases while authentication is enabled; to reset only the keys, call "
+                    'dcos_etcd.put_back(path, prefix="", delete_extra=True, force=True, **cluster.access)'
+                )
+            raise
 
     def _revoke_lease(self, lease_id: str) -> None:
         try:
