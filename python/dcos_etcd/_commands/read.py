@@ -390,9 +390,9 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
     ) -> ArrowStream:
         """Return a table for pyarrow, pandas, polars or DuckDB, streamed through Arrow's PyCapsule interface.
 
-        The columns are the fields of `Entry`. The rows are sorted by the revision of their last change. A batch has at
-        most 65536 rows and about 8 MiB. If the snapshot is corrupt, the library that reads the stream raises an
-        exception.
+        The columns are the fields of `Entry`. Keys and values are binary, so DuckDB needs `key::VARCHAR` for `LIKE`.
+        The rows are sorted by the revision of their last change. A batch has at most 65536 rows and about 8 MiB. If
+        the snapshot is corrupt, the library that reads the stream raises an exception.
 
         Args:
             prefix: See `range`.
