@@ -34,7 +34,7 @@ def test_a_backup_has_the_objects(cluster):
 
 
 def test_the_job_backs_up_and_the_recorder_records(cluster):
-    (load, copy, create), [record] = KUBERNETES["Back up every hour with a CronJob"], KUBERNETES["Record all changes"]
+    (load, copy, create), record = KUBERNETES["Back up every hour with a CronJob"], KUBERNETES["Record all changes"]
     first, version = cluster.planes[0], dcos_etcd.__version__
     for node in cluster.planes:
         shutil.copy(IMAGE, node.host_path(f"/dcos-etcd-{version}-image-{platform.machine()}.tar"))
@@ -43,7 +43,8 @@ def test_the_job_backs_up_and_the_recorder_records(cluster):
 
     paste(first, copy)
     paste(first, create)
-    paste(first, record)
+    for block in record:
+        paste(first, block)
 
     [home] = (node for node in cluster.planes if is_recording(node))
     wait_until(lambda: list(home.host_path("/var/backups/etcd/changes").rglob("*.*")))
