@@ -51,15 +51,20 @@ them: by `UnsavedChangesError`, if it can't save the last changes.
 The Rust core imports this module to raise the exceptions.
 """
 
+from __future__ import annotations
+
 import errno
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, ClassVar, Literal
+from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from dcos_etcd._base import compat
 from dcos_etcd._base.notes import add_note
+
+if TYPE_CHECKING:
+    from dcos_etcd.models.job import JobReport
 
 __all__ = [
     "AccessDeniedError",
@@ -569,7 +574,7 @@ class JobError(EtcdError, RuntimeError):
         report: The `JobReport` with the result of each step.
     """
 
-    report: Any
+    report: JobReport
 
 
 class DefragError(EtcdError, RuntimeError):

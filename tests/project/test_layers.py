@@ -126,6 +126,10 @@ PYTHON_LAYERS = (
 )
 
 
+# Only type checkers follow this import, for `JobError.report`.
+JOB_ERROR = ("dcos_etcd.exceptions", "dcos_etcd.models.job")
+
+
 def list_python_files() -> list[Path]:
     return sorted(path for path in PACKAGE.rglob("*.py") if path != PACKAGE / "__init__.py")
 
@@ -157,7 +161,7 @@ def test_python_files_import_no_higher_layer(imports) -> None:
         return next(number for number, names in enumerate(PYTHON_LAYERS) if module.split(".")[1] in names)
 
     upward = [(name, one) for name, used in imports.items() for one in used if layer(one) > layer(name)]
-    assert upward == [("dcos_etcd._commands.route", "dcos_etcd._cluster.fleet.tunnel")]
+    assert upward == [("dcos_etcd._commands.route", "dcos_etcd._cluster.fleet.tunnel"), JOB_ERROR]
 
 
 def find_circle(imports: dict[str, set[str]], excused: dict[str, set[str]]) -> list[str]:
@@ -211,8 +215,9 @@ BACK_IMPORTS = {
 def test_python_files_and_folders_import_each_other_in_no_circle(imports) -> None:
     # A cluster of test servers and its members know each other.
     member, cluster = "dcos_etcd._servers.member", "dcos_etcd._servers.cluster"
+    left = {name: imports[name] - {other} for name, other in ((member, cluster), JOB_ERROR)}
 
-    assert find_circle(imports | {member: imports[member] - {cluster}}, BACK_IMPORTS) == []
+    assert find_circle(imports | left, BACK_IMPORTS) == []
 
 
 CLUSTER_PARTS = {

@@ -35,6 +35,16 @@ def back_up(password: str) -> datetime:
     return report.manifest.created_at
 
 
+async def run_job() -> None:
+    plan: dcos_etcd.BackupPlan = await aio.plan_backup("backups/", keep_daily=14)
+    dcos_etcd.plan_backup("backups/", keep_daily="14")  # type: ignore[arg-type]
+    try:
+        print(plan.apply().revision, (await aio.apply(plan)).archive_size)
+    except dcos_etcd.JobError as error:
+        print(error.report.all_problems)
+        print(error.report.no_such_step)  # type: ignore[attr-defined]
+
+
 def print_progress(event: dcos_etcd.Progress) -> None:
     share: float | None = event.done / event.total if event.total else None
     print(event.stage, share)
