@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import pickle
 import re
 import shutil
 import sys
@@ -17,6 +18,8 @@ from jupyter_client.manager import KernelManager
 from nbclient import NotebookClient
 from traitlets.config import Config
 
+from dcos_etcd.testing import Cluster
+from support.command_line import cluster_flags
 from support.etcd.releases import NEWEST, find_etcd
 from support.paths import ROOT
 
@@ -45,25 +48,63 @@ def use_unix_sockets(directory: Path) -> dict[str, str]:
     return {"transport": "ipc", "ip": str(directory / "kernel")}
 
 
+def run_notebook(notebook: Any, place: Path, sockets: Path) -> list[Any]:
+    """Return the outputs of all cells."""
+    config = Config(KernelManager=use_unix_sockets(sockets))
+    NotebookClient(notebook, timeout=120, resources={"metadata": {"path": str(place)}}, config=config).execute()
+    return [output for cell in notebook.cells for output in cell.get("outputs", [])]
+
+
 @each_notebook
 @pytest.mark.parametrize("release_line", [NEWEST, "3.5.1"])
 def test_notebooks_run_and_show_tables_and_plots(path, release_line, tmp_path_factory, monkeypatch):
     monkeypatch.setenv("DCOS_ETCD_BINARIES", str(find_etcd(release_line).etcd.parent))
     notebook, directory = read_notebook(path), tmp_path_factory.mktemp("notebook")
-    config = Config(KernelManager=use_unix_sockets(directory))
     # A notebook can read the sample of Kubernetes by a relative path.
     shutil.copytree(ROOT / STORED_CLUSTER, directory / STORED_CLUSTER)
     (place := directory / path.parent.relative_to(ROOT)).mkdir(parents=True)
-    NotebookClient(notebook, timeout=120, resources={"metadata": {"path": str(place)}}, config=config).execute()
-    outputs = [output for cell in notebook.cells for output in cell.get("outputs", [])]
+    outputs = run_notebook(notebook, place, directory)
 
-    assert [output for output in outputs if output.get("name") == "stderr"] == []
+    # Warnings are logged to stderr. Only the old etcd and the defragmentation of a single member deserve any.
+    for cell in notebook.cells:
+        logged = "".join(output.text for output in cell.get("outputs", []) if output.get("name") == "stderr")
+        expected = "warning: " if "dcos_etcd.defrag(" in cell.source else r"warning: .*etcd 3\.5\.1"
+        assert [line for line in logged.splitlines() if not re.match(expected, line)] == []
     tables = [output.data for output in outputs if "text/html" in output.get("data", {})]
     assert len(tables) >= 1
     assert all("text/plain" in data for data in tables)
     assert len([output for output in outputs if "image/png" in output.get("data", {})]) >= 1
     if path.stem == "who-filled-my-etcd":
         assert ("<td>defragmented</td>" in str(outputs)) == (release_line != "3.5.1")
+
+
+def test_the_backup_drill_only_reads_the_users_cluster_and_prints_no_value(tmp_path_factory, monkeypatch):
+    binaries, directory = find_etcd(NEWEST), tmp_path_factory.mktemp("notebook")
+    monkeypatch.setenv("DCOS_ETCD_BINARIES", str(binaries.etcd.parent))
+    notebook = read_notebook(ROOT / "docs" / "notebooks" / "backup-drill.ipynb")
+    cells = {cell.id: cell for cell in notebook.cells}
+
+    with Cluster(1, binaries=binaries, tls=True, auth=("root", "hunter2-login")) as own:
+        own.put("/db/password", "hunter2-old")
+        own.put("/db/rotated", "hunter2-old")
+        (directory / "access").write_bytes(pickle.dumps(own.access))
+        setting = "import pickle\naccess = pickle.loads(Path('access').read_bytes())"
+        cells["cell-3"].source = cells["cell-3"].source.replace("access = None", setting)
+        # The test stands in for an application, which changes a key after the backup.
+        rotate = [str(binaries.etcdctl), *cluster_flags(own.access), "put", "/db/rotated", "hunter2-new"]
+        cells["lost"].source = f"import subprocess\nsubprocess.check_output({rotate!r})\n{cells['lost'].source}"
+
+        outputs = run_notebook(notebook, directory, directory)
+
+        stored = own.etcdctl_json("get", "", "--prefix")
+    assert (stored["header"]["revision"], stored["count"]) == (4, 2)
+    assert "hunter2" not in str(outputs)
+    shown = {name: cells[name].outputs[-1].data["text/html"] for name in ("cell-18", "cell-20", "lost")}
+    assert {name: re.findall(r"/(?:db|backup-drill|app)/\w+", text) for name, text in shown.items()} == {
+        "cell-18": [],
+        "cell-20": ["/backup-drill/example"],
+        "lost": ["/db/rotated"],
+    }
 
 
 # The tests below run single cells in a kernel.
