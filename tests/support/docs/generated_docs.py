@@ -67,6 +67,7 @@ SECTIONS = {
         "models.revert": "Undoing a mistake",
         "models.put_back": "Putting keys back",
         "models.setup": "Discovery",
+        "models.install": "Installed releases of etcd",
     },
     "exceptions": {"exceptions": "Classes"},
 }
