@@ -2,61 +2,22 @@
 
 import argparse
 import os
-from functools import partial
 from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_line, format_count, format_size
-from dcos_etcd._calls.arguments import (
-    DEFAULT_ENDPOINTS,
-    ClusterAccess,
-    check_integer,
-    core_path,
-    list_includes,
-    read_identities,
-    to_rate,
-)
+from dcos_etcd._calls.arguments import check_integer, core_path, read_identities
 from dcos_etcd._calls.steps import run_blocking
-from dcos_etcd._calls.tasks import StartableTask, run_raw
+from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._commands.drill.choice import choose, find_backup
 from dcos_etcd._commands.drill.damage import shows_damage
 from dcos_etcd._commands.drill.runner import Drill
-from dcos_etcd._commands.route import Route
 from dcos_etcd.cli._output import print_json, print_stderr, print_warnings, would
-from dcos_etcd.exceptions import EtcdError, JobError, SnapshotError
-from dcos_etcd.models import FailedStep, JobReport
-
-
-def plan_backup(path: str, options: dict[str, Any], connection: dict[str, Any]) -> dict[str, Any]:
-    """Make the checks of a backup. `options` and `connection` are the arguments of `dcos_etcd.backup`."""
-    given = {"endpoints": DEFAULT_ENDPOINTS, **connection}
-    chosen = {name: given.pop(name, None) for name in ("containers", "statefulset", "context", "image")}
-    create = partial(
-        _core.back_up_cluster,
-        core_path(path),
-        stall_timeout=options["stall_timeout"],
-        max_rate=to_rate(options["max_rate"]),
-        kind="db" if options.get("as_database") else None,
-        recipients=options["recipients"],
-        include=list_includes(options["include"]),
-        allow_other_cluster=options["allow_other_cluster"],
-        pin=options.get("pin"),
-        dry_run=True,
-    )
-    route = Route(ClusterAccess(**given), **chosen)
-    plan: Any = route.run(lambda access: StartableTask(create(access=access), lambda result: result)).run()
-    if _core.is_object_url(path):
-        plan["warnings"].append("the right to write to the object store was not checked")
-    print_warnings(f"{one['endpoint']} would be skipped: {one['reason']}" for one in plan["skipped"])
-    print_warnings(plan["warnings"])
-    if error := plan.pop("include_error"):
-        report = JobReport(failed_steps=(FailedStep(step="include", message=error),))
-        raise JobError(f"the data would be saved, but {error}", report=report)
-    return {**plan, "encrypted": bool(options["recipients"])}
+from dcos_etcd.exceptions import EtcdError, SnapshotError
 
 
 def print_backup(flags: argparse.Namespace, plan: dict[str, Any], *, is_recording: bool = False) -> None:
-    """Print the result of `plan_backup`."""
+    """Print the result of `review_plan`."""
     in_repository = plan.pop("is_repository")
     source = f"{plan['endpoint']} (revision {plan['revision']}, {format_size(plan['size'])})"
     form = f"{plan['kind']}, {'encrypted' if plan['encrypted'] else 'not encrypted'}"

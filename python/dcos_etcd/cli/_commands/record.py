@@ -4,7 +4,7 @@ import argparse
 import os
 import threading
 
-from dcos_etcd import _core
+from dcos_etcd import _core, api
 from dcos_etcd._base.notes import add_note, get_notes
 from dcos_etcd._base.output.commands import (
     PROGRAM,
@@ -14,7 +14,7 @@ from dcos_etcd._base.output.commands import (
 from dcos_etcd._calls import log
 from dcos_etcd._commands.record import CHANGES_SAVED_NOTE
 from dcos_etcd.cli import _job
-from dcos_etcd.cli._commands.backup import add_backup_flags, backup_options
+from dcos_etcd.cli._commands.backup import add_backup_flags, backup_options, review_plan
 from dcos_etcd.cli._local_member import complete_connection
 from dcos_etcd.cli._memory import tune_malloc
 from dcos_etcd.cli._output import DONE, UsageError
@@ -62,7 +62,7 @@ def _record(flags: argparse.Namespace) -> int:
     if flags.dry_run:
         from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
 
-        plan = _plans.plan_backup(f"{open_repository(flags.path).path.rstrip('/')}/", backup_options(flags), connection)
+        plan = review_plan(api.plan_backup(open_repository(flags.path), **backup_options(flags), **connection))
         if job.is_set:
             _job.plan_job(flags.path, job)
         _plans.print_backup(flags, plan, is_recording=True)
