@@ -34,7 +34,7 @@ def add_keep_flags(parser: argparse._ActionsContainer) -> None:
         ("yearly", "the newest backup of each of the last N years that have one"),
     ):
         parser.add_argument(f"--keep-{rule}", metavar="N", type=shared.parse_uint, default=0, help=f"keep {kept}")
-    help_text = "keep all that is needed to restore this period before the newest backup, such as 2d"
+    help_text = "keep the last DURATION restorable, counted from the newest backup, such as 2d; m is minutes"
     shared.add_duration_flag(parser, "--keep-within", help_text, default=0)
 
 
