@@ -271,12 +271,12 @@ test-bundle: $(TOOLS) $(MODULE) bundle etcd-binaries machines target/centos7 tar
 	rm -rf target/bundle && mkdir target/bundle && tar -xf dist/*-linux-*.tar.xz -C target/bundle --strip-components=1
 	$(PYTEST) $(ARGS) tests/client/check_*.py
 
-# The Python of the tests is emulated, and the etcd that it starts is not.
+# The Python of the tests is emulated, and the etcd that it starts is not. WHEEL_PROFILE=dev builds faster.
 test-arm64: $(BUILDER) LICENSE-crates.txt etcd-binaries target/arm64-rust target/arm64-python ## Build the wheel for ARM64, and test it under qemu
 	@command -v qemu-aarch64 > /dev/null || { echo "qemu-aarch64 is missing: install the package qemu-user" >&2; exit 1; }
 	$(PIP_INSTALL) --group dist
 	rm -rf target/arm64/wheel
-	PATH="$(CURDIR)/target/arm64-rust/bin:$$PATH" $(MATURIN_BUILD) --release --locked --zig \
+	PATH="$(CURDIR)/target/arm64-rust/bin:$$PATH" $(MATURIN_BUILD) --profile $(WHEEL_PROFILE) --locked --zig \
 		--target aarch64-unknown-linux-gnu --target-dir target/arm64 --out target/arm64/wheel
 	$(PIP_INSTALL) --upgrade --only-binary=:all: --platform manylinux2014_aarch64 --python-version 3.13 \
 		--target target/arm64-python/lib/python3.13/site-packages target/arm64/wheel/*.whl pytest pytest-timeout trustme
