@@ -21,7 +21,8 @@ from support.machines.hosts import TEMPORARY
 from support.waiting import wait_until
 
 
-def test_survivor_wins_over_an_empty_cluster_with_the_old_id(site: Site) -> None:
+def test_survivor_wins_over_an_empty_cluster_with_the_old_id(new_site: Site) -> None:
+    site = new_site
     survivor, *reinstalled = site.members
     survivor.crash("etcd")
     for member in reinstalled:
