@@ -25,6 +25,7 @@ from dcos_etcd.models import (
     FailedStep,
     FilesReport,
     IncludedFile,
+    InstallReport,
     JobReport,
     KeyDifference,
     KeyWithValueSize,
@@ -253,6 +254,7 @@ REPORTS: dict[str, Any] = {
     "files": FilesReport(
         path=Path("<b>\x1b.age"), files=(IncludedFile(path="/<b>", mode=0o600, size=1, sha256="00"),), missed=()
     ),
+    "install": InstallReport(version="3.6.2", directory=Path("<b>\x1b"), state="installed"),
     "export": ExportReport(
         path=Path("<b>\x1b.db"),
         source=STORED_BACKUP.path,
