@@ -39,6 +39,15 @@ def test_a_survivor_keeps_the_writes_that_its_copy_lacks(single, is_resumed):
     assert single.read() == ["acknowledged"]
 
 
+def test_the_plan_of_a_resume_names_what_the_swap_has_already_dropped(single):
+    kill_at("start", single.plan())
+
+    plan = single.plan_resume()
+
+    assert plan.lost_revisions == 0
+    assert ["already dropped up to 1 revision" in warning for warning in plan.warnings].count(True) == 1
+
+
 def test_a_failure_is_not_undone_after_the_new_cluster_has_got_writes(single):
     def write_then_fail(send):
         send()

@@ -441,6 +441,9 @@ def _prepare(
         work = partial(coordinator.go_on, access, pending)
         warnings = [*(risk.message for risk in risks), *pending.warnings]
         warnings += [pending.describe_released()] * bool(pending.released) + warn_about_absent(pending.absent)
+        if pending.is_forward:
+            setups = (survey.setup for survey in surveys.values())
+            warnings += loss.warn_about_dropped(pending.recovery, surveys, setups, is_undo=False)
         action: Literal["resume", "undo"] = "resume" if pending.is_forward else "undo"
         return replace(_build_plan(action, pending.summarize(), pending.recovery, surveys, warnings, work), risks=risks)
 

@@ -134,10 +134,16 @@ def warn_about_unfinished(journals: Mapping[str, Journal], surveys: Mapping[str,
         if not is_renamed:
             members[host] = surveys[host]
     is_undo = any(journal.is_reversed for journal in journals.values())
-    lost = count_kept(last.recovery, members, is_undo=is_undo).describe()
-    place = name_place(last.recovery, (journal.setup for journal in journals.values()))
+    return warn_about_dropped(last.recovery, members, (journal.setup for journal in journals.values()), is_undo=is_undo)
+
+
+def warn_about_dropped(
+    recovery: Recovery, surveys: Mapping[str, Survey], setups: Iterable[MemberSetup], *, is_undo: bool
+) -> list[str]:
+    """Name what an unfinished recovery has put aside. A plan counts only the data that is still to be replaced."""
+    lost, place = count_kept(recovery, surveys, is_undo=is_undo).describe(), name_place(recovery, setups)
     warning = (
-        f"the unfinished recovery {last.recovery.id} has already dropped {lost}, which only the data in "
+        f"the unfinished recovery {recovery.id} has already dropped {lost}, which only the data in "
         f"{place} has. This plan does not count that"
     )
     return [warning] if lost else []
