@@ -93,6 +93,12 @@ def test_program_that_is_no_agent(backup: Path, tmp_path: Path, code: str, messa
     assert line.endswith("nothing was changed")
 
 
+def test_an_unreachable_survivor_points_to_its_flag(tmp_path):
+    done = call_main("recover", "--from-member=m11", "--ssh", write_program(tmp_path / "ssh", "sys.exit(255)"))
+
+    assert (done.returncode, "Check --from-member m11, or list all --hosts" in done.stderr) == (1, True), done.stderr
+
+
 def test_a_bug_in_the_agent_has_a_traceback_only_with_debug(backup, tmp_path):
     code = "from dcos_etcd._cluster import agent\nagent.Agent.on_hello = lambda *_, **__: 1 / 0\nagent.serve()"
     arguments = ["recover", backup, "--hosts=m1", "--ssh", write_program(tmp_path / "ssh", code)]

@@ -192,6 +192,8 @@ class _Planner:
             way_on = f". Only for machines that are gone for good, add {skip}"
             is_guess = request.hosts is None and any(map(self._fleet.is_lost, failures))
             other_hosts = f". These hosts are the default; {option('hosts')} names others" if is_guess else ""
+            if is_guess and request.survivor is not None and not self._surveys:
+                other_hosts = f". Check {option('from_member', request.survivor)}, or list all {option('hosts')}"
             raise RecoveryError(describe_failures(failures) + (way_on if is_some else other_hosts))
         if not self._surveys:
             raise InvalidArgumentError(f"{option('without')} leaves no member")
