@@ -240,8 +240,10 @@ class Round:
         report = "".join(re.findall(r"(?m)^lost revisions:.*", done.stdout)[1:]) or done.stderr.partition("error: ")[2]
         counts = re.findall(r"(?:at most|has lost up to) (\d+)", report)
         self.named_loss += float("inf") if "the timeline of" in report else max(map(int, counts), default=0)
-        for earlier in re.findall(r"has already dropped (?:up to (\d+))?", done.stderr):
-            self.named_loss += float(earlier or "inf")
+        # The report of a resume counts the same loss again.
+        if "--resume" not in " ".join(map(str, done.args)):
+            for earlier in re.findall(r"has already dropped (?:up to (\d+))?", done.stderr):
+                self.named_loss += float(earlier or "inf")
         return done
 
     def _power_on(self) -> bool:
