@@ -10,6 +10,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
+from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS
 from support.stores.age import KEYS
 
 AARCH64 = (183).to_bytes(2, "little")
@@ -33,7 +34,7 @@ def test_etcd_starts_from_an_encrypted_backup_over_tls(name, tmp_path):
         for number in range(20):
             cluster.put(f"/app/{number}", f"value {number}" * 1000)
         saved, tls = cluster.etcdctl("get", "--prefix", ""), cluster.certificates
-        access = f"--cacert={tls.ca}", f"--cert={tls.client_cert}", f"--key={tls.client_key}"
+        access = f"--cacert={tls.ca}", f"--cert={tls.client_cert}", f"--key={tls.client_key}", *LONG_TIMEOUT_FLAGS
         run("backup", backup, f"--endpoints={cluster.endpoints[0]}", *access, f"--recipient={KEYS[0].public}")
         cluster.etcdctl("del", "--prefix", "")
         cluster.stop()

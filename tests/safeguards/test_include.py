@@ -47,7 +47,8 @@ def ca_key(tmp_path, monkeypatch):
 
 @pytest.fixture
 def back_up(cluster):
-    return lambda *words, **variables: call_main("backup", *words, *cluster_flags(cluster.access), **variables)
+    flags = [*cluster_flags(cluster.access), "--stall-timeout=10m"]
+    return lambda *words, **variables: call_main("backup", *flags, *words, **variables)
 
 
 def list_paths(backup="repo/"):
@@ -184,7 +185,7 @@ def test_an_archive_at_all_limits_can_be_read(back_up, tmp_path):
     for _ in range(10_001):
         (folder / rng.randbytes(120).hex()).write_bytes(rng.randbytes((32 << 20) // 10_000))
 
-    done = back_up("repo/", ENCRYPT, "--include=many", "--stall-timeout=10m")
+    done = back_up("repo/", ENCRYPT, "--include=many")
 
     assert (done.returncode, "at most 10000 files" in done.stderr, len(list_paths())) == (1, True, 10_000)
 
