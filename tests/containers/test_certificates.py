@@ -54,6 +54,21 @@ def test_the_error_names_flags_that_work(cluster, tmp_path):
     assert run("backup", tmp_path / "other.db", *flags, "--server-name=other")[0] == 1
 
 
+def test_a_plan_takes_the_user_from_the_operators_certificate(tmp_path):
+    with Cluster(1, tls=True, auth=True, extra_args=QUICK_START) as cluster, local_docker(tmp_path) as docker:
+        docker.register(cluster, "etcd")
+        backup = dcos_etcd.backup(tmp_path / "backup.db", **cluster.access).path
+        tls = cluster.access["tls"]
+
+        with_own = run("recover", backup, "--dry-run")
+        with_root = run(
+            "recover", backup, "--dry-run", f"--cacert={tls.cacert}", f"--cert={tls.cert}", f"--key={tls.key}"
+        )
+
+    assert (with_own[0], "role root" in with_own[1]) == (1, True), with_own
+    assert with_root[0] == 0, with_root
+
+
 def advise_removal(cluster):
     cluster.etcdctl("member", "add", "new", "--learner", "--peer-urls=https://127.0.0.2:1")
     timeouts = {"dial_timeout": 30, "command_timeout": 30}

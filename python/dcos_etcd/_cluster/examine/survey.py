@@ -380,7 +380,9 @@ def _check_root(setup: MemberSetup, status: Status) -> Status:
         except EtcdError as error:
             if isinstance(error, AccessDeniedError):
                 status = replace(status, denied=True, error=f"{setup.tls.cert} is not for a user with the role root")
-    return replace(status, cert_names=_read_names(str(setup.tls.cert)))
+    # In a container, the operator's certificate can take the place of the member's.
+    presented = find_platform(setup).connect(setup).tls or setup.tls
+    return replace(status, cert_names=_read_names(str(presented.cert)))
 
 
 def _read_names(path: str) -> tuple[str, ...]:
