@@ -78,6 +78,16 @@ def test_downloads_a_release_once(words, version, mirror, cache):
     assert report(*words)["state"] == "already installed"
 
 
+def test_a_binary_that_does_not_run_is_not_installed(mirror, cache):
+    mirror.publish(VERSION)
+    report(VERSION)
+    (cache / VERSION / "etcd").write_bytes(b"")
+
+    done = call_main("install-etcd", VERSION)
+
+    assert (done.returncode, "does not run; delete that directory" in done.stderr) == (1, True)
+
+
 def test_unpacks_only_the_binaries(mirror, cache):
     mirror.publish(VERSION, {"README.md": b"", "../../../outside": b"", "etcdutl": "etcd"})
 

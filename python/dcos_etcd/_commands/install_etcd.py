@@ -11,6 +11,7 @@ from dcos_etcd import _core
 from dcos_etcd._base.output.options import either
 from dcos_etcd._calls.tasks import BlockingTask, make_blocking, run_raw
 from dcos_etcd._servers import install
+from dcos_etcd._servers.binaries import ask_version
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
 from dcos_etcd.models import InstallReport
 
@@ -38,13 +39,18 @@ def install_etcd(
     """
     if mirror is not None and not _MIRROR.fullmatch(mirror):
         name = either("argument --mirror", "mirror")
-        raise InvalidArgumentError(f"{name}: give an https://, http:// or file:/// URL without a login or a query")
+        raise InvalidArgumentError(
+            f"{name}: give an https://, http:// or file:/// URL without a login or a query, and write a space as %20. "
+            "If your mirror needs a login, copy its files to a directory, and give that as file:///DIRECTORY"
+        )
     return BlockingTask(partial(_install, install.resolve_version(version), mirror, dry_run=dry_run))
 
 
 def _install(version: str, mirror: str | None, *, dry_run: bool) -> InstallReport:
     directory = install.cache_dir() / version
     if install.is_complete(directory):
+        if ask_version(directory / "etcd") is None:
+            raise EtcdError(f"the etcd in {directory} does not run; delete that directory, and try again")
         return InstallReport(version=version, directory=directory, state="already installed")
     if dry_run:
         return InstallReport(version=version, directory=directory, state="not installed")
