@@ -5,8 +5,7 @@ use std::time::Duration;
 use reqwest::StatusCode;
 
 use crate::base::error::root_cause;
-use crate::base::tls::{Advice, explain_refusal};
-use crate::storage::cloud::client_builder;
+use crate::storage::cloud::{client_builder, explain_distrust};
 
 const RETRY: &str = "try again, or download from another mirror";
 
@@ -34,7 +33,7 @@ pub async fn download(url: &str, max_len: usize, stall_timeout: Duration) -> Res
 }
 
 fn explain(error: reqwest::Error) -> String {
-    if let Some(refusal) = explain_refusal(&error, &Advice::https("SSL_CERT_FILE")) {
+    if let Some(refusal) = explain_distrust(&error, "SSL_CERT_FILE") {
         return refusal;
     }
     let is_transport = error.is_connect() || error.is_timeout();

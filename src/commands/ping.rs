@@ -9,8 +9,7 @@ use tokio::time::sleep;
 
 use crate::base::error::root_cause;
 use crate::base::timing::timed;
-use crate::base::tls::{Advice, explain_refusal};
-use crate::storage::cloud::client_builder;
+use crate::storage::cloud::{client_builder, explain_distrust};
 
 /// Time limit for one request. It is short, because the command ends only after the last attempt.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,7 +36,7 @@ impl Rejection {
 
 impl From<reqwest::Error> for Rejection {
     fn from(error: reqwest::Error) -> Self {
-        if let Some(reason) = explain_refusal(&error, &Advice::https("SSL_CERT_FILE")) {
+        if let Some(reason) = explain_distrust(&error, "SSL_CERT_FILE") {
             return Self::lasting(&reason);
         }
         let is_transient = error.status().is_none_or(|status| {

@@ -130,6 +130,17 @@ def test_trusts_the_same_servers_as_a_ping(variable, cache, tmp_path, monkeypatc
         dcos_etcd.ping(f"{secured.url}/")
 
 
+@pytest.mark.parametrize("name", ["mistyped.crt", "empty.crt"])
+def test_a_refusal_names_an_unusable_ca_file(name, tmp_path, monkeypatch):
+    (tmp_path / "empty.crt").touch()
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / name))
+    with serve_mirror(tmp_path / "secured", Certificates.create(tmp_path / "tls")) as secured:
+        with pytest.raises(dcos_etcd.EtcdError, match=f"not signed by a trusted CA.*{name}"):
+            dcos_etcd.install_etcd(VERSION, mirror=secured.url)
+        with pytest.raises(dcos_etcd.EtcdError, match=f"not signed by a trusted CA.*{name}"):
+            dcos_etcd.ping(f"{secured.url}/")
+
+
 def test_names_a_missing_file_of_a_local_mirror(cache, tmp_path):
     assert "SHA256SUMS: No such file or directory" in failure(cache, f"--mirror={tmp_path.as_uri()}")
 

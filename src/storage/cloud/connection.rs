@@ -26,6 +26,17 @@ fn extended_roots() -> Option<Vec<CertificateDer<'static>>> {
     Some([added, tls::system_roots()].concat())
 }
 
+/// Returns the reason and the advice if the cause of `error` is a refused certificate. `variable` takes a CA file.
+///
+/// An unusable `SSL_CERT_FILE` is named too, because it silently takes the place of the system's certificates.
+pub(crate) fn explain_distrust(error: &reqwest::Error, variable: &'static str) -> Option<String> {
+    let refusal = tls::explain_refusal(error, &tls::Advice::https(variable))?;
+    Some(match Setting::var("SSL_CERT_FILE").map(|file| read_roots(&file)) {
+        Some(Err(unusable)) => format!("{refusal}. Also, {unusable}"),
+        _ => refusal,
+    })
+}
+
 fn read_roots(file: &Setting) -> Result<Vec<CertificateDer<'static>>> {
     let path = file.path();
     let bytes = read_key_file(&path).map_err(|error| {

@@ -21,13 +21,12 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Request, StatusCode};
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
-use super::connection::{trusting, with_proxies};
+use super::connection::{explain_distrust, trusting, with_proxies};
 use super::listing::{mask_odd_names, name_element};
 use super::outage::{OutageWait, is_transient};
 use super::redirect::{MAX_REDIRECTS, redirected};
 use super::setting::Setting;
 use crate::base::error::{Error, Result, root_cause};
-use crate::base::tls::{Advice, explain_refusal};
 
 /// Time limit for opening a connection to an object store.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -252,7 +251,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for BodyWithStallTimer<B> {
 /// Converts an error of the crate `reqwest`. The crate `object_store` uses the new error kind to decide whether to send
 /// the request again.
 fn http_error(error: reqwest::Error) -> HttpError {
-    if let Some(reason) = explain_refusal(&error, &Advice::https("AWS_CA_BUNDLE")) {
+    if let Some(reason) = explain_distrust(&error, "AWS_CA_BUNDLE") {
         // A request that fails with the kind `Unknown` is not sent again.
         return HttpError::new(HttpErrorKind::Unknown, Untrusted(reason));
     }

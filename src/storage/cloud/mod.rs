@@ -23,6 +23,7 @@ mod upload;
 mod url;
 
 pub use connection::client_builder;
+pub(crate) use connection::explain_distrust;
 pub use failure::has_expired_credentials;
 pub use object::ObjectSource;
 pub use remote::Remote;
