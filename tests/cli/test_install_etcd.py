@@ -247,7 +247,9 @@ def test_keeps_a_file_that_is_in_the_way(name, fix, mirror, cache):
     assert (done.returncode, fix in done.stderr, (cache / name).is_file()) == (1, True, True)
 
 
-@pytest.mark.parametrize("word", ["", "3.99", "../3.6.2", "--mirror=", "--mirror=http://me:secret@127.0.0.1:1"])
+@pytest.mark.parametrize(
+    "word", ["", "3.99", "../3.6.2", "--mirror=", "--mirror=http://me:secret@127.0.0.1:1", "--mirror=file:///a%00"]
+)
 def test_refuses_a_wrong_argument(word):
     done = call_main("install-etcd", word, "--dry-run")
 

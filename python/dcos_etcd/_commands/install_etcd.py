@@ -37,7 +37,7 @@ def install_etcd(
     Raises:
         EtcdError: The download has failed, or does not match its checksum. Nothing was installed.
     """
-    if mirror is not None and not _MIRROR.fullmatch(mirror):
+    if mirror is not None and (not _MIRROR.fullmatch(mirror) or "\0" in unquote(mirror)):
         name = either("argument --mirror", "mirror")
         raise InvalidArgumentError(
             f"{name}: give an https://, http:// or file:/// URL without a login or a query, and write a space as %20. "
