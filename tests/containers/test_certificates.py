@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import shutil
 import subprocess
 
 import pytest
@@ -61,12 +62,14 @@ def test_a_plan_takes_the_user_from_the_operators_certificate(tmp_path):
         tls = cluster.access["tls"]
 
         with_own = run("recover", backup, "--dry-run")
-        with_root = run(
-            "recover", backup, "--dry-run", f"--cacert={tls.cacert}", f"--cert={tls.cert}", f"--key={tls.key}"
-        )
+        plan = ("recover", backup, "--dry-run", f"--cacert={tls.cacert}")
+        with_root = run(*plan, f"--cert={tls.cert}", f"--key={tls.key}")
+        other_cert = shutil.copy(cluster.certificates.server_cert, tmp_path / "other.crt")
+        with_other = run(*plan, f"--cert={other_cert}", f"--key={cluster.certificates.server_key}")
 
     assert (with_own[0], "role root" in with_own[1]) == (1, True), with_own
     assert with_root[0] == 0, with_root
+    assert (with_other[0], f"{other_cert} is not for a user" in with_other[1]) == (1, True), with_other
 
 
 def advise_removal(cluster):

@@ -81,6 +81,11 @@ class Access:
         """The user with which the agents talk to etcd."""
         return self.user or (self.runtime.login if self.runtime else None)
 
+    @property
+    def given_cert(self) -> str | os.PathLike[str] | None:
+        """The operator's client certificate. Only the agents of containers take one."""
+        return self.runtime.given_cert if self.runtime else None
+
     def choose_hosts(self, given: list[str] | None, without: Collection[str] = ()) -> list[str] | None:
         refuse_hosts(self.named, given or (), are_peer_addresses=False)
         if self.runtime is None:

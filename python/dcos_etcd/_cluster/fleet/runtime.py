@@ -50,6 +50,11 @@ class Runtime(ABC):
         self.login: tuple[str, str] | None = None
         self._greetings: dict[str, Hosted] = {}
 
+    @property
+    def given_cert(self) -> str | os.PathLike[str] | None:
+        """The operator's client certificate, which the agents present instead of the member's."""
+        return self._tls.cert if self._tls else None
+
     @abstractmethod
     def list_hosts(self) -> list[str]:
         """Return the containers or pods that the operator has chosen."""

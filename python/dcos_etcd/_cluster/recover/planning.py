@@ -414,7 +414,8 @@ class _Planner:
             elif export.auth_enabled and self._fleet.access.login is None and not has_name:
                 reason = status.error if status.denied else "etcd needs a user"
                 if setup.tls and status.cert_names:
-                    reason = f"{setup.tls.cert} is not for a user with the role root in the restored data"
+                    cert = self._fleet.access.given_cert or setup.tls.cert
+                    reason = f"{cert} is not for a user with the role root in the restored data"
                 failures[host] = (
                     f"the result could not be checked, because {reason}; give {option('user')} with the role root, or "
                     f"restore with {switch('disable_auth')}"
