@@ -72,9 +72,13 @@ def write_versions(cluster, count=6):
 def test_all_members_shrink_while_a_client_writes(version, start):
     cluster, events = start(3, version), []
     write_versions(cluster)
+    wait_until_writes_are_applied(cluster)
+    for endpoint in cluster.endpoints:
+        # The size that etcd reports lacks the open batch of writes, which this request commits.
+        connect(cluster, endpoint).call("maintenance/hash")
     leader = cluster.leader()
 
-    with BackgroundWriter(cluster) as writer:
+    with BackgroundWriter(cluster, value_len=1) as writer:
         report = dcos_etcd.defrag(compact=True, progress=events.append, **cluster.access | PATIENT)
         writer.wait_for_write()
 

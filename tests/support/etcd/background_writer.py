@@ -22,7 +22,8 @@ PAUSE = 0.002
 class BackgroundWriter:
     """Writes keys on a thread within a `with` block, so that the database grows. The block begins after a write."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, value_len: int = 9000) -> None:
+        self._value_len = value_len
         self._gateway = connect(cluster)
         self._stop = threading.Event()
         self._pool = ThreadPoolExecutor(1)
@@ -30,7 +31,7 @@ class BackgroundWriter:
 
     def _write_keys(self) -> None:
         while not self._stop.is_set():
-            self._gateway.put(b"key%d" % (self._count % 7), random.Random(self._count).randbytes(9000))
+            self._gateway.put(b"key%d" % (self._count % 7), random.Random(self._count).randbytes(self._value_len))
             self._count += 1
             time.sleep(PAUSE)
 
