@@ -82,6 +82,20 @@ def test_equal_logs_and_revisions_do_not_hide_other_keys(samples, compacted, dif
     assert found == ([f"the databases of m2 and m1 differ at revision {differs}"] if differs else [])
 
 
+@pytest.mark.parametrize("revision", [2, 36])
+@pytest.mark.parametrize("answer", ["serves", "hangs"])
+def test_a_wiped_member_is_not_the_best_copy_beside_old_databases(answer, revision):
+    def with_database(member, revision, digest, **parts):
+        log = replace(member.log, stored=revision, limit=revision, samples=((2, digest),))
+        return replace(member, log=log, revision=revision, keys=Unknown("a plan compares no hashes"), **parts)
+
+    first, *others = see("running", "running", "running")
+    wiped = with_database(first, revision, 7, empty_start="it was created again")
+    old = [with_database(member, 36, 1, answer=answer) for member in others]
+
+    assert judge([wiped, *old]).survivor in old
+
+
 def test_a_member_that_has_dropped_a_write_is_replaced_without_a_loss():
     members = [
         replace(one, log=replace(one.log, stored=revision, limit=revision), revision=revision, keys=Keys(revision))

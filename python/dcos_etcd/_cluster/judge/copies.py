@@ -368,6 +368,8 @@ class _Rank(NamedTuple):
     has_all_writes: bool
     # If each copy lacks writes of another, the longest timeline loses the fewest.
     fork_length: int
+    # Of equally long timelines, one that began empty lacks all keys from before.
+    has_old_keys: bool
     # Of copies with the same writes, one that needs no salvage is exact.
     is_intact: bool
     # A corrupt WAL costs the last writes at most, and a corrupt database can cost any key.
@@ -385,12 +387,24 @@ def _rank(copy: Evidence, rivals: Sequence[Evidence]) -> _Rank:
         has_keys=copy.has_keys,
         has_all_writes=not lacks_writes,
         fork_length=copy.known_revision if lacks_writes else 0,
+        has_old_keys=not (lacks_writes and copy.empty_start),
         is_intact=not copy.is_damaged,
         has_intact_database=copy.database != "damaged",
         has_files=copy.database != "deleted",
         log_end=copy.log_end,
         revision=copy.known_revision,
     )
+
+
+def list_candidates(members: Sequence[Evidence], serving: Sequence[Evidence]) -> Sequence[Evidence]:
+    """Return the members among which the survivor is chosen: those that serve, or else all.
+
+    Members that have lost their WALs vote before they serve. A wiped member then serves alone, and has their log, but
+    not their keys. So a minority that serves must compete with the databases that differ from its own.
+    """
+    if not serving or is_majority(serving, members):
+        return serving or members
+    return [member for member in members if member in serving or find_hidden_fork(member, serving[0])]
 
 
 def choose_survivor(members: Sequence[Evidence]) -> Evidence | None:

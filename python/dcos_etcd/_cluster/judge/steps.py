@@ -60,7 +60,7 @@ def can_replace(members: Sequence[Evidence], member: Evidence) -> bool:
 def _assess(members: Sequence[Evidence], serving: Sequence[Evidence], assumed: Sequence[Evidence] = ()) -> Verdict:
     problems = [found for member in members if (found := find_problem(member, members, serving))]
     problems.sort(key=lambda found: found.member is not None and found.member.is_gone)
-    survivor = copies.choose_survivor(serving or members)
+    survivor = copies.choose_survivor(copies.list_candidates(members, serving))
     return Verdict(members=members, serving=serving, survivor=survivor, problems=problems, assumed=assumed)
 
 
