@@ -157,6 +157,12 @@ def test_trusts_the_authorities_of_the_system_with_an_empty_environment(store, m
     assert (tmp_path / ".cache/dcos-etcd/etcd/3.6.2/etcd").is_file()
 
 
+def test_the_launcher_needs_nothing_on_the_path(tmp_path):
+    (tmp_path / "dcos-etcdctl").symlink_to(unpack(tmp_path))
+
+    assert "usage" in subprocess.check_output(["dcos-etcdctl", "--help"], env={"PATH": str(tmp_path)}, text=True)
+
+
 def test_the_bundle_alone_sets_up_the_services_of_the_systemd_guide(tmp_path):
     [archive] = DIST.glob("dcos-etcd-*-linux-*.tar.xz")
     [install] = group_code_blocks(ROOT / "docs/install.md")["Bundle"]
