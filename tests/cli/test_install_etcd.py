@@ -2,11 +2,16 @@
 
 import asyncio
 import json
+import os
+import pwd
 import random
+import shutil
 import signal
 import socket
 import subprocess
 import sys
+import tempfile
+from pathlib import Path
 
 import pytest
 
@@ -103,6 +108,44 @@ def test_installs_from_a_directory_into_the_first_directory_of_the_variable(mirr
     report(VERSION, f"--mirror={copy.as_uri()}/", DCOS_ETCD_BINARIES=f"{tmp_path}/a:{tmp_path}/b")
 
     assert (tmp_path / "a" / VERSION / "etcdutl").exists()
+
+
+def test_a_user_without_a_home_directory_gets_the_etcd_on_the_path(monkeypatch):
+    monkeypatch.delenv("XDG_CACHE_HOME")
+    monkeypatch.delenv("HOME", raising=False)
+    monkeypatch.setenv("PATH", str(REAL_ETCD.etcd.parent))
+    monkeypatch.setattr(pwd, "getpwuid", {}.__getitem__)
+
+    assert EtcdBinaries.find() == REAL_ETCD
+    with pytest.raises(dcos_etcd.EtcdError, match=r"no home directory.*set DCOS_ETCD_BINARIES"):
+        dcos_etcd.install_etcd(VERSION)
+
+
+WITHOUT_ROOT = """
+import os, sys
+from dcos_etcd import EtcdError, install_etcd
+from dcos_etcd.testing import EtcdBinaries
+if os.getuid() == 0:
+    os.setuid(65534)
+print(EtcdBinaries.find().etcd)
+try:
+    install_etcd(mirror=sys.argv[1])
+except EtcdError as error:
+    print(error)
+"""
+
+
+def test_the_cache_of_another_user_does_not_hide_the_etcd_on_the_path(cache, mirror):
+    cache.parent.mkdir(mode=0)
+    with tempfile.TemporaryDirectory() as public:
+        Path(public).chmod(0o755)
+        etcd, _ = (shutil.copy(program, public) for program in (REAL_ETCD.etcd, REAL_ETCD.etcdctl))
+        command = [sys.executable, "-c", WITHOUT_ROOT, mirror.url]
+        found, refusal = subprocess.check_output(command, env=os.environ | {"PATH": public}, text=True).splitlines()
+    cache.parent.rmdir()
+
+    assert found == etcd
+    assert "Permission denied; set DCOS_ETCD_BINARIES" in refusal
 
 
 def test_python_installs_a_release(mirror, cache):

@@ -8,6 +8,7 @@ from __future__ import annotations
 import gzip
 import hashlib
 import io
+import os
 import platform
 import re
 import tarfile
@@ -60,11 +61,14 @@ def resolve_version(wanted: str | None) -> str:
 
 def cache_dir() -> Path:
     """Return the directory that gets a subdirectory for each installed release."""
-    return release_dirs()[0].absolute()
+    directories = release_dirs()
+    if not directories:
+        raise EtcdError("this user has no home directory to install etcd into; set DCOS_ETCD_BINARIES to a directory")
+    return directories[0].absolute()
 
 
 def is_complete(directory: Path) -> bool:
-    return all((directory / program).is_file() for program in REQUIRED_PROGRAMS)
+    return all(os.path.isfile(directory / program) for program in REQUIRED_PROGRAMS)  # noqa: PTH113 - never raises
 
 
 def install(fetch: Callable[[Path], None], accepted: str) -> Path:
