@@ -260,6 +260,17 @@ def test_gives_up_on_a_silent_server(silent_server, cache, monkeypatch):
     assert "timed out" in failure(cache, flag)
 
 
+def test_a_failed_connection_points_to_the_proxy(cache, monkeypatch):
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        monkeypatch.setenv("http_proxy", f"http://me:secret@127.0.0.1:{closed.getsockname()[1]}")
+        monkeypatch.setenv("no_proxy", "")
+
+        error = failure(cache)
+
+    assert ("HTTP_PROXY" in error, "secret" in error) == (True, False)
+
+
 def test_a_signal_leaves_nothing(silent_server, cache):
     server, flag = silent_server
     with subprocess.Popen([sys.executable, "-m", "dcos_etcd", "install-etcd", flag]) as process, server.accept()[0]:
