@@ -229,7 +229,7 @@ dist: $(BUILDER) LICENSE-crates.txt ## Build the wheel and the sdist in dist/, a
 	rm -f $(DIST) dist/dcos_etcd-* dist/dcos-etcd-*-linux-*
 	@# The files in the source package have an old time, so Cargo would reuse the project's code from the last build.
 	cargo clean --quiet --release --target host-tuple --package dcos-etcd --package bbolt
-	$(MATURIN_BUILD) --release --locked --zig --sdist --out dist
+	$(MATURIN_BUILD) --release --locked --zig --sdist --out dist --target-dir $(CURDIR)/target
 	@for python in python3.13t python3.14t; do ! command -v $$python >/dev/null \
 		|| $(MATURIN_BUILD) --release --locked --zig --out dist --interpreter $$python || exit 1; done
 	$(BIN)/python tools/distributions.py check
