@@ -82,7 +82,7 @@ def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> N
     last_backup = dcos_etcd.restore(repository, data_dir=scratch / "last-backup.etcd")
     assert last_backup.revision < end
     assert f"recorded up to revision {end} " in last_backup.warnings[-1]
-    assert last_backup.warnings[-1].endswith('To add them, pass at="now"')
+    assert f"restore every member with revision={end}, at=" in last_backup.warnings[-1]
     assert dcos_etcd.restore(repository, revision=end, **new.members[0].restore_arguments).revision == end
     with new:
         assert connect(new).read_keys() == keys

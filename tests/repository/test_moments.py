@@ -69,7 +69,9 @@ def test_commands_name_the_changes_after_the_backup(recording):
     for command, suffix in list_readers(recording):
         stderr = call_main(*command).stderr
         assert stderr.count("this backup ends at revision 2, but changes were recorded") == 1, command
-        assert f"Z). These newer writes are left out. To add them, pass --at{suffix} now\n" in stderr, command
+        exact = f"restore every member with --revision {recording.last} "
+        advice = exact if command[0] == "restore" else f"pass --at{suffix} now\n"
+        assert f"Z). These newer writes are left out. To add them, {advice}" in stderr, command
 
         advised = call_main(*command, f"--revision{suffix}={recording.last}")
         assert (advised.returncode, advised.stderr) == (0, ""), command

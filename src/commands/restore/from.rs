@@ -11,6 +11,7 @@ use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
 use crate::base::option::INITIAL_CLUSTER_TOKEN;
 use crate::base::progress::Progress;
+use crate::repository::timeline::RESTORE_VERB;
 use crate::repository::{Peers, Policy, Request, Selection, Source, choose};
 use crate::snapshot::raft::{BootstrapConfig, derive_membership};
 use crate::storage::Location;
@@ -37,7 +38,7 @@ pub fn restore(
     let peers = Peers { is_age: options.is_age, own_urls: &peer_urls, cluster_id: &cluster_id };
     let policy = Policy::Member {
         raises_revision: options.bump_revision.is_some(),
-        verb: "restore every member with",
+        verb: RESTORE_VERB,
         peers: has_several_members(options).then_some(peers),
     };
     let request =

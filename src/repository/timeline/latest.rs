@@ -8,6 +8,10 @@ use super::{Plan, Timeline};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::Result;
 
+/// Begins the advice of `restore`, which is never `--at now`: that can give each member other data, and it means the new
+/// timeline once the restored cluster is recorded.
+pub(crate) const RESTORE_VERB: &str = "restore every member with";
+
 impl Timeline {
     /// Plans the newest data: the end of a recording, or the newest backup.
     ///
@@ -107,8 +111,7 @@ impl Timeline {
             // `address` also has the change files checked, so that `now` is not advised for corrupt ones.
             let address = named.unwrap_or_else(|| self.address(way, last));
             let continues_backup = time >= created_at && !self.are_apart(recording, backup);
-            let advice = if continues_backup && at.is_none() && self.is_latest(way, last) {
-                // `verb` is left out: while a recorder runs, `now` would give each member other data.
+            let advice = if verb != RESTORE_VERB && continues_backup && at.is_none() && self.is_latest(way, last) {
                 format!("pass {}", self.choice.at.text("now"))
             } else {
                 address.advice_with(verb)

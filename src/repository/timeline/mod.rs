@@ -70,6 +70,7 @@ pub use self::backups::{BackupProblem, ManifestFacts};
 pub(super) use self::clusters::COMPARED_BACKUPS;
 pub use self::clusters::{Origin, Rivals};
 pub use self::histories::HistorySpan;
+pub(crate) use self::latest::RESTORE_VERB;
 pub use self::ranges::{DamagedFile, Gap, Range, Span};
 pub use self::recorder::{Base, OpenRecording, Presence};
 pub use self::recording::FileFacts;
