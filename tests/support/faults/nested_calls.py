@@ -77,6 +77,7 @@ NOT_CALLED = {
     "drill",
     # It needs a monitoring service.
     "ping",
+    "install_etcd",  # it needs a mirror
     "Repository.record",
     "Repository.archive",
     "Repository.archive_in_background",
@@ -209,6 +210,9 @@ def list_functions_without_progress(targets: CallTargets) -> Calls:
     return {
         "diagnose": lambda: dcos_etcd.diagnose(targets.endpoint, **TIMEOUTS),
         "member_list": lambda: dcos_etcd.member_list(targets.endpoint, **TIMEOUTS),
+        "plan_backup": lambda: dcos_etcd.plan_backup(
+            targets.new_path(".tar.gz"), endpoints=targets.endpoint, **BACKUP_TIMEOUTS
+        ),
         "files": lambda: dcos_etcd.files(targets.archive),
         "Repository.files": repository.files,
         "Repository.check": repository.check,
