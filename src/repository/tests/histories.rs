@@ -163,3 +163,32 @@ fn offers_a_revision_that_only_the_backups_before_a_restore_have() {
         assert_eq!(read_last_value(&find(dir.path(), Some(START), Some(revision)).unwrap()).1, "old");
     }
 }
+
+/// Adds a backup of a cluster at the first of these seconds after `START`, and a change file in each of them.
+fn add_recorded_cluster(repository: &Path, cluster: &str, revision: i64, seconds: &[u64]) {
+    let changes = make_changes(cluster, 40);
+    let up_to = |revision: i64| &changes[..usize::try_from(revision).unwrap() - 1];
+    let backup = repository.join("snapshots").join(new_backup_name(START + seconds[0], revision));
+    fs::create_dir_all(backup.parent().unwrap()).unwrap();
+    make_snapshot(&backup.with_extension("tar.zst"), up_to(revision)).unwrap();
+    fs::write(backup.with_extension("json"), format!(r#"{{"archive_size": 0, "cluster_id": "{cluster}"}}"#)).unwrap();
+    let mut previous = ChangeFileId::NONE;
+    for (revision, second) in (revision + 1..).zip(seconds) {
+        let mut file = make_change_file(revision, up_to(revision));
+        cluster.clone_into(&mut file.header.cluster_id);
+        previous = add_change_file(repository, START + second, previous, file);
+    }
+}
+
+#[test]
+fn a_cluster_is_a_second_one_only_if_it_writes_after_the_second_in_which_the_other_begins() {
+    for (old_seconds, is_shared) in [(&[0][..], false), (&[1], true), (&[0, 5], true)] {
+        let dir = tempfile::tempdir().unwrap();
+        add_recorded_cluster(dir.path(), "a1", 10, old_seconds);
+        add_recorded_cluster(dir.path(), "b2", 20, &[0, 5]);
+
+        let warnings = list(dir.path()).warnings.concat();
+
+        assert_eq!(warnings.contains("two clusters have written"), is_shared, "{old_seconds:?}: {warnings}");
+    }
+}

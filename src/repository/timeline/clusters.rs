@@ -112,10 +112,11 @@ impl Timeline {
             .filter_map(|one| Some((one.first.first_arrival, one.last.last_arrival, self.cluster(one)?)))
             .collect();
         let rivals = |first: &str, second: &str, at| Rivals { first: first.to_owned(), second: second.to_owned(), at };
-        let starts = recordings.iter().map(|(start, _, cluster)| (*start, *cluster));
-        for (at, cluster) in backups.iter().copied().chain(starts) {
+        let moments = backups.iter().map(|(at, cluster)| (*at, *at, *cluster));
+        for (at, last, cluster) in moments.chain(recordings.iter().copied()) {
+            // A restored cluster can begin in the second in which the old one has ended.
             let is_running = |(start, end, other): &&(u64, u64, &str)| {
-                differ(Some(cluster), Some(other)) && *start <= at && at + MAX_OVERLAP < *end
+                differ(Some(cluster), Some(other)) && *start <= at && *start < last && at + MAX_OVERLAP < *end
             };
             if let Some((_, _, first)) = recordings.iter().find(is_running) {
                 return Some(rivals(first, cluster, at));
