@@ -39,7 +39,8 @@ class Gone:
 
 def list_imports(tests: Path) -> Iterator[tuple[str, str]]:
     """Yields the module and the name of each import from the package. Other tests guard the public names."""
-    for path in sorted(tests.rglob("*.py")):
+    # The files for the type checker are never run, and import a wrong name on purpose.
+    for path in sorted({*tests.rglob("*.py")} - {*tests.glob("typing/*.py")}):
         for node in ast.walk(ast.parse(path.read_bytes())):
             if isinstance(node, ast.ImportFrom) and node.module and node.module.startswith("dcos_etcd"):
                 yield from ((node.module, one.name) for one in node.names)
