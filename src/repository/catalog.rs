@@ -16,8 +16,8 @@ use crate::snapshot::file::DatabaseCheck;
 use crate::storage::ListedFile;
 use crate::storage::Location;
 
-/// Number of random hexadecimal digits at the end of a name. So two backups that start in the same second have
-/// different names, and no store must check whether a name exists.
+/// Number of hexadecimal digits at the end of a name. With them, two files of the same second have different names, and
+/// no store must check whether a name exists.
 const RANDOM_LEN: usize = 6;
 
 /// Extension of the manifest of a backup.
@@ -104,9 +104,18 @@ pub(super) fn serialize_rfc3339<S: Serializer>(unix_seconds: &u64, serializer: S
     serializer.serialize_str(&format_rfc3339(*unix_seconds))
 }
 
-/// Returns a new, unique name for a backup that starts at `created_at` (Unix time in seconds).
+/// Returns a new, unique name with a Unix time in seconds and a revision.
 pub(crate) fn new_backup_name(created_at: u64, revision: i64) -> String {
     format!("{}-r{revision}-{}", format_stamp(created_at), random_hex(RANDOM_LEN))
+}
+
+/// Returns such a name whose last part begins with the milliseconds, so that it sorts after earlier ones of its second.
+///
+/// Backups of one revision can differ in their encryption and their included files. In a random order, `prune` could
+/// delete the newer one.
+pub(super) fn new_ordered_name(unix_millis: u64, revision: i64) -> String {
+    let millis = format!("{:03}", unix_millis % 1000);
+    format!("{}-r{revision}-{millis}{}", format_stamp(unix_millis / 1000), random_hex(RANDOM_LEN - millis.len()))
 }
 
 /// Returns a new, unique name for the note about a drill or a revert that ended at `finished_at` (Unix time in seconds).
@@ -177,7 +186,7 @@ impl Catalog {
             let Some((name, extension)) = file.name.split_once('.') else { continue };
             let Some((created_at, revision)) = parse_backup_name(name) else { continue };
             let archive_extension = extension.strip_suffix(ENCRYPTED_EXTENSION).unwrap_or(extension);
-            // Backups of the same second are sorted by their revision.
+            // Backups of the same second are sorted by their revision, and then by the milliseconds in their names.
             let key = (created_at, revision, name);
             if extension == MANIFEST_EXTENSION {
                 files_by_backup.entry(key).or_default().manifest = Some(file);
@@ -276,5 +285,13 @@ mod tests {
         assert_ne!(names[0], names[1]);
         assert_eq!(names.map(|name| parse_backup_name(&name)), [Some((1_797_206_400, 7)); 2]);
         assert_eq!(parse_stamped_name(&new_stamped_name(1_797_206_400)), Some(1_797_206_400));
+    }
+
+    #[test]
+    fn backups_of_one_second_and_revision_keep_their_order() {
+        let names: Vec<_> = (0..1000).map(|millis| new_ordered_name(1_797_206_400_000 + millis, 7)).collect();
+
+        assert!(names.is_sorted());
+        assert!(names.iter().all(|name| parse_backup_name(name) == Some((1_797_206_400, 7))));
     }
 }

@@ -58,7 +58,7 @@ use serde::Serialize;
 
 #[cfg(feature = "client")]
 pub use self::bare_url::{Purpose, is_bare_url, resolve_url};
-use self::catalog::{Catalog, manifest_name, new_backup_name};
+use self::catalog::{Catalog, manifest_name, new_ordered_name};
 pub use self::catalog::{StoredBackup, backup_name};
 use self::changes::ChangeLog;
 pub use self::choose::{Chosen, Peers, Policy, Request, SeenRevision, choose, open_reader, read};
@@ -196,9 +196,9 @@ impl Repository {
 
     /// Returns a new, unique path for the archive of a backup, and creates the directory of the path. `extension` is
     /// for example `tar.zst`.
-    pub fn prepare_archive(&self, started_at: u64, revision: i64, extension: &str) -> Result<Location> {
+    pub fn prepare_archive(&self, started_at_millis: u64, revision: i64, extension: &str) -> Result<Location> {
         self.snapshots.ensure()?;
-        let name = new_backup_name(started_at, revision);
+        let name = new_ordered_name(started_at_millis, revision);
         Ok(self.snapshots.join(&format!("{name}.{extension}")))
     }
 

@@ -66,12 +66,18 @@ def test_an_empty_repository_has_no_backup(object_store: ObjectStore) -> None:
         repository.open()
 
 
+def test_quick_backups_of_an_idle_cluster_are_listed_in_their_order(cluster, tmp_path):
+    repository = dcos_etcd.Repository(tmp_path / "backups")
+
+    paths = [repository.backup(**cluster.access).path for _ in range(12)]
+
+    assert [backup.path for backup in repository.list()] == paths
+
+
 @pytest.mark.any_store
 def test_prunes(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
-    reports = []
-    for _ in range(2):
-        cluster.etcdctl("put", "key", "value")  # backups of the same second are sorted by their revision
-        reports.append(repository.backup(**cluster.access))
+    cluster.etcdctl("put", "key", "value")
+    reports = [repository.backup(**cluster.access) for _ in range(2)]
 
     plan = repository.prune(keep_last=1, dry_run=True)
 

@@ -6,7 +6,7 @@ use bbolt::Defect;
 
 use super::reset::ResetCheck;
 use super::{BackupOptions, BackupReport, corrupt};
-use crate::base::clock::now_seconds;
+use crate::base::clock::now_millis;
 use crate::base::error::Result;
 use crate::base::option::{INCLUDE, RECIPIENT};
 use crate::base::warning::Warnings;
@@ -33,7 +33,7 @@ pub(super) struct Publisher {
     pub(super) admission: Admission,
     fingerprints: Vec<String>,
     pin: Option<Pin>,
-    started_at: u64,
+    started_at_millis: u64,
 }
 
 impl Publisher {
@@ -42,13 +42,13 @@ impl Publisher {
     /// # Errors
     /// `InvalidArgument` if it belongs to another cluster, whatever the keys of this one are.
     pub(super) fn new(repository: Repository, options: &BackupOptions, manifest: &Manifest) -> Result<Self> {
-        let started_at = now_seconds();
+        let started_at_millis = now_millis();
         let admission = repository.admission(options.allow_other_cluster);
         if !admission.can_compare_keys() {
             admission.check_cluster(&ClusterIdentity::from(manifest), None)?;
         }
         let fingerprints = Recipients::parse(&options.recipients)?.fingerprints();
-        Ok(Self { repository, admission, fingerprints, pin: options.pin.clone(), started_at })
+        Ok(Self { repository, admission, fingerprints, pin: options.pin.clone(), started_at_millis })
     }
 
     /// Returns the warnings that are known before the download.
@@ -86,7 +86,7 @@ impl Publisher {
     /// Returns a new path for the archive, and creates its directory.
     pub(super) fn prepare_archive(&self, format: SnapshotFileFormat, revision: i64) -> Result<Location> {
         let suffix = if self.fingerprints.is_empty() { String::new() } else { format!(".{}", encryption::EXTENSION) };
-        self.repository.prepare_archive(self.started_at, revision, &format!("{}{suffix}", format.extension()))
+        self.repository.prepare_archive(self.started_at_millis, revision, &format!("{}{suffix}", format.extension()))
     }
 
     /// Checks that a snapshot is of the repository's cluster. Returns a warning if that is not certain.
@@ -197,7 +197,7 @@ impl Publisher {
             return;
         }
         reset.has_new_history |= decision.needs_file;
-        if let Err(error) = self.repository.add_history(decision, self.started_at) {
+        if let Err(error) = self.repository.add_history(decision, self.started_at_millis / 1000) {
             log::warn!("{error}");
         }
     }

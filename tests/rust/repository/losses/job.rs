@@ -90,7 +90,7 @@ impl Job {
         let past = Past::read(repository, self.now).unwrap();
         let review = past.review(Some(NewBackup { manifest, revision, keys, observation }), recipients);
 
-        let path = repository.prepare_archive(self.now, revision, "tar.zst.age").unwrap().to_path();
+        let path = repository.prepare_archive(self.now * 1000, revision, "tar.zst.age").unwrap().to_path();
         let (name, archive) = (backup_name(&path), [&ENCRYPTED[..], &vec![0; keys.len()]].concat());
         std::fs::write(&path, &archive).unwrap();
         repository.add_history(&decision, self.now).unwrap();
