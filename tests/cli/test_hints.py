@@ -27,7 +27,7 @@ from support.command_line import call_main
         ("backup repo/ s3://backups/two/", 2, "usage: dcos-etcdctl backup PATH [flags]; "),
         ("backup repo/ unix:///run/etcd.sock", 2, "did you mean --endpoints unix:///run/etcd.sock?"),
         ("backup repo/ --backup-every 1h", 2, "write --every DURATION"),
-        ("restore repo latest", 2, "did you mean --at latest?"),
+        ("restore repo latest", 2, "--at latest? That adds all recorded changes. For the newest backup alone"),
         ("get repo /key 2h", 2, "did you mean --at 2h?"),
         ("list repo latest", 2, "usage: dcos-etcdctl list REPO [flags]; "),
         ("restore -", 1, "save the data to a file"),

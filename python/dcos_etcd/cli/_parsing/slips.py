@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 
 from dcos_etcd._base.output.commands import PROGRAM, quote
-from dcos_etcd._calls.times import parse_time
+from dcos_etcd._calls.times import is_newest, parse_time
 
 _ENDPOINT_SCHEMES = ("http://", "https://", "unix://", "unixs://")
 
@@ -65,7 +65,13 @@ def slip_hint(command: str, arguments: Sequence[str], message: str) -> str | Non
 def argument_hint(argument: str, known_flags: Collection[str]) -> str | None:
     """Return the flag that an unexpected argument lacks, if the argument is an endpoint or a time."""
     flag = "--endpoints" if argument.startswith(_ENDPOINT_SCHEMES) else "--at" if _is_time(argument) else None
-    return f"did you mean {flag} {quote(argument)}?" if flag in known_flags else None
+    if flag not in known_flags:
+        return None
+    guess = f"did you mean {flag} {quote(argument)}?"
+    # In restic, `latest` is the newest backup. The changes after it can contain the mistake that is to be undone.
+    if is_newest(argument):
+        return f"{guess} That adds all recorded changes. For the newest backup alone, leave the word out"
+    return guess
 
 
 def _is_time(text: str) -> bool:
