@@ -177,7 +177,7 @@ def test_a_backup_to_a_file_outlives_its_ping_and_has_no_other_step(cluster, cal
     assert call("backup", "a.db", ping_url="http://127.0.0.1:1/token", **cluster.access).path.is_file()
 
     assert ("did not get the result" in caplog.text, "token" in caplog.text) == (True, False)
-    for options, message in (({"ping_url": "token"}, "must begin with"), ({"keep_last": 1}, "need a repository")):
+    for options, message in (({"ping_url": "token"}, "must begin with"), ({"keep_last": 1}, "pass a `Repository`")):
         with pytest.raises(InvalidArgumentError, match=message):
             call("backup", "b.db", **{"ping_url": "http://127.0.0.1:1"} | options, **cluster.access)
     assert not Path("b.db").exists()

@@ -56,7 +56,9 @@ def check_schedule(path: StrPath, settings: JobSettings, every: Duration | None)
     """Raise `InvalidArgumentError` for arguments with which a job can't start."""
     if not may_be_repository(path):
         given = either("--keep-*, --every and the flags for alerts and metrics", "the arguments of a job")
-        raise InvalidArgumentError(f"{given} need a repository, and not a single file: end the path with a slash")
+        # A `Path` drops the slash at its end.
+        fix = either("end the path with a slash", "pass a `Repository`, or a string that ends with a slash")
+        raise InvalidArgumentError(f"{given} need a repository, and not a single file: {fix}")
     settings.check()
     if every is not None:
         warn_about_restarts(settings.retention)
