@@ -523,8 +523,9 @@ def warn(text: str, category: Any) -> None:
 
 
 def log(fields: Dict[str, Any]) -> None:
+    """Without a handler, `logging` prints each warning to stderr. As in the package, only some are meant for that."""
     logger = logging.getLogger(fields["name"])
-    if logger.isEnabledFor(fields["levelno"]):
+    if logger.isEnabledFor(fields["levelno"]) and (fields["is_due"] or logger.hasHandlers()):
         logger.handle(logging.makeLogRecord(fields))
 
 
@@ -650,8 +651,10 @@ def run_child(parent: int, reader: int, writer: int) -> None:
     """Answer requests until the parent ends. Only the parent decides what Ctrl-C and SIGTERM mean."""
 
     def emit(record: logging.LogRecord) -> None:
+        fields = {**vars(record), "msg": record.getMessage(), "args": (), "exc_info": None}
+        fields["is_due"] = importlib.import_module(PACKAGE + "._calls.log").is_due(record)
         with suppress(ChildProcessError):
-            ask(None, "log", {**vars(record), "msg": record.getMessage(), "args": (), "exc_info": None})
+            ask(None, "log", fields)
 
     def watch() -> None:
         while os.getppid() == parent:  # a fork of the parent may keep the pipe open
@@ -678,7 +681,7 @@ def run_child(parent: int, reader: int, writer: int) -> None:
 if IS_CHILD:
     run_child(*map(int, sys.argv[1:]))
 else:
-    logging.getLogger(PACKAGE).addHandler(logging.NullHandler())
+    logging.getLogger(PACKAGE)  # `read_context` needs its level
     atexit.register(close_channels, keeps_needed=False)
     sys.meta_path.insert(0, Importer())
     sys.modules[PACKAGE] = Module(PACKAGE)

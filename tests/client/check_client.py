@@ -44,8 +44,12 @@ def test_the_tour_has_the_same_output(tmp_path):
                 shown.append(following if following and following.language == "output" else None)
 
         done = run_36(runner, "-c", "\n".join(script))
+        output = runner.insert_documented_paths(done.stdout)
 
-    assert (done.returncode, done.stderr, len(shown)) == (0, "", 5)
-    for block, printed in zip(shown, done.stdout.split(f"{END}\n"), strict=False):
+    assert (done.returncode, len(shown)) == (0, 9), done.stderr
+    # The tour has one warning, and does not configure `logging`.
+    [warning] = done.stderr.splitlines()
+    assert "this backup is not encrypted" in warning
+    for block, printed in zip(shown, output.split(f"{END}\n"), strict=False):
         if block:
             assert_like(block.text, printed, block.location)

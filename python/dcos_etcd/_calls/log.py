@@ -49,8 +49,7 @@ def _root_logger() -> logging.Logger:
         """Without any handler, `logging` would print all warnings to stderr, even each retry of a request."""
 
         def handle(self, record: logging.LogRecord) -> bool:
-            is_due = _is_loud(record.name, record.levelno) and not getattr(record, "is_shown", False)
-            if is_due and logging.lastResort and _list_handlers(logging.getLogger(record.name)) == [self]:
+            if is_due(record) and logging.lastResort and _list_handlers(logging.getLogger(record.name)) == [self]:
                 logging.lastResort.handle(record)
             return True
 
@@ -59,6 +58,11 @@ def _root_logger() -> logging.Logger:
     # A method of a snapshot is no task, so its records can still be in the queue at the end.
     atexit.register(forward_records)
     return logger
+
+
+def is_due(record: logging.LogRecord) -> bool:
+    """Return whether a record goes to stderr if the program has no handler. The client for Python 3.6 asks too."""
+    return _is_loud(record.name, record.levelno) and not getattr(record, "is_shown", False)
 
 
 def _is_loud(name: str, level: int) -> bool:
