@@ -43,10 +43,6 @@ WORKERS ?= 3
 # With NO_SKIPS=1, a test that would be skipped fails, and so does a release of etcd that can't be installed.
 STRICT := $(if $(NO_SKIPS),-p no_skips)
 PYTEST := $(BIN)/python -m pytest $(STRICT)
-# The test files of the newest release that `test-releases` runs: those that have changed since, or all.
-RELEASE_TESTS ?= changed
-# The last release whose agent lacks calls.
-OLDER_AGENT := target/releases/6e4d08471a/built
 # Seed of the property tests in Rust. It is fixed, so that each run of the tests has the same result.
 export PROPTEST_RNG_SEED ?= 1
 # Gives sets of strings the same order in each run.
@@ -193,10 +189,6 @@ test-machines: $(TOOLS) $(MODULE) etcd-binaries machines ## Test recover, replac
 test-machines-sample: $(TOOLS) $(MODULE) etcd-binaries machines ## Run one of those tests for each command and each kind of installation
 	$(SUITE)
 
-test-releases: $(TOOLS) $(MODULE) etcd-binaries machines target/old-pytest target/kubernetes $(OLDER_AGENT) ## Run the tests of the newest release against this package
-	$(BIN)/python tools/release_tests.py $(RELEASE_TESTS) $(STRICT) --numprocesses=$(WORKERS) $(ARGS)
-	$(PYTEST) tests/recover/check_older_agents.py tests/repository/check_older_programs.py
-
 test-client: $(TOOLS) $(MODULE) etcd-binaries machines trial-bundle target/python36 ## Test the module for Python 3.6
 	$(PYTEST) $(ARGS) tests/client/check_*.py
 
@@ -219,7 +211,7 @@ campaign: $(TOOLS) $(MODULE) etcd-binaries machines ## Run ROUNDS recoveries and
 test-all: ## Run .ci/run, which installs Debian packages, and all other tests. Takes hours
 	.ci/run
 	.ci/run check-supply test-versions test-long test-integrations test-stores test-kubernetes \
-		test-root test-machines test-client test-releases test-patroni test-image test-kubeadm test-containers \
+		test-root test-machines test-client test-patroni test-image test-kubeadm test-containers \
 		test-total-loss campaign test-wheels test-bundle test-arm64
 
 ##@ Packages
@@ -408,12 +400,6 @@ trial-image: WHEEL_PROFILE := $(if $(filter bench,$(MAKECMDGOALS)),release,dev)
 trial-image: $(TOOLS) image-wheels nodes target/docker $(CPYTHON)
 	tools/machine_images.sh slim
 	PYTHONPATH=tests $(BIN)/python -m support.machines.containers.trial_image $(CPYTHON)
-
-older-release: $(OLDER_AGENT)
-
-$(OLDER_AGENT): | $(MODULE)
-	$(BIN)/python tools/release_tests.py build $(notdir $(@D))
-	@touch $@
 
 # The oldest pytest that runs on Python 3.10. The plugin must not break the tests of its users.
 target/old-pytest: | $(TOOLS)

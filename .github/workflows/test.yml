@@ -30,8 +30,6 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          # The tests compare the public names with those of the releases.
-          fetch-depth: 0
           persist-credentials: false
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt

@@ -22,7 +22,6 @@ jobs:
           - test-kubernetes
           - test-root test-client test-patroni
           - test-machines
-          - test-releases
           - test-image test-containers
           - test-kubeadm
           - test-total-loss

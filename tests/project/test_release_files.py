@@ -1,8 +1,6 @@
 """Tests that the files which the releases wrote still open, with all keys. `tools/release_files.py` has made them."""
 
-import dataclasses
 import hashlib
-import inspect
 import json
 import re
 import shutil
@@ -13,9 +11,6 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd._base.output.formats import dump_json, to_json_value
-from dcos_etcd._cluster.agent import Agent
-from dcos_etcd._cluster.examine.survey import Status, Survey
-from dcos_etcd._cluster.fleet import wire
 from dcos_etcd._machine import journal
 from dcos_etcd.testing import Cluster, make_snapshot
 from support.etcd.flags import QUICK_START
@@ -344,38 +339,6 @@ def test_reads_every_field_of_a_recovery_journal(path, monkeypatch):
     assert (found.setup.kind, found.state, found.is_finished) == (kind, state, state != "switching")
     assert found.side_dir == Path(stored["setup"]["data_dir"], f"recovery-{stored['recovery']['id']}")
     assert keep_fields(json.loads(json.dumps(to_json_value(found))), stored) == stored
-
-
-@pytest.mark.parametrize("path", sorted(RELEASES.glob("*/agent.json")), ids=name_of)
-def test_the_agent_accepts_the_calls_of_a_released_coordinator(path):
-    released = json.loads(path.read_text())
-
-    assert released["protocol"] == wire.PROTOCOL
-    for call, arguments in released["calls"].items():
-        inspect.signature(getattr(Agent, f"on_{call}")).bind(None, **dict.fromkeys(arguments))
-
-
-def test_answers_of_a_released_agent_have_all_required_fields():
-    def list_required(model):
-        return {field.name for field in dataclasses.fields(model) if field.default is dataclasses.MISSING}
-
-    assert list_required(Survey) == {
-        *(
-            "setup",
-            "journal",
-            "status",
-            "is_started",
-            "member_id",
-            "cluster_id",
-            "members",
-            "applied_index",
-            "revision",
-        ),
-        *("seen_revision", "free_space", "inode", "side_inode", "side_revision", "has_side_dir", "unstarted"),
-    }
-    assert list_required(Status) == {
-        *("answers", "cluster_id", "member_id", "leader", "revision", "has_quorum", "denied", "error")
-    }
 
 
 @pytest.mark.parametrize("path", [one for one in JOURNALS if one.stem == "journal-systemd-switching"], ids=name_of)

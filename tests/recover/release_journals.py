@@ -1,18 +1,15 @@
-"""Writes the journals of real recoveries, and the calls of the agent, for `tests/project/test_release_files.py`.
+"""Writes the journals of real recoveries for `tests/project/test_release_files.py`.
 
 Run it as root in a checkout of the release: `PYTHONPATH=tests python -m recover.release_journals DIRECTORY`.
 """
 
 from __future__ import annotations
 
-import inspect
 import json
 import sys
 import tempfile
 from pathlib import Path
 
-from dcos_etcd._cluster.agent import Agent
-from dcos_etcd._cluster.fleet.wire import PROTOCOL
 from kubeadm.steps import as_site, back_up
 from recover.coordinators import Point, kill_at
 from recover.sites import BACKUP, JOURNAL, Site, build_command
@@ -36,17 +33,8 @@ def write_journals(site: Site, kind: str, directory: Path) -> None:
         save_journal(first, kind, directory)
 
 
-def write_calls(directory: Path) -> None:
-    methods = {name: method for name, method in vars(Agent).items() if name.startswith("on_")}
-    calls = {
-        name.removeprefix("on_"): inspect.getfullargspec(method).args[1:] for name, method in sorted(methods.items())
-    }
-    (directory / "agent.json").write_text(json.dumps({"protocol": PROTOCOL, "calls": calls}) + "\n")
-
-
 if __name__ == "__main__":
     target = Path(sys.argv[1])
-    write_calls(target)
     with tempfile.TemporaryDirectory() as scratch:
         for name in ("systemd", "dcos"):
             site = Site(Path(scratch, name), name)

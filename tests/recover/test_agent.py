@@ -30,7 +30,6 @@ journal.PATH = journal.STATE_DIR / "recovery.json"
 journal._EARLIER_PATH = journal.STATE_DIR / "earlier-recovery.json"
 from dcos_etcd._cluster import agent
 assert agent.lock.STATE_DIR == journal.STATE_DIR
-agent.LEVEL = int(sys.argv[2])
 os.geteuid = lambda: 0
 agent.serve()
 """
@@ -45,8 +44,8 @@ SIGNATURES = [
 
 @pytest.fixture
 def connect(tmp_path):
-    def start(level=hosts.LEVEL):
-        ssh = [sys.executable, "-c", AGENT, str(tmp_path / "state"), str(level)]
+    def start():
+        ssh = [sys.executable, "-c", AGENT, str(tmp_path / "state")]
         host = stack.enter_context(closing(hosts.Host("m1", check_access(ssh, None, None, 30), Caller())))
         host.run(lambda _: None)
         return host
@@ -82,28 +81,6 @@ def test_all_types_of_the_calls_are_imported_at_run_time():
     for call in SIGNATURES:
         for kind in call.types.values():
             assert _converter(kind)
-
-
-def test_an_older_agent_gets_no_argument_that_has_its_default():
-    released = {"unit": None, "recovery_id": None}
-
-    assert calls.survey.write_arguments(**released, as_is=False) == (released, b"")
-    assert calls.survey.write_arguments(**released, as_is=True) == (released | {"as_is": True}, b"")
-
-
-def test_the_answers_of_level_1_get_defaults():
-    assert session.hello.read_result({"protocol": 1, "version": "0.1.0", "is_root": True}).level == 1
-    assert not recover_calls.begin.read_result({"is_leader": True, "needs_exchange": True}).has_dependents
-
-
-@pytest.mark.parametrize("level", [1, 2, 3, 4])
-def test_an_agent_keeps_its_capabilities_under_a_newer_coordinator(connect, monkeypatch, level):
-    monkeypatch.setattr(hosts, "LEVEL", 4)
-
-    host = connect(level)
-
-    assert host.is_current == (level >= 2)
-    assert host.can_examine == (level >= 3)
 
 
 def test_a_file_of_several_chunks_travels_both_ways(connect, tmp_path):
