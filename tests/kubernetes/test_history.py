@@ -239,10 +239,9 @@ def test_encrypted_versions_need_the_key(stored) -> None:
     assert "data.password  (hidden) -> (hidden)\n" in done.stdout
 
 
-def test_since_says_how_a_time_without_a_zone_was_read(stored) -> None:
-    since = stored.moments["image"].time.removesuffix("Z")
+def test_since_leaves_out_earlier_changes(stored) -> None:
+    since = stored.moments["image"].time
 
     done = call_main("objects", stored.repository, "deploy", "web", "-n", "shop", "--history", "--since", since)
 
-    assert " has no time zone, and was read as UTC" in done.stderr
     assert ("spec.replicas" in done.stdout, "created" in done.stdout) == (True, False)

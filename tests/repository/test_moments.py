@@ -4,7 +4,7 @@ import json
 import shutil
 import time
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import datetime
 from pathlib import Path
 
 import pytest
@@ -148,37 +148,37 @@ def zone(monkeypatch):
     time.tzset()
 
 
-def test_commands_say_how_they_read_a_time_without_a_zone(recording, zone):
-    utc = f"{recording.after:%Y-%m-%d %H:%M:%S}"
-    local = f"{recording.after + timedelta(hours=2):%Y-%m-%d %H:%M:%S}"
+def test_commands_refuse_a_time_without_a_zone_outside_utc(recording, zone):
+    utc = f"{recording.after:%Y-%m-%dT%H:%M:%S}"
 
     for command, suffix in list_readers(recording):
         zone("EAST-2")
-        note = f"{utc} has no time zone, and was read as UTC, which is {local} EAST here"
-        assert call_main(*command, f"--at{suffix}={utc}").stderr.count(note) == 1, command
-        assert "time zone" not in call_main(*command, f"--at{suffix}={local}+02:00").stderr, command
+        refused = call_main(*command, f"--at{suffix}={utc}")
+        assert (refused.returncode, refused.stdout) == (2, ""), command
+        assert f"write {utc}+02:00 for the local time, or {utc}Z for UTC" in refused.stderr, command
         zone("UTC0")
-        assert "was read as UTC\n" in call_main(*command, f"--at{suffix}={utc}").stderr, command
+        assert "time zone" not in call_main(*command, f"--at{suffix}={utc}").stderr, command
 
 
-@pytest.mark.filterwarnings("ignore:.*nothing was recorded:dcos_etcd.SnapshotWarning")
-def test_functions_say_how_they_read_a_time_without_a_zone(recording, zone, tmp_path):
+def test_functions_refuse_a_time_without_a_zone_outside_utc(recording, zone, tmp_path):
     zone("WEST5")
-    at = recording.after.astimezone(timezone(timedelta(hours=-5))).replace(tzinfo=None)
-    note = f"{at} has no time zone, and was read as local time (WEST), which is {recording.after:%Y-%m-%d %H:%M:%S} UTC"
+    path, at = recording.path, recording.after.replace(tzinfo=None)
 
-    with dcos_etcd.open(recording.path, at=at) as snapshot:
-        assert (snapshot.revision, snapshot.warnings[0]) == (recording.last, note)
-    assert note in dcos_etcd.restore(recording.path, at=at, data_dir=tmp_path / "m1", dry_run=True).warnings
-    assert note in dcos_etcd.put_back(recording.path, at=at, prefix="/", **recording.cluster.access).warnings
-    assert note in dcos_etcd.compare(recording.path, recording.cluster.endpoints, at_a=at, **LONG_TIMEOUTS).warnings
+    for call in (
+        lambda: dcos_etcd.open(path, at=at),
+        lambda: dcos_etcd.restore(path, at=at, data_dir=tmp_path / "m1"),
+        lambda: dcos_etcd.put_back(path, at=at, prefix="/", **recording.cluster.access),
+        lambda: dcos_etcd.compare(path, recording.cluster.endpoints, at_a=at),
+        lambda: dcos_etcd.log(path, since=str(at)),
+    ):
+        with pytest.raises(dcos_etcd.InvalidArgumentError, match=r"has no time zone.*-05:00 for the local time"):
+            call()
 
 
 def test_drill_tests_the_newest_recorded_data_and_local_times(recording, tmp_path):
     repository = dcos_etcd.Repository(shutil.copytree(recording.path, tmp_path / "copy"))
 
     latest = json.loads(call_main("drill", repository.path, "--revision=latest", "--members=1", "-w", "json").stdout)
-    local = repository.drill(at=recording.after.astimezone().replace(tzinfo=None), members=1)
+    local = repository.drill(at=recording.after.astimezone(), members=1)
 
     assert (latest["revision"], latest["failure"]) == (local.revision, local.failure) == (recording.last, None)
-    assert "has no time zone" in local.warnings[0]

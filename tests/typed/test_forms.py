@@ -20,12 +20,19 @@ pytestmark = pytest.mark.usefixtures("zone")
 
 NOW = datetime(2026, 12, 17, 12, tzinfo=timezone.utc)
 BERLIN = "CET-1CEST,M3.5.0,M10.5.0/3"
+LONDON = "GMT0BST,M3.5.0/1,M10.5.0"
 needs_tzdata = pytest.mark.skipif(not Path("/usr/share/zoneinfo/Europe/Berlin").exists(), reason="tzdata is missing")
 
 
 def read(text, now=NOW):
     time = parse_time(text, now)
     return time if time == "now" else f"{time:%Y-%m-%dT%H:%M:%SZ}"
+
+
+def list_advised(text):
+    with pytest.raises(ValueError, match="has no time zone") as refused:
+        read(text)
+    return re.findall(r"2026-\S+(?:Z|\+\d\d:00)", str(refused.value))
 
 
 @needs_tzdata
@@ -90,42 +97,48 @@ def test_reads_what_date_prints(zone, local):
             assert parse_time(text, NOW).timestamp() == seconds, text
 
 
-def test_a_full_time_without_a_zone_is_in_utc(zone):
+@pytest.mark.parametrize(
+    "text",
+    [
+        *("2026-12-17_06:05", "20261217T0605", "2026-12-17 06:05:00.1 I | etcdserver: ready"),
+        *("Dec 17 06:05:00.123456", "Dec 17 06:05:00 master-1 etcd[812]: ready"),
+        *("06:05", "6:05 am", "today 06:05", "E1217 06:05:00.123456       1 status.go:71] apiserver received an error"),
+    ],
+)
+def test_a_time_needs_a_zone_unless_the_machine_uses_utc(zone, text):
+    assert read(text) == "2026-12-17T06:05:00Z"
+
     zone(BERLIN)
-    for text in ("2026-12-07T06", "2026-12-07_06:00", "20261207T0600", "2026-12-07 06:00:00.1 I | etcdserver: ready"):
-        assert read(text) == "2026-12-07T06:00:00Z", text
-        assert parse_time(text, NOW).note == (
-            "2026-12-07 06:00:00 has no time zone, and was read as UTC, which is 2026-12-07 07:00:00 CET here; for the "
-            "local time, write 2026-12-07T06:00:00+01:00"
-        )
-
-
-@pytest.mark.parametrize("text", ["Dec 17 06:05:00.123456", "Dec 17 06:05:00 master-1 etcd[812]: ready"])
-def test_a_time_of_journalctl_is_local(zone, text):
-    zone(BERLIN)
-
-    assert read(text) == "2026-12-17T05:05:00Z"
-    assert parse_time(text, NOW).note.endswith("2026-12-17T05:05:00Z, which is 2026-12-17 06:05:00 CET here")
+    assert list(map(read, list_advised(text))) == ["2026-12-17T05:05:00Z", "2026-12-17T06:05:00Z"]
 
 
 @pytest.mark.parametrize(
-    "text",
-    ["06:05", "6:05 am", "today 06:05", "E1217 06:05:00.123456       1 status.go:71] apiserver received an error"],
+    ("local", "text", "advised"),
+    [
+        (BERLIN, "2026-07-01T06", ["2026-07-01T06:00:00+02:00", "2026-07-01T06:00:00Z"]),
+        (BERLIN, "2026-12-07", ["2026-12-07T00:00:00+01:00", "2026-12-07T00:00:00Z"]),
+        (
+            BERLIN,
+            "2026-10-25 02:30",
+            ["2026-10-25T02:30:00+02:00", "2026-10-25T02:30:00+01:00", "2026-10-25T02:30:00Z"],
+        ),
+        ("NZDT-13", "today", ["2026-12-18T00:00:00+13:00", "2026-12-17T00:00:00Z"]),
+        (LONDON, "2026-07-01 06:00", ["2026-07-01T06:00:00+01:00", "2026-07-01T06:00:00Z"]),
+    ],
 )
-def test_a_short_time_needs_a_zone_unless_the_machine_uses_utc(zone, text):
-    assert read(text) == "2026-12-17T06:05:00Z"
-    assert parse_time(text, NOW).note.endswith(" was read as 2026-12-17T06:05:00Z")
+def test_the_advice_has_the_offset_of_that_date(zone, local, text, advised):
+    zone(local)
+    assert list_advised(text) == advised
 
-    zone(BERLIN)
-    with pytest.raises(ValueError, match="has no time zone") as refused:
-        read(text)
-    advised = re.findall(r"'([^']+)' for 2026", str(refused.value))
-    assert list(map(read, advised)) == ["2026-12-17T05:05:00Z", "2026-12-17T06:05:00Z"]
+
+def test_a_time_needs_no_zone_while_the_local_clock_shows_utc(zone):
+    zone(LONDON)
+    assert read("2026-12-07 06:00") == "2026-12-07T06:00:00Z"
 
 
 def test_days_and_years_are_those_of_the_zone(zone):
     zone("NZDT-13")
-    assert read("today") == "2026-12-17T11:00:00Z"
+    assert read("today local") == "2026-12-17T11:00:00Z"
     assert read("yesterday 14:00 local") == read("yesterday 14:00 NZDT") == "2026-12-17T01:00:00Z"
     assert read("yesterday 14:00 UTC") == "2026-12-16T14:00:00Z"
     assert read("Dec 31 23:00 UTC", NOW + timedelta(days=20)) == "2026-12-31T23:00:00Z"
@@ -186,15 +199,16 @@ def test_marks_each_time_that_moves():
         assert not choose_moment(at, None).is_relative, at
 
 
-def test_objects_without_a_zone_are_local(zone):
+def test_an_object_needs_a_zone_unless_the_machine_uses_utc(zone):
     pandas = pytest.importorskip("pandas")
-    zone(BERLIN)
-    midnight = datetime(2020, 12, 6, 23, tzinfo=timezone.utc)
+    midnight = datetime(2020, 12, 7, tzinfo=timezone.utc)
+    naive = (date(2020, 12, 7), midnight.replace(tzinfo=None), pandas.Timestamp("2020-12-07 00:00:00.000000001"))
+    assert {choose_moment(at, None).at for at in naive} == {midnight.timestamp()}
 
-    for at in (date(2020, 12, 7), pandas.Timestamp("2020-12-07 00:00:00.000000001")):
-        moment = choose_moment(at, None)
-        assert moment.at == midnight.timestamp()
-        assert moment.warnings[0].endswith("local time (CET), which is 2020-12-06 23:00:00 UTC")
+    zone(BERLIN)
+    for at in naive:
+        with pytest.raises(InvalidArgumentError, match=r"2020-12-07T00:00:00\+01:00 .* 2020-12-07T00:00:00Z"):
+            choose_moment(at, None)
     assert choose_moment(pandas.Timestamp(midnight), None) == choose_moment(midnight, None)
     with pytest.raises(InvalidArgumentError, match="at: NaT"):
         choose_moment(pandas.NaT, None)

@@ -19,6 +19,7 @@ from dcos_etcd._calls.arguments import (
 from dcos_etcd._calls.quantities import UnknownFormError
 from dcos_etcd._calls.tasks import StartableTask
 from dcos_etcd._calls.times import TypedTime, is_newest, parse_time, time_ago
+from dcos_etcd._calls.zones import require_utc
 from dcos_etcd.exceptions import InvalidArgumentError
 
 Time: TypeAlias = datetime | date | timedelta | str | None
@@ -35,7 +36,6 @@ class Moment:
     Attributes:
         at: The time in full seconds since 1970, or `_core.LATEST` for the newest recorded data.
         revision: The revision.
-        warnings: How a time without a zone was read.
         is_relative: True if the same argument means another time later, as `2h` does.
         backup: The name of a backup, and the error message for the case that the repository does not list it.
         is_history: True if `at` is no time, and stands for a timeline.
@@ -43,7 +43,6 @@ class Moment:
 
     at: int | None = None
     revision: int | None = None
-    warnings: tuple[str, ...] = ()
     is_relative: bool = False
     backup: tuple[str, str] | None = None
     is_history: bool = False
@@ -80,14 +79,25 @@ def choose_moment(at: Time, revision: Revision, suffix: str = "", *, name: str =
         return Moment(_core.LATEST if is_latest else None, number)
     # If the class was defined under freezegun, `isinstance` is true for every `datetime`.
     if type(at) is TypedTime:
-        return Moment(max(0, int(at.timestamp())), number, (at.note,) if at.note else (), at.is_relative)
+        return Moment(max(0, int(at.timestamp())), number, at.is_relative)
     if not isinstance(at, date):
         raise _refuse_type(f"{name}{suffix}", at)
+    return Moment(_to_seconds(f"{name}{suffix}", at), number)
+
+
+def _to_seconds(name: str, at: date) -> int:
+    """Convert a time object. Without a zone, it may be from `datetime.now` or from `datetime.utcnow`."""
     try:
         plain = _to_plain(at)
-        return Moment(max(0, int(plain.timestamp())), number, _zone_notes(plain))
+        seconds = max(0, int(plain.timestamp()))
     except (OverflowError, ValueError, TypeError, OSError):
-        raise InvalidArgumentError(f"{name}{suffix}: {at} is out of range") from None
+        raise InvalidArgumentError(f"{name}: {at} is out of range") from None
+    if plain.utcoffset() is None:
+        try:
+            require_utc(str(at), plain, plain)
+        except ValueError as error:
+            raise InvalidArgumentError(f"{name}: {error}. Pass that as text, or a datetime with tzinfo") from None
+    return seconds
 
 
 def _refuse_type(name: str, value: object) -> InvalidArgumentError:
@@ -108,14 +118,14 @@ def choose_time(name: str, time: Time) -> Moment:
     return choose_moment(parse_argument(name, parse_time, time) if isinstance(time, str) else time, None)
 
 
-def choose_window(since: Time, until: Time, revisions: Revisions | None) -> tuple[Window, tuple[str, ...]]:
-    """Check the arguments that choose changes. Also return how times without a zone were read."""
+def choose_window(since: Time, until: Time, revisions: Revisions | None) -> Window:
+    """Check the arguments that choose changes."""
     earliest, latest = choose_time("since", since), choose_time("until", until)
     start, end = int(datetime.now(timezone.utc).timestamp()) if earliest.at == _core.LATEST else earliest.at, latest.at
     if start is not None and end is not None and start > end:
         raise InvalidArgumentError(f"{option('since')} is later than {option('until')}; swap them")
     first, last = (None, None) if revisions is None else check_revisions("revisions", revisions)
-    return (start, end, first, last), (*earliest.warnings, *latest.warnings)
+    return start, end, first, last
 
 
 def check_revisions(name: str, revisions: Revisions) -> tuple[int, int | None]:
@@ -133,16 +143,7 @@ def check_revisions(name: str, revisions: Revisions) -> tuple[int, int | None]:
 
 
 def _to_plain(at: date) -> datetime:
-    """Return a plain `datetime`, because the methods of pandas take a time without a zone as UTC, and not as local."""
+    """Return a plain `datetime` in full seconds, also for a `date` or a `Timestamp` of pandas."""
     if not isinstance(at, datetime):
         return datetime.combine(at, time())
     return datetime(at.year, at.month, at.day, at.hour, at.minute, at.second, tzinfo=at.tzinfo, fold=at.fold)
-
-
-def _zone_notes(at: datetime) -> tuple[str, ...]:
-    """Say how a `datetime` without a zone was read."""
-    if at.utcoffset() is not None:
-        return ()
-    local, in_utc = at.astimezone(), f"{at.astimezone(timezone.utc):%Y-%m-%d %H:%M:%S}"
-    reading = f"local time ({local:%Z}), which is {in_utc} UTC" if local.utcoffset() else "local time, which is UTC"
-    return (f"{at} has no time zone, and was read as {reading}",)

@@ -66,11 +66,9 @@ class TypedTime(datetime):
     """A time in UTC, in full seconds, that was given as text or as an age.
 
     Attributes:
-        note: How the text was read, if it does not name its moment exactly.
         is_relative: True if the same text means another moment later.
     """
 
-    note: str | None = None
     is_relative: bool = False
 
 
@@ -86,8 +84,7 @@ def parse_time(text: str, now: datetime | None = None) -> TypedTime | Literal["n
     if is_newest(words):
         return "now"
     if words.lower() == "yesterday":
-        before = now - timedelta(days=1)
-        return _typed(before, f"yesterday was read as 24 hours ago: {_describe(before)}", is_relative=True)
+        return _typed(now - timedelta(days=1), is_relative=True)
     words = _cut_line(words)
     found = _read_unix(words) or _read_calendar(words, now)
     if found is None:
@@ -106,20 +103,15 @@ def time_ago(seconds: float, now: datetime | None = None) -> TypedTime | Literal
     return _typed(now - timedelta(seconds=min(seconds, now.timestamp())), is_relative=True) if seconds else "now"
 
 
-def _typed(moment: datetime, note: str | None = None, *, is_relative: bool = False) -> TypedTime:
+def _typed(moment: datetime, *, is_relative: bool = False) -> TypedTime:
     utc = moment.astimezone(timezone.utc).replace(microsecond=0)
     typed = TypedTime.combine(utc, utc.timetz())
-    typed.note, typed.is_relative = note, is_relative
+    typed.is_relative = is_relative
     return typed
 
 
 def _stamp(moment: datetime) -> str:
     return moment.astimezone(timezone.utc).isoformat(timespec="seconds").replace("+00:00", "Z")
-
-
-def _describe(moment: datetime) -> str:
-    local = moment.astimezone()
-    return _stamp(moment) + (f", which is {local:%Y-%m-%d %H:%M:%S %Z} here" if local.utcoffset() else "")
 
 
 def _cut_line(words: str) -> str:
@@ -162,39 +154,10 @@ def _read_calendar(words: str, now: datetime) -> TypedTime | None:
         return None
     if "label" in fields and zones.contradicts(fields["label"], fields["offset"]):
         raise ValueError(f"{words!r} has two different time zones; remove {fields['offset']} or {fields['label']}")
-    if "year" in fields:
-        wall = _wall(words, fields, now.date())
-        return _typed(zones.place(wall, zone)) if zone else _assume_utc(wall)
-    # journalctl prints the name of the month and the seconds, in the zone of this machine.
-    is_journal = fields.get("month", "").isalpha() and "second" in fields
-    if zone is None and "hour" in fields and not is_journal:
-        _require_utc(words, fields, now)
-    zone = zone or zones.LOCAL
-    moment = zones.place(_wall(words, fields, zones.today(zone, now)), zone)
-    return _typed(moment, f"{words} was read as {_describe(moment)}", is_relative=True)
-
-
-def _assume_utc(wall: datetime) -> TypedTime:
-    moment, reading = wall.replace(tzinfo=timezone.utc), "UTC"
-    if (local := moment.astimezone()).utcoffset():
-        reading += f", which is {local:%Y-%m-%d %H:%M:%S %Z} here"
-        if meant := zones.readings(wall, None):
-            reading += f"; for the local time, write {' or '.join(one.isoformat() for one in meant)}"
-    return _typed(moment, f"{wall} has no time zone, and was read as {reading}")
-
-
-def _require_utc(words: str, fields: dict[str, str], now: datetime) -> None:
-    """Refuse a short time without a zone, unless it is the same in UTC and here.
-
-    People mean their own clock. But a full time without a zone is in UTC, and so is all that this program prints.
-    """
-    local = zones.place(_wall(words, fields, zones.today(zones.LOCAL, now)), zones.LOCAL)
-    utc = _wall(words, fields, now.date()).replace(tzinfo=timezone.utc)
-    if local != utc:
-        raise ValueError(
-            f"{words!r} has no time zone, and this machine does not use UTC; write '{words} {zones.LOCAL}' for "
-            f"{local.isoformat()}, or '{words} UTC' for {_stamp(utc)}"
-        )
+    wall = _wall(words, fields, zones.today(zone or "UTC", now))
+    if zone is None:
+        zones.require_utc(repr(words), wall, _wall(words, fields, zones.today(zones.LOCAL, now)))
+    return _typed(zones.place(wall, zone or "UTC"), is_relative="year" not in fields)
 
 
 def _wall(words: str, fields: dict[str, str], today: date) -> datetime:

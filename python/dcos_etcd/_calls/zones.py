@@ -94,12 +94,29 @@ def place(wall: datetime, name: str) -> datetime:
     if len(times) == 1:
         return times[0]
     problem = "occurs twice" if times else "does not exist"
+    where = "here" if zone is None else f"in {name}"
+    raise ValueError(f"{wall} {problem} {where}, because the clocks were changed; write {_spell(wall, zone)}")
+
+
+def require_utc(given: str, wall: datetime, local: datetime) -> None:
+    """Refuse a time without a zone, unless it is the same moment in UTC and here.
+
+    People mean their own clock, but servers and this program print UTC. `wall` is the naive time if UTC was meant, and
+    `local` if the local zone was meant. They differ for a time without a date, because each zone has its own today.
+    """
+    if _folds(local, None) != _folds(wall, timezone.utc):
+        raise ValueError(
+            f"{given} has no time zone, and this machine does not use UTC; write {_spell(local, None)} for the local "
+            f"time, or {wall.isoformat()}Z for UTC"
+        )
+
+
+def _spell(wall: datetime, zone: tzinfo | None) -> str:
+    """Write a naive time with the offset of a zone, or with both offsets if the clocks were changed at that time."""
     offsets = [
         datetime.fromtimestamp(seconds, timezone.utc).astimezone(zone).utcoffset() for seconds in _folds(wall, zone)
     ]
-    choices = " or ".join(wall.replace(tzinfo=timezone(offset or timedelta())).isoformat() for offset in offsets)
-    where = "here" if zone is None else f"in {name}"
-    raise ValueError(f"{wall} {problem} {where}, because the clocks were changed; write {choices}")
+    return " or ".join(wall.replace(tzinfo=timezone(offset or timedelta())).isoformat() for offset in offsets)
 
 
 def readings(wall: datetime, zone: tzinfo | None) -> list[datetime]:

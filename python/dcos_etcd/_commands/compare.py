@@ -161,7 +161,7 @@ def compare(
             equal=not counts.total_different and not state,
             prefixes=tuple(filter(None, prefixes)),
             ignore_rewritten=ignore_rewritten,
-            warnings=(*moment_a.warnings, *moment_b.warnings, *core_result["warnings"], *proxy_warnings),
+            warnings=(*core_result["warnings"], *proxy_warnings),
         )
 
     identities = read_identities(identity)

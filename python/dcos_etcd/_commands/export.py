@@ -80,7 +80,7 @@ def export(  # noqa: D417 - `restore` describes the others
 
     def build_report(core_report: Data[ExportReport]) -> ExportReport:
         report = build_model(ExportReport, core_report)
-        return replace(report, warnings=(*(one.message for one in warnings), *moment.warnings, *report.warnings))
+        return replace(report, warnings=(*(one.message for one in warnings), *report.warnings))
 
     note = None if dry_run else f"the file {resolve_path(file)} is complete"
     return StartableTask(core_task, build_report, progress, completion_note=note)

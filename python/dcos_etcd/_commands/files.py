@@ -58,7 +58,7 @@ def files(
 
     def build_report(core_report: Data[FilesReport]) -> FilesReport:
         report = replace(build_model(FilesReport, core_report), directory=Path(target) if target else None)
-        warnings = [*moment.warnings, *report.warnings]
+        warnings = list(report.warnings)
         if not report.ok:
             lack = f"could not save {'; '.join(report.missed)}" if report.missed else "has no files to extract"
             warnings.append(f"this backup {lack}. In a repository, choose an earlier backup with {option('at')}")

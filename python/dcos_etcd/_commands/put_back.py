@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, ProgressArgument, StrPath
-    from dcos_etcd._calls.moments import Moment, Revision, Revisions, Time
+    from dcos_etcd._calls.moments import Revision, Revisions, Time
     from dcos_etcd._core_types import PutBackResult
     from dcos_etcd.exceptions import PutBackRefusal
     from dcos_etcd.models import Tls
@@ -135,7 +135,7 @@ def put_back(
 
     def build_report(applied_plan: _core.PutBackPlan) -> PutBackReport:
         report: Any = applied_plan.last_report()
-        return _build_plan(moment, route, applied_plan)._build_report(report)
+        return _build_plan(route, applied_plan)._build_report(report)
 
     return route.run(
         lambda access: StartableTask(plan(access=access), build_report, progress, completion_note=_COMPLETION_NOTE)
@@ -199,7 +199,7 @@ def plan_put_back(
         skip_hash_check=skip_hash_check,
         apply_plan=False,
     )
-    return route.run(lambda access: StartableTask(plan(access=access), partial(_build_plan, moment, route), progress))
+    return route.run(lambda access: StartableTask(plan(access=access), partial(_build_plan, route), progress))
 
 
 def format_source(snapshot: StrPath | SnapshotAtRevision, identity: IdentityFiles | _core.Identities) -> str:
@@ -249,8 +249,8 @@ def _choose_revisions(
     return first, last
 
 
-def _build_plan(moment: Moment, route: Route, core_plan: _core.PutBackPlan) -> PutBackPlan:
-    plan = PutBackPlan(core_plan, moment.warnings)
+def _build_plan(route: Route, core_plan: _core.PutBackPlan) -> PutBackPlan:
+    plan = PutBackPlan(core_plan)
     plan._route = route
     issue_warnings(plan._properties["warnings"])
     return plan
@@ -275,12 +275,12 @@ class PutBackPlan(ReportDisplay):
         "revision",
     )
 
-    def __init__(self, core: _core.PutBackPlan, warnings: Iterable[str] = ()) -> None:
+    def __init__(self, core: _core.PutBackPlan) -> None:
         """Use `plan_put_back` instead."""
         self._core = core
         self._route: Route | None = None
         self._properties = core.properties()
-        self._warnings: tuple[str, ...] = (*warnings, *self._properties["warnings"], *self._properties.pop("risks"))
+        self._warnings: tuple[str, ...] = (*self._properties["warnings"], *self._properties.pop("risks"))
         self._refusals: tuple[PutBackRefusal, ...] = self._properties.pop("refusals")
         self._held: list[dict[str, Any]] = self._properties.pop("held")
         self.endpoint: Final[str] = self._properties["endpoint"]

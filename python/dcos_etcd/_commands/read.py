@@ -108,9 +108,8 @@ def open(  # noqa: A001 - like `gzip.open`
         path: A snapshot in any format that `verify` accepts, or a data directory.
         at: If `path` is a repository, read the keys as they were at this time. Without recorded changes
             (`Repository.record`), open the newest backup that started at this time or earlier. `"now"` chooses the
-            newest recorded data. `dcos_etcd.api` lists the other forms. Without a zone, a `datetime` is local and text
-            is in UTC, and `Snapshot.warnings` says so. A `StoredHistory.name` chooses that history, alone or with
-            `revision`.
+            newest recorded data. `dcos_etcd.api` lists the other forms. Outside UTC, a time needs a zone. A
+            `StoredHistory.name` chooses that history, alone or with `revision`.
         revision: Read the keys at this revision. In a repository, this can be any revision that
             `Repository.record` has recorded, also between two backups. `"latest"` is the same as `at="now"`.
         keep_history: Keep the versions that the cluster has compacted after the backup to which recorded changes are
@@ -128,7 +127,7 @@ def open(  # noqa: A001 - like `gzip.open`
 
     def build_snapshot(core: _core.SnapshotReader) -> Snapshot:
         issue_warnings(core.properties()["warnings"])
-        snapshot = Snapshot(core, snapshot_path, moment.warnings)
+        snapshot = Snapshot(core, snapshot_path)
         snapshot._at = None if moment.at == _core.LATEST else moment.at
         # Without its slash, a URL could mean a single file in a later read.
         origin = clean_repository_path(path) if core.is_from_repository and not as_local_path(path) else snapshot_path
@@ -451,7 +450,7 @@ class Snapshot(SnapshotAtRevision):
 
     __slots__ = ("compact_revision", "entry", "kind", "path", "salvage", "size", "storage_version", "warnings")
 
-    def __init__(self, core: _core.SnapshotReader, path: str, warnings: Iterable[str] = ()) -> None:
+    def __init__(self, core: _core.SnapshotReader, path: str) -> None:
         """Use `open` instead."""
         properties = core.properties()
         super().__init__(core, properties["revision"])
@@ -462,8 +461,8 @@ class Snapshot(SnapshotAtRevision):
         """The file format, as in `VerifyReport`, such as `tar.gz`, `zip` or `db`."""
         self.entry: Final[str | None] = properties["entry"]
         """The name of the database in another tool's archive or in a data directory, or `None`."""
-        self.warnings: Final[tuple[str, ...]] = (*warnings, *properties["warnings"])
-        """The warnings that `open` issued, and how a time without a zone was read."""
+        self.warnings: Final[tuple[str, ...]] = tuple(properties["warnings"])
+        """The warnings that `open` issued."""
         self.salvage: Final[Salvage | None] = properties["salvage"] and build_model(Salvage, properties["salvage"])
         """How the data of a corrupt member was saved, or `None` without `salvage`."""
         self.compact_revision: Final[int] = properties["compact_revision"]

@@ -79,7 +79,7 @@ def restore(  # noqa: PLR0913 - two arguments also have their released names
         path: A snapshot in any format that `verify` accepts.
         at: If `path` is a repository, restore the data as it was at this time. Without recorded changes
             (`Repository.record`), use the newest backup that started at this time or earlier. `"now"` chooses the
-            newest recorded data. Without a zone, a `datetime` is local and text is in UTC, and a warning says so.
+            newest recorded data. Outside UTC, a time needs a zone.
         data_dir: The destination. Unless `existing` is set, it must be empty or not exist.
         name: The name of this member.
         initial_cluster: The peer URLs of all members by name, or text in the format of etcd's flag.
@@ -161,7 +161,7 @@ def restore(  # noqa: PLR0913 - two arguments also have their released names
 
     def build_report(core_report: Data[RestoreReport]) -> RestoreReport:
         report = build_model(RestoreReport, core_report)
-        return replace(report, warnings=(*unfinished, *moment.warnings, *report.warnings))
+        return replace(report, warnings=(*unfinished, *report.warnings))
 
     return StartableTask(core_task, build_report, progress, handlers=hooks, completion_note=note)
 

@@ -82,7 +82,7 @@ def read_history(
         message = f'{resource.name} "{name}" not found{place} in {describe_spans(history.spans, history.started_at)}'
         not_read = [f"not read: {spans.not_read}"] if spans.not_read else []
         raise ObjectNotFoundError(escape_line("; ".join([message, *not_read, *spans.warnings])))
-    return replace(history, warnings=(*since.warnings, *history.warnings))
+    return history
 
 
 class _Builder:

@@ -209,7 +209,7 @@ def test_the_time_zone_is_followed(access, tmp_path, monkeypatch):
 
     monkeypatch.setenv("TZ", "EAST-5")
 
-    with pytest.raises(dcos_etcd.EtcdError, match=f"{soon - timedelta(hours=5):%Y-%m-%dT%H:%M}"):
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match=r"has no time zone.*\+05:00 for the local time"):
         dcos_etcd.open(tmp_path, at=soon)
 
 

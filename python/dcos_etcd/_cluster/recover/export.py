@@ -2,7 +2,7 @@
 
 import os
 import warnings
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -187,7 +187,7 @@ def export_snapshot(
         on_members(source, build_model(tuple[Member, ...], members))
 
     task = _core.export_snapshot(moment.source(path), _fd_path(target.fileno()), options)
-    return StartableTask(task, partial(_hold, target, progress, moment.warnings), progress, {"members": note_members})
+    return StartableTask(task, partial(_hold, target, progress), progress, {"members": note_members})
 
 
 def export_member(
@@ -212,12 +212,11 @@ def export_member(
         "is_stopped": is_stopped,
     }
     task = _core.export_member(clean_local_path("data_dir", data_dir), _fd_path(target.fileno()), options)
-    return StartableTask(task, partial(_hold, target, progress, ()), progress)
+    return StartableTask(task, partial(_hold, target, progress), progress)
 
 
-def _hold(target: IO[bytes], progress: ProgressArgument, remarks: Iterable[str], data: _core.ChosenData) -> ChosenData:
+def _hold(target: IO[bytes], progress: ProgressArgument, data: _core.ChosenData) -> ChosenData:
     export = build_model(Export, data.export())
-    export = replace(export, warnings=(*remarks, *export.warnings))
     return ChosenData(export=export, file=target, fill=lambda: run_raw(data.pack(), progress), unpacked=data)
 
 

@@ -65,7 +65,6 @@ async def choose(drill: Drill) -> tuple[StrPath | None, Source]:
             f"{option('at', 'random')} chooses the revision itself: omit {option('revision')}, or omit {option('at')}"
         )
     moment = choose_moment(None if is_random else drill.at, drill.revision)
-    drill.warnings += moment.warnings
     identities = drill.identity = read_identities(drill.identity)
     has_time = is_random or moment.at is not None or moment.backup is not None
     path, warnings = await drill.run_task(locate_url(drill.path, "read-at" if has_time else "read"))

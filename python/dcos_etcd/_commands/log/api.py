@@ -90,7 +90,7 @@ def log(
         SnapshotWarning: Changes of the span are missing, because they were not recorded, were compacted, or their file
             is corrupt. `ChangeLog.gaps` and `ChangeLog.damaged` contain the same texts.
     """
-    window, notes = choose_window(since, until, revisions)
+    window = choose_window(since, until, revisions)
     prefixes, keys = encode_filter(prefix, exact_key)
     key_files = list_identities(identity)
     config = None if encryption_config is None else expand_path(encryption_config)
@@ -110,7 +110,7 @@ def log(
         request = Request(
             found["path"], prefixes + keys, key_files, config, found["has_locked"], deleted, found["backups"]
         )
-        return _build_log(found, request, notes, core_path(path))
+        return _build_log(found, request, core_path(path))
 
     handlers = {"found": None if on_change is None else partial(_pass_changes, on_change)}
     return StartableTask(core_task, build_log, progress, handlers)
@@ -124,7 +124,7 @@ def _pass_changes(on_change: Callable[[LoggedChange], object], batch: list[Chang
         on_change(LoggedChange(to_time(millis), is_late, revision, action, key, size))
 
 
-def _build_log(found: Log, request: Request, notes: tuple[str, ...], source: str) -> ChangeLog:
+def _build_log(found: Log, request: Request, source: str) -> ChangeLog:
     warnings = (*found["warnings"], *found["gaps"], *found["damaged"])
     issue_warnings(warnings)
     groups, step = build_groups(found["groups"], request), found["step"]
@@ -147,7 +147,7 @@ def _build_log(found: Log, request: Request, notes: tuple[str, ...], source: str
         compact_revision=found["compact_revision"],
         gaps=tuple(found["gaps"]),
         damaged=tuple(found["damaged"]),
-        warnings=(*notes, *warnings, *compare_backups(found["logins"], request.key_files)),
+        warnings=(*warnings, *compare_backups(found["logins"], request.key_files)),
         ends_at=ends_at,
         _ending=None if found["has_times"] else _describe_end(ends_at, source, request),
         _hints=tuple(_list_hints(groups, request)),

@@ -258,8 +258,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         raise InvalidArgumentError("the kind is empty; to undo the changes of all kinds, leave it out")
     if name is not None and kind is None:
         raise InvalidArgumentError("name needs kind")
-    window, notes = choose_window(since, until, revisions)
-    notes += moment.warnings if moment else ()
+    window = choose_window(since, until, revisions)
     prefixes, exact_keys = encode_filter(prefix, exact_key)
     decoder = _core.KubernetesDecoder(None if encryption_config is None else expand_path(encryption_config))
     build_request = partial(
@@ -301,7 +300,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
 
     def create(access: ClusterAccess) -> Job[RevertPlan]:
         request = build_request(find_etcd=partial(ETCD_FINDER.get(), access))
-        return _start(with_flags(access.to_flags(), partial(_plan, changes, request, route, notes)), progress)
+        return _start(with_flags(access.to_flags(), partial(_plan, changes, request, route)), progress)
 
     return route.run(create)
 
@@ -347,13 +346,13 @@ def _start(work: Callable[[Caller], R], progress: ProgressArgument) -> Job[R]:
     return Job(run, forward_progress(progress))
 
 
-def _plan(changes: Changes, request: Request, route: Route, notes: tuple[str, ...], caller: Caller) -> RevertPlan:
+def _plan(changes: Changes, request: Request, route: Route, caller: Caller) -> RevertPlan:
     # All steps and all printed commands must mean the same source, with or without a time.
     path, warnings = run_core(_core.locate_url(changes.path, "read-at" if changes.has_time else "read"), caller)
     if path != changes.path:
         if changes.moment and not changes.has_time:
             _choose_state(path, None, is_state=True)
-        changes, notes = replace(changes, path=path), (*notes, *warnings)
+        changes = replace(changes, path=path)
         request = replace(request, source=format_source(path, request.key_files))
     work = make_work(changes, request, caller)
     found = work.span.properties()
@@ -367,7 +366,7 @@ def _plan(changes: Changes, request: Request, route: Route, notes: tuple[str, ..
         last_revision=found["last"],
         steps=tuple(sorted(map(edges.explain, work.steps), key=_urgency)),
         routine=work.routine,
-        warnings=tuple(dict.fromkeys((*notes, *work.warnings))),
+        warnings=tuple(dict.fromkeys((*warnings, *work.warnings))),
         nearby=edges.nearby,
         wider=edges.wider,
         unchecked=edges.unchecked,

@@ -24,7 +24,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         "--at",
         metavar="TIME",
         type=shared.parse_time,
-        help="test the recorded data as it was at TIME in UTC, such as 2026-12-17T06:00:00, or 2h "
+        help="test the recorded data as it was at TIME, such as 2026-12-17T06:00:00Z, or 2h "
         "for two hours ago; 'now' chooses the newest and 'random' a random recorded revision",
     )
     shared.add_revision_flag(parser, "test the data as it was")

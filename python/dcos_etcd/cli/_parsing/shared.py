@@ -330,7 +330,7 @@ def add_at_flag(parser: argparse.ArgumentParser, help_start: str, flag: str = "-
     """Add the flag `--at`. Its help text is `help_start` and "at TIME". The end of the help explains TIME."""
     parser.add_argument(flag, metavar="TIME", type=parse_time, help=f"{help_start} at TIME, such as 2h or now")
     parser.epilog = (
-        "TIME is a time in UTC such as 2026-12-17T06:00:00, 2h for two hours ago, the name of a backup or a timeline, "
+        "TIME is a time such as 2026-12-17T06:00:00Z, 2h for two hours ago, the name of a backup or a timeline, "
         "or now for the newest recorded data. Without recorded changes, the newest backup before TIME is used."
     )
 

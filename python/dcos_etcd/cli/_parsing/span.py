@@ -17,7 +17,7 @@ def add_span_flags(parser: argparse.ArgumentParser, verb: str) -> None:
         "--since",
         metavar="TIME",
         type=_parse_time,
-        help="begin at TIME in UTC, such as 2026-12-17T06:00:00, or 30m for half an hour ago",
+        help="begin at TIME, such as 2026-12-17T06:00:00Z, or 30m for half an hour ago",
     )
     parser.add_argument("--until", metavar="TIME", type=_parse_time, help="end at TIME")
     parser.add_argument(
