@@ -103,7 +103,7 @@ def recording(release: Release, repository: str, *flags: str) -> Iterator[Callab
         )
 
     backups = set(Path(repository).glob("snapshots/*.json"))
-    command = [release.program, "archive", repository, "--max-delay=10ms", *release.flags, *flags]
+    command = [release.program, "record", repository, "--max-delay=10ms", *release.flags, *flags]
     with subprocess.Popen(command) as recorder:
         try:
             wait_until(lambda: set(Path(repository).glob("snapshots/*.json")) - backups)
@@ -257,6 +257,43 @@ def write_files(release: Release, repository: str) -> None:
     release.run(*backup, repository)
 
 
+def write_dangers(release: Release, repository: str) -> None:
+    """Writes three backups. The last lacks a recipient, which is accepted, and a key of its data, which is not.
+
+    No job has reported that many keys were deleted before it. Its included folder is private.
+    """
+    recipient = subprocess.check_output(["age-keygen", "-y", "identity.txt"], text=True).strip()
+    other = (
+        subprocess.check_output(["age-keygen", "-y"], input=subprocess.check_output(["age-keygen"])).decode().strip()
+    )
+    providers = [{"aescbc": {"keys": [{"name": "new", "secret": base64.b64encode(bytes(32)).decode()}]}}]
+    config = {
+        "apiVersion": "apiserver.config.k8s.io/v1",
+        "kind": "EncryptionConfiguration",
+        "resources": [{"resources": ["secrets"], "providers": providers}],
+    }
+
+    def back_up(*flags: str) -> None:
+        time.sleep(2)  # the names have whole seconds
+        release.run("backup", repository, f"--recipient={recipient}", f"--include={INCLUDED}", *release.flags, *flags)
+
+    for prefix, count in (("/app/", 30), ("/namespace/", 15)):
+        for number in range(count):
+            release.cluster.put(f"{prefix}{number}", "value")
+    INCLUDED.mkdir(mode=0o700)
+    try:
+        (INCLUDED / "encryption.yaml").write_text(json.dumps(config))
+        for _ in range(2):
+            back_up(f"--recipient={other}")
+        release.etcdctl("del", "/namespace/", "--prefix")
+        release.cluster.put("/registry/secrets/default/db", "k8s:enc:aescbc:v1:old:" + "0" * 32)
+        back_up()
+    finally:
+        shutil.rmtree(INCLUDED)
+    names = json.loads(release.run("check", repository, "--json"))["acceptable"]
+    release.run("check", repository, *(f"--accept={name}" for name in names if name.startswith("recipient-dropped")))
+
+
 def main(program: str, etcd_dir: str, directory: str) -> None:
     """Writes all files."""
     binaries = EtcdBinaries.find(directories=[Path(etcd_dir).absolute()])
@@ -290,6 +327,8 @@ def main(program: str, etcd_dir: str, directory: str) -> None:
         write_mixed(Release(program, cluster), "mixed/")
     with Cluster(1, binaries=binaries) as cluster:
         write_files(Release(program, cluster), "files/")
+    with Cluster(1, binaries=binaries) as cluster:
+        write_dangers(Release(program, cluster), "dangers/")
 
 
 if __name__ == "__main__":

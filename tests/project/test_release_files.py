@@ -13,6 +13,7 @@ import dcos_etcd
 from dcos_etcd._base.output.formats import dump_json, to_json_value
 from dcos_etcd._machine import journal
 from dcos_etcd.testing import Cluster, make_snapshot
+from support.command_line import call_main, cluster_flags
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect, delete_op
 from support.stores.corruption import flip_bit
@@ -27,8 +28,9 @@ FORMATS = {
     "180fde7af4": 2,
     "43b5fe8a17": 2,
     "c4f49b43cf": 2,
+    "a390b9487b": 2,
 }
-"""The archive format of each release."""
+"""The archive format of each release, from the oldest to the newest."""
 
 ARCHIVES = sorted(RELEASES.glob("*/etcd.tar.*"))
 REPOSITORIES = sorted(RELEASES.glob("*/*repository"))
@@ -37,6 +39,7 @@ MARKS = sorted(RELEASES.glob("*/marks"))
 HOLDS = sorted(RELEASES.glob("*/holds"))
 MIXED = sorted(RELEASES.glob("*/mixed"))
 FILES = sorted(RELEASES.glob("*/files"))
+DANGERS = sorted(RELEASES.glob("*/dangers"))
 HASHED = [path for path in REPOSITORIES if (path / "hashes").exists()]
 JOURNALS = sorted(RELEASES.glob("*/journal-*.json"))
 
@@ -78,18 +81,18 @@ def serve(path, **options):
 def test_each_release_has_small_files():
     assert {path.parent.name for path in ARCHIVES} == set(FORMATS)
     assert {path.name for path in REPOSITORIES} == {"repository", "encrypted-repository"}
-    assert {path.parent.name for path in JOURNALS} == {
-        "6e4d08471a",
-        "7ecba264bf",
-        "a3f9dc1c87",
-        "180fde7af4",
-        "43b5fe8a17",
-        "c4f49b43cf",
-    }
-    assert {path.parent.name for path in HISTORIES} == {"a3f9dc1c87", "180fde7af4", "43b5fe8a17", "c4f49b43cf"}
-    assert {path.parent.name for path in MARKS} == {"180fde7af4", "43b5fe8a17", "c4f49b43cf"}
-    assert {path.parent.name for path in HOLDS} == {path.parent.name for path in HASHED} == {"43b5fe8a17", "c4f49b43cf"}
-    assert {path.parent.name for path in FILES} == {"c4f49b43cf"}
+    first_releases = (
+        (JOURNALS, "6e4d08471a"),
+        (HISTORIES, "a3f9dc1c87"),
+        (MARKS, "180fde7af4"),
+        (HOLDS, "43b5fe8a17"),
+        (HASHED, "43b5fe8a17"),
+        (FILES, "c4f49b43cf"),
+        (DANGERS, "a390b9487b"),
+    )
+    releases = list(FORMATS)
+    for paths, first in first_releases:
+        assert {path.parent.name for path in paths} == set(releases[releases.index(first) :])
     for release in RELEASES.iterdir():
         assert sum(path.stat().st_size for path in release.rglob("*") if path.is_file()) <= 280_000, release.name
 
@@ -312,6 +315,8 @@ def test_lists_and_extracts_the_included_files_of_a_repository(path, tmp_path):
 def test_a_hold_for_included_files_lasts_until_a_backup_has_files(path, is_marked, has_files, holds, tmp_path):
     repository = dcos_etcd.Repository(shutil.copytree(path, tmp_path / "copy"))
     whole, *later = repository.list().snapshots
+    if has_files and "inventory" in json.loads(whole.path.with_name(f"{whole.name}.json").read_text()):
+        holds = ["files-dropped"] * 2  # an inventory shows that the files of the new backup have other paths
     if not is_marked:
         for pattern in ("*.files-dropped", *(f"{backup.name}.*" for backup in later)):
             for file in tmp_path.glob(f"copy/snapshots/{pattern}"):
@@ -326,6 +331,44 @@ def test_a_hold_for_included_files_lasts_until_a_backup_has_files(path, is_marke
 
     assert [backup.held for backup in repository.list() if backup.held] == holds
     assert whole.path.exists() == bool(holds)
+
+
+@pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+@pytest.mark.parametrize("path", DANGERS, ids=name_of)
+def test_an_acceptance_ends_its_danger_and_an_inventory_shows_a_missing_key(path, tmp_path):
+    repository = dcos_etcd.Repository(shutil.copytree(path, tmp_path / "copy"))
+    [acceptance] = tmp_path.glob("copy/snapshots/*.acceptance.*")
+
+    [missing] = repository.check().acceptable
+    acceptance.unlink()
+
+    assert missing.startswith("key-missing-")
+    assert set(repository.check().acceptable) == {missing, acceptance.suffix[1:]}
+
+
+@pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+@pytest.mark.parametrize("path", DANGERS, ids=name_of)
+def test_the_next_job_reports_a_stored_event(path, tmp_path):
+    repository = dcos_etcd.Repository(shutil.copytree(path, tmp_path / "copy"))
+    [message] = json.loads(next(path.glob("snapshots/*.event.keys-deleted")).read_text())
+    cluster, identity = Cluster(1, extra_args=QUICK_START), path.with_name("identity.txt")
+    dcos_etcd.restore(repository.list().snapshots[-1], identity=identity, **cluster.members[0].restore_arguments)
+
+    with cluster:
+        flags = ["--strict", "--json", f"--recipient={read_recipients(path)[0]}", *cluster_flags(cluster.access)]
+        done = call_main("backup", repository.path, *flags)
+
+    [event] = [problem for problem in json.loads(done.stdout)["problems"] if problem["id"] == "keys-deleted"]
+    assert event["message"].endswith(f"before this run: {message}")
+
+
+@pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+@pytest.mark.parametrize("path", DANGERS, ids=name_of)
+def test_a_private_folder_returns_private(path, tmp_path):
+    dcos_etcd.files(path, identity=path.with_name("identity.txt"), extract=tmp_path / "saved")
+
+    [config] = tmp_path.glob("saved/**/encryption.yaml")
+    assert [stat.S_IMODE(folder.stat().st_mode) for folder in config.parents[:2]] == [0o700, 0o755]
 
 
 @pytest.mark.parametrize("path", JOURNALS, ids=name_of)
