@@ -70,6 +70,8 @@ pub struct SeenRevision {
     pub revision: i64,
     /// Path or URL of the directory or the repository.
     pub path: PathBuf,
+    /// The id of the newest cluster in the repository, if it still waits for the first start of the restored member.
+    pub waiting_cluster: Option<String>,
 }
 
 /// The result of [`choose`].
@@ -225,13 +227,20 @@ fn begin<'a>(request: &mut Request<'a>, progress: &'a dyn Progress) -> Result<Se
 /// Returns the highest revision in the repository of the source, which `--bump-revision` must exceed, or a warning.
 fn highest_revision(
     search: &mut Search<'_>,
-    Request { location, identities, .. }: Request<'_>,
+    Request { location, identities, policy, .. }: Request<'_>,
     progress: &dyn Progress,
 ) -> Result<(Option<SeenRevision>, Option<String>)> {
     let find = |survey: &mut Survey<'_>| {
         survey.add_changes()?;
         let path = survey.repository().location().to_path();
-        Ok(survey.ask(Timeline::highest_revision)?.map(|revision| SeenRevision { revision, path }))
+        let waiting = match policy {
+            Policy::Member { peers: Some(peers), .. } => {
+                survey.ask(|timeline| timeline.waiting_origin(peers.own_urls)).ok().flatten()
+            }
+            _ => None,
+        };
+        let waiting_cluster = waiting.map(|origin| origin.cluster_id);
+        Ok(survey.ask(Timeline::highest_revision)?.map(|revision| SeenRevision { revision, path, waiting_cluster }))
     };
     let found = match search.survey() {
         Some(survey) => find(survey),

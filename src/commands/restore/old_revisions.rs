@@ -18,7 +18,7 @@ use crate::storage::disk::is_old_dir_name;
 use crate::storage::disk::side_dir::list_sides;
 
 fn in_member(member: &MemberInspection) -> Option<SeenRevision> {
-    Some(SeenRevision { revision: member.revision_with_wal?, path: member.data_dir.clone() })
+    Some(SeenRevision { revision: member.revision_with_wal?, path: member.data_dir.clone(), waiting_cluster: None })
 }
 
 /// Returns the highest revision in the replaced member, and in the data that earlier restores and recoveries have kept:
