@@ -24,6 +24,7 @@ Every exception is an `EtcdError` and also a subclass of a matching built-in exc
     ├── IncompleteManifestsError        (ValueError)
     ├── InitialClusterError             (ValueError)
     ├── InvalidArgumentError            (ValueError)
+    ├── RiskError                       (ValueError)
     ├── MissingDependencyError          (ImportError)
     ├── NoEndpointAvailableError        (ConnectionError)
     ├── AccessDeniedError               (PermissionError)
@@ -99,6 +100,8 @@ __all__ = [
     "RequestRefusedError",
     "RestoreDestinationNotEmptyError",
     "RestoredDataError",
+    "Risk",
+    "RiskError",
     "SnapshotClosedError",
     "SnapshotError",
     "SnapshotTransferError",
@@ -360,6 +363,32 @@ class IncompleteManifestsError(EtcdError, ValueError):
 
 class InitialClusterError(EtcdError, ValueError):
     """The names or URLs of the new cluster's members are invalid or inconsistent."""
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Risk:
+    """An effect of a command that does harm unless it is intended.
+
+    Attributes:
+        code: The stable name, which `accept` takes. `leaves-peers`: the restored member would not work with the peers
+            of the replaced one. `data-elsewhere`: etcd seems to use another directory. `lock-moved`: a lock would go
+            back to an earlier holder. `salvage-inexact`: a salvage can't prove that it has saved all data.
+            `prefix-unmatched`: a prefix matches no key.
+        message: The evidence, the harm, and how to avoid it.
+    """
+
+    code: str
+    message: str
+
+
+class RiskError(EtcdError, ValueError):
+    """The command has risks whose codes are not in `accept`. Nothing was changed.
+
+    Attributes:
+        risks: These risks.
+    """
+
+    risks: tuple[Risk, ...]
 
 
 class NoEndpointAvailableError(EtcdError, ConnectionError):

@@ -11,6 +11,7 @@ use std::time::Duration;
 pub(crate) use bbolt::OVER_LIMIT;
 use bbolt::{Defect, ReadError};
 
+use crate::base::risk::{self, Risk};
 use crate::base::size::format_size;
 
 /// Result of a function that returns an [`Error`](enum@Error) of this crate.
@@ -257,6 +258,13 @@ pub enum Error {
         endpoint: String,
         /// The message of etcd.
         message: String,
+    },
+
+    /// The command has risks that the user has not accepted. Nothing was changed.
+    #[error("{}", risk::describe(risks))]
+    Risks {
+        /// The risks. There is at least one.
+        risks: Vec<Risk>,
     },
 
     /// The changes of a put-back would harm the program that owns the keys. Nothing was written.

@@ -1,4 +1,4 @@
-//! Errors, advice, names of options, progress reports, threads, text files, TLS, YAML, limits for decoding, and the
+//! Errors, risks, advice, names of options, progress reports, threads, text files, TLS, YAML, limits for decoding, and the
 //! formats of times, sizes and ids.
 
 pub mod advice;
@@ -10,6 +10,7 @@ pub mod hex;
 pub mod option;
 pub mod pem;
 pub mod progress;
+pub mod risk;
 pub(crate) mod size;
 #[cfg(test)]
 pub(crate) mod skip;

@@ -11,6 +11,7 @@ use rustix::io::Errno;
 
 use super::results::{dict, fill_dict};
 use crate::base::error::{Error, Refusal};
+use crate::base::risk::Risk;
 
 impl From<Error> for PyErr {
     /// Converts an error to the corresponding exception in `dcos_etcd.exceptions`.
@@ -71,6 +72,7 @@ fn to_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
         Error::Unavailable { tried } => ("NoEndpointAvailableError", dict!(py, tried: PyTuple::new(py, tried)?)),
         Error::Denied { endpoint, message: _ } => ("AccessDeniedError", dict!(py, endpoint: endpoint)),
         Error::Refused { endpoint, message: _ } => ("RequestRefusedError", dict!(py, endpoint: endpoint)),
+        Error::Risks { risks } => ("RiskError", dict!(py, risks: risk_tuple(py, risks)?)),
         Error::PutBackRefused { refusals } => {
             ("PutBackRefusedError", dict!(py, refusals: refusal_tuple(py, refusals)?))
         }
@@ -115,6 +117,12 @@ fn defect_tuple<'py>(py: Python<'py>, defects: &[Defect]) -> PyResult<Bound<'py,
     let class = exceptions(py)?.getattr("DataDefect")?;
     let to_python = |defect: &Defect| class.call((), Some(&fill_dict(defect, dict!(py))?));
     PyTuple::new(py, defects.iter().map(to_python).collect::<PyResult<Vec<_>>>()?)
+}
+
+fn risk_tuple<'py>(py: Python<'py>, risks: &[Risk]) -> PyResult<Bound<'py, PyTuple>> {
+    let class = exceptions(py)?.getattr("Risk")?;
+    let to_python = |risk: &Risk| class.call((), Some(&fill_dict(risk, dict!(py))?));
+    PyTuple::new(py, risks.iter().map(to_python).collect::<PyResult<Vec<_>>>()?)
 }
 
 pub(super) fn refusal_tuple<'py>(py: Python<'py>, refusals: &[Refusal]) -> PyResult<Bound<'py, PyTuple>> {

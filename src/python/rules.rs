@@ -9,6 +9,7 @@ use pythonize::pythonize;
 use crate::base::budget::Budget;
 use crate::base::clock::{format_stamp, now_seconds};
 use crate::base::error::{Error, Result};
+use crate::base::risk::{Accepted, Risk};
 use crate::base::version::EtcdVersion;
 use crate::base::warning::WarningId;
 use crate::snapshot::file::SnapshotFileFormat;
@@ -48,6 +49,12 @@ pub(super) fn check_json_size(text: &str) -> Result<()> {
 #[pyfunction]
 pub(super) fn read_recipients(py: Python<'_>, path: PathBuf) -> Result<(Vec<String>, Vec<String>)> {
     py.detach(|| Recipients::read_file(&path))
+}
+
+/// See [`Accepted::check`]. Each risk is a code and a message.
+#[pyfunction]
+pub(super) fn check_risks(risks: Vec<(String, String)>, accept: Vec<String>) -> Result<Vec<String>> {
+    Accepted::parse(accept)?.check(risks.into_iter().map(|(code, message)| Risk { code, message }).collect())
 }
 
 /// Returns a text as one word of a shell command.

@@ -76,5 +76,7 @@ def _describe(cause: BaseException | type[BaseException], message: str, hint: st
     # `diff` replaces the hint of an error by raising a usage error from it.
     if error_id(type(cause)) == "usage" and isinstance(cause.__cause__, exceptions.EtcdError):
         cause = cause.__cause__
+    if isinstance(cause, exceptions.RiskError):
+        return {**_describe(type(cause), message, hint), "risks": to_json_value(cause.risks)}
     is_full = isinstance(cause, OSError) and cause.errno in (ENOSPC, EDQUOT)
     return _describe(exceptions.NoDiskSpaceError if is_full else type(cause), message, hint)

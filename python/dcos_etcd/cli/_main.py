@@ -38,6 +38,8 @@ from dcos_etcd.cli._parsing.connection import read_user_flags
 from dcos_etcd.cli._parsing.env_file import load_env_files
 from dcos_etcd.cli._parsing.parser import find_env_files, guess_spec, parse_command_line
 from dcos_etcd.cli._ping import ping_usage_error
+from dcos_etcd.cli._risks import report_risks
+from dcos_etcd.exceptions import RiskError
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -139,6 +141,8 @@ def _run(arguments: Sequence[str], stack: ExitStack) -> int:
         end_output(status)
     except (BrokenPipeError, KeyboardInterrupt, SystemExit):
         raise
+    except RiskError as error:
+        return max(failure_status, report_risks(error, arguments))
     except BaseException as error:  # noqa: BLE001 - a panic of the core is no `Exception`
         return max(failure_status, report_error(error))
     else:
