@@ -79,7 +79,7 @@ def test_history_and_diff_print_the_changed_fields(tmp_path: Path) -> None:
     ],
     ids=["protobuf", "damaged protobuf", "json", "damaged json"],
 )
-def test_unencrypted_secrets_are_hidden_in_tables(tmp_path: Path, encode) -> None:
+def test_unencrypted_secrets_are_hidden_in_text_and_json(tmp_path: Path, encode) -> None:
     path = write(tmp_path, {SECRET: [encode(b"TOPSECRET-1."), encode(b"TOPSECRET-2."), None]})
 
     def leaks(text: str) -> bool:
@@ -91,10 +91,13 @@ def test_unencrypted_secrets_are_hidden_in_tables(tmp_path: Path, encode) -> Non
         ("diff", path, path, "--values", "--revision-a", "2", "--revision-b", "3"),
         ("diff", path, path, "--values", "--revision-a", "2"),
     ):
-        done = call_main(*arguments)
+        done, as_json = call_main(*arguments), call_main(*arguments, "-w", "json")
         assert "(hidden)" in done.stdout
-        assert not leaks(done.stdout + done.stderr)
+        assert not leaks(done.stdout + done.stderr + as_json.stdout + as_json.stderr)
+        assert "--show-secrets" in as_json.stderr
         assert leaks(call_main(*arguments, "--show-secrets").stdout)
+        assert leaks(call_main(*arguments, "-w", "json", "--show-secrets").stdout)
+    assert not leaks(call_main("get", path, SECRET, "--history", "-w", "json").stdout)
     assert "(hidden)" in call_main("get", path, SECRET, "--history").stdout
     assert not leaks(call_main("get", path, SECRET, "--history").stdout)
     for revision in (3, 4):
@@ -141,8 +144,12 @@ def test_a_broken_configuration_is_an_error(tmp_path: Path) -> None:
     assert "broken.yaml" in done.stderr
 
 
-def test_json_does_not_call_the_bytes_of_a_secret_hidden(tmp_path: Path) -> None:
-    done = call_main("get", write(tmp_path, {SECRET: protobuf_secret(b"TOPSECRET")}), SECRET, "-w", "json")
+def test_the_bytes_of_a_secret_need_show_secrets(tmp_path: Path) -> None:
+    stored = protobuf_secret(b"TOPSECRET")
+    command = ("get", write(tmp_path, {SECRET: stored}), SECRET)
 
-    assert "TOPSECRET" in json.loads(done.stdout)["value"]
-    assert "the stored bytes next to it reveal them" in done.stderr
+    assert "value" not in json.loads(call_main(*command, "-w", "json").stdout)
+    for flags in (["--print-value-only"], ["--print-value-only", "--prefix"]):
+        refused = call_main(*command, *flags)
+        assert (refused.returncode, refused.stdout, "--show-secrets" in refused.stderr) == (2, "", True)
+        assert "TOPSECRET" in call_main(*command, *flags, "--show-secrets").stdout

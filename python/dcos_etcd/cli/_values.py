@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_bytes, escape_line
 from dcos_etcd.cli._objects import add_encryption_flag, add_secrets_flag
-from dcos_etcd.cli._output import print_stderr
+from dcos_etcd.cli._output import UsageError, print_stderr
 
 if TYPE_CHECKING:
     import argparse
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from dcos_etcd.models import Entry
 
 _HIDDEN_WARNING = "the values of Secrets are hidden; --show-secrets shows them"
-_RAW_WARNING = 'the values of Secrets are hidden only in "object"; the stored bytes next to it reveal them'
 
 
 def add_value_flags(parser: argparse.ArgumentParser) -> None:
@@ -45,11 +44,19 @@ class ValuePrinter:
         return Values(self._flags.encryption_config, show_secrets=self._flags.show_secrets)
 
     def json_fields(self, entry: Entry) -> dict[str, Any]:
-        """Return the keys for the JSON of any entry: `value` with the bytes, and `object` if they can be decoded."""
-        is_encrypted = _core.kubernetes_form(entry.value) == "encrypted"
-        value = self._decode(entry, _HIDDEN_WARNING if is_encrypted else _RAW_WARNING)
-        decoded = {"object": self._values.show(value.content)} if value and value.content else {}
-        return {"value": entry.value, **decoded}
+        """Return the keys for the JSON of any entry: `value` with the bytes, and `object` if they can be decoded.
+
+        The bytes of a hidden Secret are left out. A script then fails, and can't take a placeholder for the value.
+        """
+        value = self._decode(entry)
+        stored = {} if self._hides_bytes(value) else {"value": entry.value}
+        return stored | ({"object": self._values.show(value.content)} if value and value.content else {})
+
+    def read_bytes(self, entry: Entry) -> bytes:
+        """Return the stored bytes for `--print-value-only`, which has no way to mark a value as hidden."""
+        if not self._flags.show_secrets and self._hides_bytes(self._read(entry)):
+            raise UsageError(f"{escape_bytes(entry.key)} is a Kubernetes Secret", "--show-secrets prints its value")
+        return entry.value
 
     def describe(self, entry: Entry) -> tuple[str | None, str | None]:
         """Return the name and the YAML of an object. The second is `None` if the bytes should be printed."""
@@ -93,11 +100,20 @@ class ValuePrinter:
         lines = [escape_line(str(change)) for change in self._values.compare(old.content, new.content)]
         return lines or ["(no change in the decoded fields)" if old.unknown or new.unknown else "(the same object)"]
 
-    def _decode(self, entry: Entry, secret_warning: str = _HIDDEN_WARNING) -> Value | None:
+    def _is_masked(self, value: Value) -> bool:
+        return self._values.show(value.content) != value.content if value.content else self._values.is_hidden(value)
+
+    def _hides_bytes(self, value: Value | None) -> bool:
+        return value is not None and _core.kubernetes_form(value.entry.value) != "encrypted" and self._is_masked(value)
+
+    def _read(self, entry: Entry) -> Value | None:
         form = _core.kubernetes_form(entry.value)
         if form is None or (form == "json" and _core.parse_kubernetes_key(entry.key) is None):
             return None
-        value = self._values.decode(entry)
+        return self._values.decode(entry)
+
+    def _decode(self, entry: Entry) -> Value | None:
+        value = self._read(entry)
         if value is None:
             return None
         if error := value.error:
@@ -107,8 +123,8 @@ class ValuePrinter:
             self._warn(f"this version of dcos-etcd can't decode {what}, so it is left out")
         if value.version_warning:
             self._warn(value.version_warning)
-        if self._values.show(value.content) != value.content if value.content else self._values.is_hidden(value):
-            self._warn(secret_warning)
+        if self._is_masked(value):
+            self._warn(_HIDDEN_WARNING)
         return value
 
     def _warn(self, message: str, cause: str | None = None) -> None:

@@ -16,9 +16,6 @@ if TYPE_CHECKING:
     from dcos_etcd.kubernetes._resources import Object
     from dcos_etcd.models.contents import Entry
 
-# The type of a Secret, as it stands at the beginning of a value in protobuf.
-_SECRET_TYPE = b"\n\x02v1\x12\x06Secret"
-
 
 class Value(NamedTuple):
     """A value of Kubernetes.
@@ -85,10 +82,7 @@ class Values:
 
     def is_hidden(self, value: Value) -> bool:
         """Return whether the bytes of a value could show the content of a Secret, which was not asked for."""
-        if self._show_secrets or _core.kubernetes_form(value.entry.value) == "encrypted":
-            return False
-        key = _core.parse_kubernetes_key(value.entry.key)
-        return (key is not None and key["resource"] == "secrets") or _SECRET_TYPE in value.entry.value[:32]
+        return not self._show_secrets and _secrets.reveals(value.entry.key, value.entry.value)
 
     def format_line(self, value: Value) -> str:
         """Name an object. A value that can't be decoded is formatted as bytes."""

@@ -129,7 +129,7 @@ def _print_versions(
         # that case, like `print`.
         if sys.stdout is not None:
             sys.stdout.flush()
-            sys.stdout.buffer.write(entries[0].value + b"\n" * sys.stdout.isatty())
+            sys.stdout.buffer.write(objects.read_bytes(entries[0]) + b"\n" * sys.stdout.isatty())
     else:
         print(_format_entry(entries[0], backup, *objects.describe(entries[0])))
 
@@ -157,11 +157,12 @@ def _print_prefix(flags: argparse.Namespace, objects: ValuePrinter) -> int:
                 fields = {} if flags.keys_only else objects.json_fields(entry)
                 print(dump_json(entry_json(entry, **fields)))
                 continue
-            if not flags.print_value_only:
-                print(escape_bytes(entry.key))
+            if flags.print_value_only:
+                print(_format_value(objects.read_bytes(entry)))
+                continue
+            print(escape_bytes(entry.key))
             if not flags.keys_only:
-                text = None if flags.print_value_only else objects.describe(entry)[1]
-                print(text or _format_value(entry.value))
+                print(objects.describe(entry)[1] or _format_value(entry.value))
         if is_empty:
             warn_no_keys(snapshot, [prefix])
     return DONE
