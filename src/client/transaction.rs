@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use etcd_client::proto::PbTxnOpResponse;
-use etcd_client::{Compare, CompareOp, DeleteOptions, GetOptions, KvClient, PutOptions, Txn, TxnOp};
+use etcd_client::{Compare, CompareOp, DeleteOptions, GetOptions, KvClient, LeaseGrantOptions, PutOptions, Txn, TxnOp};
 use tokio::time::sleep;
 
 use super::access::{ClusterAccess, EndpointUrl};
@@ -136,6 +136,22 @@ impl ClusterWriter {
                 Ok(answer) => return Ok(answer.0.kvs.into_iter().next().map(KeyVersion::from)),
                 Err(failure) => failure,
             };
+            if !Box::pin(self.try_reconnect(&failure, &mut tries)).await {
+                return Err(failure);
+            }
+        }
+    }
+
+    /// Grants a lease with this id, and a time to live in seconds.
+    ///
+    /// # Errors
+    /// The failure of the last attempt. etcd rejects the id of a living lease.
+    pub async fn grant(&mut self, id: i64, ttl: i64) -> RequestResult<()> {
+        let mut tries = 0;
+        loop {
+            let mut client = self.connection.client.lease_client();
+            let request = async { client.grant(ttl, Some(LeaseGrantOptions::new().with_id(id))).await.map(drop) };
+            let Err(failure) = self.connection.send_request("LeaseGrant", request).await else { return Ok(()) };
             if !Box::pin(self.try_reconnect(&failure, &mut tries)).await {
                 return Err(failure);
             }

@@ -7,7 +7,7 @@ use crate::base::facts::{Alarm, Member};
 use crate::base::option::Choice;
 use crate::base::progress::Progress;
 use crate::client::ClusterMetadata;
-use crate::repository::{Selection, open_reader};
+use crate::repository::{OpenData, Policy, Request, Selection, StoredBackup, read};
 use crate::snapshot::read::SnapshotReader;
 use crate::snapshot::schema::StoredAlarm;
 use crate::storage::Location;
@@ -40,20 +40,25 @@ pub struct Opened {
     pub revision: Option<i64>,
     /// Warnings about the file. Empty for [`Input::Open`], whose caller has already got them.
     pub warnings: Vec<String>,
+    /// The backup of a repository, if recorded changes were added to it.
+    pub continued: Option<StoredBackup>,
 }
 
 impl Input {
     /// Opens the snapshot. In a repository, `revision` can be any recorded revision. See [`Selection::choice`].
     ///
     /// # Errors
-    /// Those of [`open_reader`].
+    /// Those of [`read`].
     pub fn open(self, revision: Option<i64>, choice: Choice, progress: &dyn Progress) -> Result<Opened> {
         match self {
-            Self::Open(reader) => Ok(Opened { reader, revision, warnings: Vec::new() }),
+            Self::Open(reader) => Ok(Opened { reader, revision, warnings: Vec::new(), continued: None }),
             Self::Stored { location, at, keep_history, identities } => {
                 let selection = Selection { at, revision, choice };
-                let (reader, revision) = open_reader(&location, selection, keep_history, &identities, progress)?;
-                Ok(Opened { warnings: reader.warnings().to_vec(), reader: Arc::new(reader), revision })
+                let (location, identities) = (&location, &identities);
+                let request = Request { location, selection, identities, policy: Policy::Read, salvage: None };
+                let OpenData { reader, revision, backup, has_changes } = read(request, keep_history, progress)?;
+                let (warnings, continued) = (reader.warnings().to_vec(), backup.filter(|_| has_changes));
+                Ok(Opened { reader: Arc::new(reader), revision, warnings, continued })
             }
         }
     }

@@ -59,8 +59,17 @@ pub(super) fn plan_put_back(
 ) -> PyResult<PyStartableTask> {
     let snapshot = snapshot.into_argument(py)?;
     let (access, filter) = (access.into_access()?, to_filter(key_filter));
-    let options =
-        PutBackOptions { access, filter, revision, deleted_from, delete_extra, only_missing, force, skip_hash_check };
+    let options = PutBackOptions {
+        access,
+        filter,
+        revision,
+        deleted_from,
+        delete_extra,
+        only_missing,
+        force,
+        skip_hash_check,
+        source: shown_path,
+    };
     let work = move |reporter: Arc<TaskReporter>| async move {
         let decoder = Decoder::new(encryption_config.as_deref().map(Keys::read).transpose()?).into();
         let plan = PutBackPlan::new(snapshot.parse(&*reporter)?, &options, &*reporter).await?;
@@ -69,7 +78,7 @@ pub(super) fn plan_put_back(
             force,
             decoder,
             prefixes: options.filter.prefixes,
-            source: shown_path,
+            source: options.source,
         };
         let checked = CheckedPlan::new(plan, options, &*reporter).await?;
         let report = Arc::default();
@@ -90,7 +99,7 @@ impl PyPutBackPlan {
 #[pymethods]
 impl PyPutBackPlan {
     fn properties<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        let PutBackPlan { counts, held, snapshot_revision, cluster_revision, endpoint, warnings, risks, .. } =
+        let PutBackPlan { counts, held, snapshot_revision, cluster_revision, endpoint, warnings, effects, .. } =
             &self.checked.plan;
         Ok(dict!(
             py,
@@ -100,7 +109,7 @@ impl PyPutBackPlan {
             cluster_revision: cluster_revision,
             endpoint: endpoint,
             warnings: warnings,
-            risks: [&risks[..], &self.checked.warnings].concat(),
+            effects: [&effects[..], &self.checked.warnings].concat(),
             refusals: refusal_tuple(py, &self.checked.refusals)?,
         ))
     }

@@ -103,8 +103,8 @@ def test_a_whole_namespace_is_written_before_its_objects(scene: Scene) -> None:
     [refusal] = (one for one in scene.plan(*keys).refusals if one.code == "no-namespace")
     plan = scene.plan(NAMESPACE, *keys, encryption_config=scene.stored.encryption_config)
 
-    assert (refusal.count, refusal.message.count("/shop/")) == (len(keys), 5)
-    assert "an Event that is put back never expires" in warnings_of(plan)
+    assert (refusal.count, refusal.message.count("/shop/")) == (len(keys) - plan.counts.leased, 5)
+    assert plan.counts.leased == sum("/events/" in key for key in keys) > 0
     assert "stop kube-controller-manager" in warnings_of(plan)
     order = [change.key.decode().split("/")[2] for change in plan]
     assert (order[0], order[-1]) == ("namespaces", "pods")

@@ -85,7 +85,38 @@ def test_a_released_lock_is_not_taken_again(cluster, gateway, tmp_path):
     report = dcos_etcd.put_back(plan.path, revision=revision, prefix="/", **cluster.access)
 
     assert (list_steps(plan), plan.apply().complete, read(gateway)) == ({key: "skip"}, True, {})
-    assert "1 keys of locks are left out" in report.warnings[0]
+    assert f"left out, such as {key.decode()} (its lock was released)" in report.warnings[0]
+
+
+@pytest.mark.parametrize("now", [None, b"written by hand"])
+def test_put_back_makes_no_leased_value_permanent(now, cluster, gateway, tmp_path):
+    gateway.put(b"/pg/config", b"good")
+    gateway.put(b"/pg/leader", b"pg1", lease := gateway.grant_lease(600))
+    backup = dcos_etcd.backup(tmp_path / "etcd.db", **cluster.access).path
+    cluster.etcdctl("lease", "revoke", f"{lease:x}")
+    gateway.put(b"/pg/config", b"bad")
+    if now:
+        gateway.put(b"/pg/leader", now)
+    expected = read(gateway) | {b"/pg/config": (b"good", 0)}
+
+    report = dcos_etcd.put_back(backup, prefix="/pg/", **cluster.access)
+
+    assert (report.ok, report.planned.leased, read(gateway)) == (True, 1, expected)
+    assert "/pg/leader (its lease has ended)" in report.warnings[0]
+
+    assert dcos_etcd.put_back(backup, prefix="/pg/", force=True, **cluster.access).planned.leased == 0
+    assert read(gateway)[b"/pg/leader"] == (b"pg1", lease)
+    assert int(gateway.call("lease/timetolive", {"ID": lease})["grantedTTL"]) == 600
+
+
+def test_put_back_writes_no_value_whose_lease_ends_after_the_plan(cluster, gateway, tmp_path):
+    gateway.put(b"/leader", b"pg1", lease := gateway.grant_lease(600))
+    backup = dcos_etcd.backup(tmp_path / "etcd.db", **cluster.access).path
+    gateway.put(b"/leader", b"written by hand")
+    plan = dcos_etcd.plan_put_back(backup, prefix="/", **cluster.access)
+    cluster.etcdctl("lease", "revoke", f"{lease:x}")
+
+    assert (len(plan), plan.apply().updated, read(gateway)) == (1, 0, {b"/leader": (b"written by hand", 0)})
 
 
 def test_a_lock_stays_with_its_new_holder(cluster, gateway, tmp_path):

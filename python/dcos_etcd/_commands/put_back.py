@@ -84,15 +84,17 @@ def put_back(
         prefix: Write only keys that begin with this prefix, or with one of a list. An empty prefix writes all keys.
         exact_key: Write this key, or those of a list. This or `prefix` is required.
         revision: Use the keys as they were at this revision. `None` uses the newest revision of the snapshot, or that
-            of the view. For a repository, `None` uses its newest backup, and `"latest"` adds the recorded changes.
-        at: If `path` is a repository, use the keys as they were at this time. See `open`.
+            of the view. `"latest"` is the newest recorded data of a repository.
+        at: If `path` is a repository, use the keys as they were at this time. See `open`. This or `revision` is
+            required if changes were recorded after the newest backup, because the newest data has the mistake.
         revisions: The first and the last revision of a deletion, as in `log`. It needs `deleted=True`.
         deleted: Create only the keys that `revisions` have deleted, with the values from before the first one. Keys
             that exist again or whose lease has ended are left out. `deleted="38-45"` is short for both arguments.
         delete_extra: Delete keys with this prefix that are not in the snapshot. No prefix may then be inside another.
         missing: Create only the keys that the cluster lacks, and change no value.
-        force: Also change keys that another lease holds now, and make changes that would harm a Kubernetes cluster.
-            Each refusal becomes a warning.
+        force: Also change keys that another lease holds now, write keys whose lease has ended, and make changes that
+            would harm a Kubernetes cluster. An ended lease is granted again, with its id and its time to live. Each
+            refusal becomes a warning.
         encryption_config: The `EncryptionConfiguration` that the Kubernetes API servers use now. It proves that they
             can read the values, and lets encrypted objects be checked.
         skip_hash_check: Accept a `.db` file of `etcdctl snapshot save` with a wrong SHA-256. Archives are always
@@ -280,7 +282,7 @@ class PutBackPlan(ReportDisplay):
         self._core = core
         self._route: Route | None = None
         self._properties = core.properties()
-        self._warnings: tuple[str, ...] = (*self._properties["warnings"], *self._properties.pop("risks"))
+        self._warnings: tuple[str, ...] = (*self._properties["warnings"], *self._properties.pop("effects"))
         self._refusals: tuple[PutBackRefusal, ...] = self._properties.pop("refusals")
         self._held: list[dict[str, Any]] = self._properties.pop("held")
         self.endpoint: Final[str] = self._properties["endpoint"]
@@ -313,11 +315,7 @@ class PutBackPlan(ReportDisplay):
     @property
     def warnings(self) -> tuple[str, ...]:
         """The warnings about this plan. The report of `apply` can have more warnings."""
-        leased = self.counts.leased
-        if not leased:
-            return self._warnings
-        warning = f"{leased} keys had a lease in the snapshot; they are created without a lease and will not expire"
-        return (*self._warnings, warning)
+        return self._warnings
 
     @property
     def refusals(self) -> tuple[PutBackRefusal, ...]:
@@ -363,6 +361,7 @@ class PutBackPlan(ReportDisplay):
             ("to write", f"{counts.bytes} bytes ({format_size(counts.bytes)})"),
             ("unchanged", counts.unchanged),
             ("not in the snapshot, kept", counts.extra),
+            *[("had a lease, left out", counts.leased)] * bool(counts.leased),
             *[("held by another lease", counts.held)] * bool(counts.held),
         ]
         refused = [FieldList((), f"refused: {one.message}", "critical") for one in self.refusals if with_refusals]
@@ -376,9 +375,9 @@ class PutBackPlan(ReportDisplay):
         is skipped and reported as a conflict, unless it already has the correct value. If a run is interrupted, run it
         again: keys that are already correct are skipped.
 
-        A key keeps its lease, or gets that of the snapshot, if the lease still exists. Recent etcd versions reject
-        a write to a key with a lease if the user can't write all keys of that lease. Such a key is not changed. After
-        all other keys are written, an error names it.
+        A key keeps its lease, or gets that of the snapshot. If that lease has ended, the key is left out, so it never
+        becomes permanent. Recent etcd versions reject a write to a key with a lease if the user can't write all keys of
+        that lease. Such a key is not changed. After all other keys are written, an error names it.
 
         If a transaction gets no answer, it is sent again up to three times, also to other endpoints. Its conditions
         prevent that it is executed twice. A member that was paused can execute it much later. This has no effect on

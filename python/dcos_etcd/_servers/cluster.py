@@ -507,7 +507,8 @@ class Cluster:
         """Reset the keys of the running cluster to those of a snapshot, and revoke all leases.
 
         Keys that already have the right value are not written. These things are not reset: revisions and versions,
-        which only grow, and users, roles, alarms and members. Leases in the snapshot are not restored.
+        which only grow, and users, roles, alarms and members. A key with a lease in the snapshot gets it again, with
+        the full time to live.
 
         Args:
             snapshot: A snapshot file, or keys as for `make_snapshot`. An empty mapping deletes all keys.

@@ -40,7 +40,7 @@ class PutBackPlanCounts:
         delete: Keys that are deleted.
         unchanged: Keys that already have the correct value.
         extra: Keys that are not in the snapshot and are kept.
-        leased: Keys that are created and had a lease in the snapshot that has ended. They are created without a lease.
+        leased: Keys that are left out, because the lease that they had has ended, or their lock was released.
         bytes: The size of all keys and values that are written, in bytes.
         held: Keys that differ, and stay as they are because another lease holds them.
     """
@@ -104,7 +104,7 @@ class PutBackReport(TabularReport):
         deleted: The number of deleted keys.
         already_correct: The number of planned changes that were no longer needed, because another client or an earlier
             request of this run had already made them.
-        lost_lease: The number of updated keys whose lease no longer exists. They have no lease now.
+        lost_lease: The number of updated keys that referred to a missing lease, and have none in the snapshot or now.
         transactions: The number of write transactions.
         conflicts: The keys that were skipped, because another client changed them or holds them with a lease.
         unanswered: The requests that got no answer. A member that was paused can still execute them. If you delete a
@@ -143,6 +143,7 @@ class PutBackReport(TabularReport):
             ("updated", self.updated),
             ("deleted", self.deleted),
             ("already correct", self.already_correct),
+            *([("had a lease, left out", self.planned.leased)] if self.planned.leased else ()),
             *([("lease no longer exists", self.lost_lease)] if self.lost_lease else ()),
             ("conflicts", len(self.conflicts)),
             *([("created without answer", sum(one.creates for one in self.unanswered))] if self.unanswered else ()),

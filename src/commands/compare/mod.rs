@@ -128,7 +128,7 @@ impl Side {
     ) -> Result<OpenSide> {
         match self {
             Self::Snapshot(input) => {
-                let Opened { reader, revision, warnings: found } = input.open(revision, choice, progress)?;
+                let Opened { reader, revision, warnings: found, .. } = input.open(revision, choice, progress)?;
                 warnings.extend(found);
                 Ok(OpenSide::Snapshot(reader, revision))
             }

@@ -28,6 +28,8 @@ const MAX_READ_BYTES: u64 = 32 << 20;
 const KEY_COPIES: u64 = 3;
 /// Error message of etcd for a put with a lease that does not exist. The whole transaction is rejected.
 const LEASE_NOT_FOUND: &str = "requested lease not found";
+/// Error message of etcd for a grant with the id of a living lease.
+const LEASE_EXISTS: &str = "lease already exists";
 /// Error messages for a request that is too large. The first message is from etcd. The second message is from grpc-go,
 /// for requests that exceed `--max-request-bytes` by more than 512 KiB.
 const TOO_LARGE: [&str; 2] = ["request is too large", "received message larger than max"];
@@ -152,7 +154,9 @@ struct PutBackRun<'a, G> {
     bytes: u64,
     /// Maximum number of keys in a transaction. The number is reduced when a server reports a lower limit.
     max_keys: usize,
-    /// Leases that do not exist any more, as etcd has reported. Their keys are written without a lease.
+    /// The [`PutBackPlan::grants`] that are still to be made.
+    grants: HashMap<i64, i64>,
+    /// Leases that do not exist any more, as etcd has reported. Values that had no lease are written without them.
     missing_leases: HashSet<i64>,
     /// Changes whose request is too large for the server.
     too_large: Rejections<'a>,
@@ -191,6 +195,7 @@ impl PutBackPlan {
             report,
             bytes: 0,
             max_keys: MAX_KEYS,
+            grants: self.grants.clone(),
             missing_leases: HashSet::new(),
             too_large: Rejections::default(),
             denied: Rejections::default(),
@@ -215,6 +220,7 @@ impl<'a, G: WriteGuard> PutBackRun<'a, G> {
         while let Some(mut unwritten) = take_batch(&mut unread, MAX_READ_KEYS, MAX_READ_BYTES, 1) {
             let values = self.read_values(unwritten, progress)?;
             while let Some(batch) = take_batch(&mut unwritten, self.max_keys, MAX_BYTES, KEY_COPIES) {
+                self.grant_leases(batch).await?;
                 self.write_batch(batch, &values, progress).await?;
                 self.bytes += batch.iter().filter(|one| one.is_put()).map(|one| request_size(one, 1)).sum::<u64>();
             }
@@ -223,6 +229,19 @@ impl<'a, G: WriteGuard> PutBackRun<'a, G> {
             Some(failure) => Err(failure.into_error(self.writer.endpoint())),
             None => self.report_progress(progress),
         }
+    }
+
+    /// Grants the leases of a batch only now, because short ones could end while the earlier batches are written.
+    async fn grant_leases(&mut self, batch: &[PlannedChange]) -> Result<()> {
+        for lease in batch.iter().map(|change| change.lease) {
+            if let Some(ttl) = self.grants.remove(&lease)
+                && let Err(failure) = self.writer.grant(lease, ttl).await
+                && !failure.message.contains(LEASE_EXISTS)
+            {
+                return Err(failure.into_error(self.writer.endpoint()));
+            }
+        }
+        Ok(())
     }
 
     /// Returns one error for all rejected changes, or `None` if etcd rejected no change. For each reason, the message
@@ -310,7 +329,9 @@ impl<'a, G: WriteGuard> PutBackRun<'a, G> {
             } else if is_too_large {
                 self.too_large.add(change, failure);
                 return Ok(parts);
-            } else if is_lease_missing && change.action == PlannedChangeKind::Create {
+            } else if is_lease_missing
+                && (change.action == PlannedChangeKind::Create || self.plan.old_leases.contains(&lease))
+            {
                 // The lease has ended since the plan, and would have deleted the key.
                 self.lock_report().already_correct += 1;
                 return Ok(parts);

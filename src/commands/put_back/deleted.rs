@@ -34,7 +34,7 @@ impl Deletion {
             let before = input.open(revision, Choice::ONLY, progress)?;
             (reader, warnings) = (before.reader, [warnings, before.warnings].concat());
         }
-        Ok((Opened { reader, revision, warnings }, Self { after, last, recreated: 0 }))
+        Ok((Opened { reader, revision, warnings, continued: None }, Self { after, last, recreated: 0 }))
     }
 
     /// Returns whether a key that differs between the cluster and the data before the deletion must be created.
@@ -49,15 +49,15 @@ impl Deletion {
         Ok(is_missing)
     }
 
-    /// Returns a warning for each reason why deleted keys are left out. `before` is the revision with their values.
-    /// `ended` counts those whose lease has ended.
-    pub(super) fn warnings(&self, before: i64, ended: u64) -> impl Iterator<Item = String> {
-        let reasons = [
-            (self.recreated, "were created again with another value, which is kept. For the old values"),
-            (ended, "had a lease, and are left out because they would never expire. To create them anyway"),
-        ];
-        reasons.into_iter().filter(|(count, _)| *count > 0).map(move |(count, reason)| {
-            format!("{count} of the deleted keys {reason}, pass {} instead of {DELETED}", REVISION.number(before))
+    /// Returns a warning if deleted keys exist again. `before` is the revision with their old values.
+    pub(super) fn warning(&self, before: i64) -> Option<String> {
+        (self.recreated > 0).then(|| {
+            format!(
+                "{} of the deleted keys were created again with another value, which is kept. For the old values, pass \
+                 {} instead of {DELETED}",
+                self.recreated,
+                REVISION.number(before)
+            )
         })
     }
 }

@@ -10,7 +10,7 @@ use super::{PlannedChange, PlannedChangeKind};
 use crate::base::error::Result;
 use crate::client::ClusterKeyReader;
 use crate::snapshot::read::SnapshotReader;
-use crate::snapshot::schema::is_lock_key;
+use crate::snapshot::schema::{UNKNOWN_LEASE_TTL, is_lock_key};
 
 /// Why a lease forbids a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,6 +23,18 @@ pub enum Obstacle {
     Released,
     /// The cluster has not shown that this is still the lease of the missing key. A client can choose a used id.
     Unproven(i64),
+}
+
+impl Obstacle {
+    /// Says what has become of the lease of a key.
+    pub(super) fn describe(self) -> String {
+        match self {
+            Self::Held(lease) => format!("lease {lease:x}"),
+            Self::Ended => "its lease has ended".to_owned(),
+            Self::Released => "its lock was released".to_owned(),
+            Self::Unproven(lease) => format!("{lease:x} may no longer be its lease"),
+        }
+    }
 }
 
 /// A change whose key has a lease now, or had one in the old version.
@@ -66,6 +78,17 @@ impl Leases {
             _ if now != old && self.live.get(&now) != Some(&0) => Err(Obstacle::Held(now)),
             _ => Ok(now),
         }
+    }
+
+    /// Does the same as [`Self::choose`], but never lets a value that had a lease be written without one.
+    pub(super) fn require(&self, one: &Leased) -> std::result::Result<i64, Obstacle> {
+        let lease = self.choose(one)?;
+        if one.old != 0 && (lease == 0 || self.live.get(&lease) == Some(&0)) { self.check(one.old) } else { Ok(lease) }
+    }
+
+    /// Returns the time to live with which a lease of the data is granted again.
+    pub(super) fn stored_ttl(&self, old: i64) -> i64 {
+        self.stored.get(&old).copied().unwrap_or(UNKNOWN_LEASE_TTL)
     }
 
     /// Returns a lease of the data if it still lives.

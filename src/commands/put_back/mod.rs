@@ -9,7 +9,7 @@
 //! key because it is too large or the user may not write it, the other keys are still written. But the put-back stops
 //! after 16 denied transactions in a row, because the user probably has no write permission at all.
 //!
-//! No lease is granted. `leases` decides about the keys that have one, or had one.
+//! `leases` decides about the keys that have a lease, or had one. A value that had a lease is never written without one.
 
 mod addresses;
 mod apply;
@@ -23,23 +23,26 @@ pub use leases::Obstacle;
 pub use live::Live;
 pub use selection::{Exemption, Expected, Selection, Wanted};
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use self::deleted::Deletion;
 use self::leases::{Leased, Leases};
+use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
-use crate::base::option::{Choice, FORCE};
+use crate::base::option::{AT, Choice, FORCE};
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::client::{ClusterAccess, ClusterKeyReader, EndpointUrl};
 use crate::commands::compare::{KeyChangeKind, KeyDifference, KeySource, KeySpaceComparer};
 use crate::commands::log::KeyFilter;
 use crate::commands::open::{Input, Opened};
+use crate::repository::StoredBackup;
 use crate::snapshot::calico;
 use crate::snapshot::read::SnapshotReader;
 use crate::snapshot::schema::KeyVersion;
 
-/// Number of held keys that a warning names.
+/// Number of keys that a warning names.
 const MAX_NAMED: usize = 5;
 
 /// Options for writing keys of a snapshot back into a live cluster (put-back).
@@ -58,10 +61,12 @@ pub struct PutBackOptions {
     pub delete_extra: bool,
     /// If true, keys that the cluster has keep their values.
     pub only_missing: bool,
-    /// If true, keys that other leases hold are changed too, and missing locks are created.
+    /// If true, keys that other leases hold are changed too, and leases that have ended are granted again.
     pub force: bool,
     /// True if an uncompressed snapshot with a wrong SHA-256 is accepted.
     pub skip_hash_check: bool,
+    /// The path of the snapshot as words of a shell command, for advice.
+    pub source: String,
 }
 
 /// Planned action for a key.
@@ -121,7 +126,7 @@ pub struct PutBackPlanCounts {
     pub unchanged: u64,
     /// Number of keys in the cluster that are not in the snapshot and will not be deleted.
     pub extra: u64,
-    /// Number of keys that will be created without the lease that they have in the snapshot.
+    /// Number of keys that are left out, because they had a lease and can't get it again.
     pub leased: u64,
     /// Number of keys that differ, and stay as they are because another lease holds them.
     pub held: u64,
@@ -138,6 +143,10 @@ pub struct PutBackPlan {
     access: ClusterAccess,
     start: Vec<u8>,
     cluster_id: u64,
+    /// The leases that the written values had. Such a value is not written if its lease ends in the meantime.
+    old_leases: HashSet<i64>,
+    /// The time to live of each lease that is granted again before its keys are written.
+    grants: HashMap<i64, i64>,
     /// Revision of the snapshot at which the keys are read.
     pub snapshot_revision: i64,
     /// Revision of the cluster at which the plan was made.
@@ -153,7 +162,7 @@ pub struct PutBackPlan {
     /// Warnings about the snapshot file.
     pub warnings: Vec<String>,
     /// Warnings about the effects of the changes, such as those on the leases of the cluster.
-    pub risks: Vec<String>,
+    pub effects: Vec<String>,
 }
 
 impl PutBackPlan {
@@ -163,11 +172,16 @@ impl PutBackPlan {
     /// The errors of [`Input::open`], [`SnapshotReader::check_trailer`], [`KeySource::from_snapshot`],
     /// [`ClusterKeyReader::open`] and [`KeySpaceComparer::next_differences`].
     pub async fn new(snapshot: Input, options: &PutBackOptions, progress: &dyn Progress) -> Result<Self> {
+        let is_default = options.revision.is_none() && matches!(snapshot, Input::Stored { at: None, .. });
         let open = || match options.deleted_from.zip(options.revision) {
             Some((first, last)) => Deletion::open(snapshot, first, last, progress).map(|(one, of)| (one, Some(of))),
             None => snapshot.open(options.revision, Choice::ONLY, progress).map(|opened| (opened, None)),
         };
-        let (Opened { reader: store, revision, warnings }, mut deletion) = timed!("opening the snapshot", open())?;
+        let (Opened { reader: store, revision, warnings, continued }, mut deletion) =
+            timed!("opening the snapshot", open())?;
+        if let Some(backup) = continued.filter(|_| is_default) {
+            return Err(ask_for_time(&backup, &options.source));
+        }
         let ranges = options.filter.to_ranges();
         let first = ranges.first().ok_or_else(|| Error::invalid_argument("there is no prefix"))?;
         let revision = store.resolve_revision(revision)?;
@@ -198,9 +212,11 @@ impl PutBackPlan {
             endpoint: live.endpoint().to_string(),
             changes: Vec::new(),
             held: Vec::new(),
+            old_leases: HashSet::new(),
+            grants: HashMap::new(),
             counts: PutBackPlanCounts::default(),
             warnings,
-            risks: Vec::from_iter(is_other.then(|| selection::describe_other(&live))),
+            effects: Vec::from_iter(is_other.then(|| selection::describe_other(&live))),
         };
         let mut comparer =
             KeySpaceComparer::new(KeySource::from_cluster(live), stored, false).followed_by(ranges.into_iter().skip(1));
@@ -217,14 +233,16 @@ impl PutBackPlan {
         };
         timed!("planning the changes", Box::pin(walk).await)?;
         plan.counts.unchanged += comparer.counts_so_far().same;
-        let ended = if leased.is_empty() { 0 } else { Box::pin(plan.add_leased(leased, options)).await? };
+        if !leased.is_empty() {
+            Box::pin(plan.add_leased(leased, options.force)).await?;
+        }
         if let Some(deletion) = deletion {
             let counts = comparer.counts_so_far();
             plan.counts.extra = counts.removed;
             plan.counts.unchanged += counts.value + counts.lease + counts.rewritten;
-            plan.warnings.extend(deletion.warnings(revision, ended));
+            plan.warnings.extend(deletion.warning(revision));
         } else if plan.changes.iter().any(|change| calico::is_ipam_key(&change.key)) {
-            plan.risks.push(calico::ROLLBACK_WARNING.to_owned());
+            plan.effects.push(calico::ROLLBACK_WARNING.to_owned());
         }
         for key in &options.filter.keys {
             if plan.store.get_key(key, Some(revision), progress)?.is_none() {
@@ -299,52 +317,64 @@ impl PutBackPlan {
         None
     }
 
-    /// Adds the changes that their leases allow. Returns the number of deleted keys that stay out for lack of a lease.
-    async fn add_leased(&mut self, changes: Vec<Leased>, options: &PutBackOptions) -> Result<u64> {
+    /// Adds the changes that their leases allow, or with `force` all of them.
+    async fn add_leased(&mut self, changes: Vec<Leased>, force: bool) -> Result<()> {
         let leases = Leases::ask(&changes, std::slice::from_ref(&self.store), &self.read_cluster().await?).await?;
-        let (mut holders, mut expiring, mut locks, mut ended) = (Vec::new(), Vec::new(), 0, 0);
+        let [mut held, mut expiring, mut skipped, mut granted] = <[Named; 4]>::default();
         for one in changes {
-            let describe = |lease: i64| format!("{} (lease {lease:x})", one.change.key.escape_ascii());
-            match leases.choose(&one) {
+            let (key, old) = (&one.change.key, one.old);
+            match leases.require(&one) {
+                Ok(lease) => {
+                    self.old_leases.extend((old != 0).then_some(lease));
+                    self.push(PlannedChange { lease, ..one.change });
+                }
                 // A value that has never had a holder hands no lock over, and is written under the present lease.
-                Err(Obstacle::Held(lease)) if one.old == 0 && one.change.action == PlannedChangeKind::Update => {
-                    expiring.extend((expiring.len() < MAX_NAMED).then(|| describe(lease)));
+                Err(holder @ Obstacle::Held(_)) if old == 0 && one.change.action == PlannedChangeKind::Update => {
+                    expiring.add(key, holder);
                     self.push(one.change);
                 }
-                Ok(lease) => self.push(PlannedChange { lease, ..one.change }),
-                Err(Obstacle::Held(lease)) if !options.force => {
-                    self.counts.held += 1;
-                    holders.extend((holders.len() < MAX_NAMED).then(|| describe(lease)));
+                Err(Obstacle::Held(_)) if force => self.push(one.change),
+                Err(holder @ Obstacle::Held(_)) => {
+                    held.add(key, holder);
                     let PlannedChange { key, action, mod_revision, .. } = one.change;
                     self.held.push(KeyConflict { key, action, planned: mod_revision, found: mod_revision });
                 }
-                Err(Obstacle::Held(_)) => self.push(one.change),
-                Err(Obstacle::Released) if !options.force => locks += 1,
-                Err(_) if options.deleted_from.is_some() => ended += 1,
-                Err(_) => {
-                    self.counts.leased += 1;
-                    self.push(one.change);
+                // The lease gets its old id, so that a client that moves to this cluster can go on renewing it.
+                Err(obstacle) if force => {
+                    granted.add(key, obstacle);
+                    self.old_leases.insert(old);
+                    self.grants.insert(old, leases.stored_ttl(old));
+                    self.push(PlannedChange { lease: old, ..one.change });
                 }
+                Err(obstacle) => skipped.add(key, obstacle),
             }
         }
         self.changes.sort_by(|a, b| a.key.cmp(&b.key));
-        let (held, holders) = (self.counts.held, holders.join(", "));
-        self.risks.extend((held > 0).then(|| {
-            format!(
-                "{held} keys stay as they are, because other clients hold them now, such as {holders}. {FORCE} \
-                 changes them anyway, which can give a lock two holders"
-            )
-        }));
-        self.risks.extend((!expiring.is_empty()).then(|| {
-            format!(
-                "keys without a lease in the snapshot have one now, and will end with it, such as {}",
-                expiring.join(", ")
-            )
-        }));
-        self.risks.extend(
-            (locks > 0).then(|| format!("{locks} keys of locks are left out, because nobody would release them")),
-        );
-        Ok(ended)
+        (self.counts.held, self.counts.leased) = (held.count, skipped.count);
+        let effects = [
+            held.describe(|count, keys| {
+                format!(
+                    "{count} keys stay as they are, because other clients hold them now, such as {keys}. {FORCE} \
+                     changes them anyway, which can give a lock two holders"
+                )
+            }),
+            expiring.describe(|_, keys| {
+                format!("keys without a lease in the snapshot have one now, and will end with it, such as {keys}")
+            }),
+            skipped.describe(|count, keys| {
+                format!(
+                    "{count} keys that had a lease are left out, such as {keys}. For a migration, {FORCE} writes \
+                     them with their old leases, and they expire unless a client renews those"
+                )
+            }),
+            granted.describe(|count, keys| {
+                format!(
+                    "{count} keys get their old leases again, and expire unless a client renews those, such as {keys}"
+                )
+            }),
+        ];
+        self.effects.extend(effects.into_iter().flatten());
+        Ok(())
     }
 
     fn push(&mut self, change: PlannedChange) {
@@ -358,4 +388,37 @@ impl PutBackPlan {
         }
         self.changes.push(change);
     }
+}
+
+/// Keys with the same obstacle, of which a warning names the first.
+#[derive(Default)]
+struct Named {
+    count: u64,
+    first: Vec<String>,
+}
+
+impl Named {
+    fn add(&mut self, key: &[u8], obstacle: Obstacle) {
+        self.count += 1;
+        if self.first.len() < MAX_NAMED {
+            self.first.push(format!("{} ({})", key.escape_ascii(), obstacle.describe()));
+        }
+    }
+
+    fn describe(&self, format: impl FnOnce(u64, String) -> String) -> Option<String> {
+        (self.count > 0).then(|| format(self.count, self.first.join(", ")))
+    }
+}
+
+/// Refuses a repository with recorded changes after `backup`. Its newest data would put the mistake back, and the backup
+/// alone would overwrite the good writes since then.
+fn ask_for_time(backup: &StoredBackup, source: &str) -> Error {
+    Error::invalid_argument(format!(
+        "the repository has recorded changes after its newest backup, so its newest data can contain the mistake. Find \
+         the time of the mistake with \"dcos-etcdctl log {source}\", and pass an earlier time with {AT}. Or pass {} for \
+         the backup of {}, or {} for the newest data",
+        AT.text(&backup.name),
+        format_rfc3339(backup.created_at),
+        AT.text("now"),
+    ))
 }

@@ -241,9 +241,11 @@ impl PutBackPlan {
             endpoint: cluster.endpoint().to_string(),
             changes: Vec::new(),
             held: Vec::new(),
+            old_leases: HashSet::new(),
+            grants: HashMap::new(),
             counts: PutBackPlanCounts::default(),
             warnings: Vec::from_iter(warning),
-            risks: Vec::new(),
+            effects: Vec::new(),
         };
         let keys: Vec<_> = selection.keys.iter().map(|one| one.key.as_slice()).collect();
         let mut digests = vec![None; keys.len()];
@@ -290,7 +292,7 @@ impl PutBackPlan {
         plan.changes.sort_by(|a, b| a.key.cmp(&b.key));
         plan.selection = Some(selection);
         let addresses = Box::pin(plan.warn_about_addresses(progress)).await?;
-        plan.risks.extend(addresses);
+        plan.effects.extend(addresses);
         Ok((plan, exempt, returned))
     }
 }

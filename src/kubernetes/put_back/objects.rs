@@ -171,10 +171,6 @@ fn check_value(review: &mut Review<'_>, item: &Item<'_>, facts: &Facts) {
         let cause = "the value can't be decoded, and one such value keeps the API server from listing its resource";
         review.refusals.add("damaged", key, cause, || "use another revision or backup".to_owned());
     }
-    if item.place.is_event() && item.change.action == PlannedChangeKind::Create {
-        let advice = || "leave Events out, or remove them later with kubectl delete events".to_owned();
-        review.warnings.add("events", key, "an Event that is put back never expires", advice);
-    }
 }
 
 fn check_namespace(review: &mut Review<'_>, item: &Item<'_>, future: &Future) -> Result<()> {

@@ -12,6 +12,7 @@ from dcos_etcd._commands.put_back import PutBackPlan
 from dcos_etcd._commands.revert.judge import HEARTBEAT, describe_creation, describe_later
 from dcos_etcd._commands.revert.request import run_core
 from dcos_etcd.exceptions import EtcdError
+from dcos_etcd.kubernetes._secrets import HIDDEN, reveals
 from dcos_etcd.models import RevertStep
 from dcos_etcd.models.revert import WRITES
 
@@ -32,8 +33,8 @@ _OVERWRITTEN = (
 )
 _LEASED = "it had a lease, so it can be a lock that has had another holder since. If it is no lock, run: {}"
 _MISSING = {
-    "ended": "its lease has ended, but it can have had a newer one; 'dcos-etcdctl put-back --missing' writes the old "
-    "value without a lease",
+    "ended": "its lease has ended, but it can have had a newer one; 'dcos-etcdctl put-back --missing --force' "
+    "writes the old value, and grants the old lease again",
     "released": "it was the key of a lock, which nobody would release",
 }
 """Why a key of a state stays missing."""
@@ -100,7 +101,8 @@ def add_values(planned: KeyPlan, caller: Caller) -> list[RevertStep]:
     live, stored = map(dict, run_core(planned.put_back._core.read_values(), caller))
 
     def describe(key: bytes) -> tuple[str, ...]:
-        return tuple(f"{sign} {escape_bytes(side[key])}" for sign, side in (("-", live), ("+", stored)) if key in side)
+        values = ((sign, side[key]) for sign, side in (("-", live), ("+", stored)) if key in side)
+        return tuple(f"{sign} {HIDDEN if reveals(key, value) else escape_bytes(value)}" for sign, value in values)
 
     return [replace(step, fields=describe(step.key)) for step in planned.steps]
 
@@ -117,7 +119,7 @@ def _describe_exemptions() -> dict[str, tuple[Action, str]]:
         "released": ("skip", _MISSING["released"]),
         "passed": ("conflict", f"another lease held it last; {switch('deleted')} restores that value"),
         "taken": ("conflict", f"the application with the lease LEASE holds it now. After that lease ends, {put_back}"),
-        "unproven": ("blocked", f"LEASE may no longer be its lease; {put_back} without a lease"),
+        "unproven": ("blocked", f"LEASE may no longer be its lease; with --force, {put_back} under that lease"),
     }
 
 

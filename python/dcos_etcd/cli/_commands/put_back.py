@@ -51,7 +51,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--force",
         action="store_true",
-        help="also change keys that another lease holds, or whose change harms Kubernetes",
+        help="also change keys that another lease holds or whose change harms Kubernetes, and grant ended leases again",
     )
     parser.add_argument(
         "--encryption-config",
