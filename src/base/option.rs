@@ -113,6 +113,7 @@ options! {
     DROP_LEASES = "--drop-leases", "drop_leases=True";
     ENCRYPTION_CONFIG = "--encryption-config", "encryption_config";
     ENDPOINTS = "--endpoints", "endpoints";
+    EXACT_KEY = "--exact-key", "exact_key";
     EXCLUDE_PREFIX = "--exclude-prefix", "exclude_prefix";
     FORCE = "--force", "force=True";
     IDENTITY = "--identity", "identity";

@@ -10,6 +10,7 @@ use super::read::{PySnapshotInput, SnapshotArgument};
 use super::work::{PyStartableTask, TaskReporter};
 use crate::base::error::Result;
 use crate::base::progress::Progress;
+use crate::base::risk::Accepted;
 use crate::client::ClusterAccess;
 use crate::commands::compare::{CompareOptions, Side, compare};
 
@@ -47,7 +48,8 @@ impl SideArgument {
 /// Creates a task that compares the keys of `a` and `b`. The task sends the differences in events called `found`.
 #[pyfunction]
 #[pyo3(signature = (
-    a, b, *, prefixes, revision_a, revision_b, with_values, with_metadata, ignore_rewritten, max_differences
+    a, b, *, prefixes, given_prefixes, accept, revision_a, revision_b, with_values, with_metadata, ignore_rewritten,
+    max_differences
 ))]
 #[expect(clippy::too_many_arguments, reason = "each by its name")]
 pub(super) fn compare_key_spaces(
@@ -55,6 +57,8 @@ pub(super) fn compare_key_spaces(
     a: PySide<'_>,
     b: PySide<'_>,
     prefixes: Vec<Vec<u8>>,
+    given_prefixes: Vec<Vec<u8>>,
+    accept: Vec<String>,
     revision_a: Option<i64>,
     revision_b: Option<i64>,
     with_values: bool,
@@ -64,6 +68,8 @@ pub(super) fn compare_key_spaces(
 ) -> PyResult<PyStartableTask> {
     let options = CompareOptions {
         prefixes,
+        given_prefixes,
+        accepted: Accepted::parse(accept)?,
         revision_a,
         revision_b,
         with_values,

@@ -14,6 +14,7 @@ use super::log::{PyFilter, to_filter};
 use super::read::PySnapshotInput;
 use super::results::dict;
 use super::work::{PyStartableTask, TaskReporter};
+use crate::base::risk::Accepted;
 use crate::commands::put_back::{Live, PlannedChange, PutBackOptions, PutBackPlan, PutBackReport};
 use crate::kubernetes::Layout;
 use crate::kubernetes::put_back::{CheckOptions, CheckedPlan};
@@ -38,8 +39,8 @@ pub(super) struct PyPutBackPlan {
 /// changes.
 #[pyfunction]
 #[pyo3(signature = (
-    snapshot, *, access, key_filter, revision, deleted_from, delete_extra, only_missing, force, encryption_config, shown_path,
-    skip_hash_check, apply_plan
+    snapshot, *, access, key_filter, given_prefixes, accept, revision, deleted_from, delete_extra, only_missing, force,
+    encryption_config, shown_path, skip_hash_check, apply_plan
 ))]
 #[expect(clippy::too_many_arguments, clippy::fn_params_excessive_bools, reason = "each by its name")]
 pub(super) fn plan_put_back(
@@ -47,6 +48,8 @@ pub(super) fn plan_put_back(
     snapshot: PySnapshotInput<'_>,
     access: PyAccess,
     key_filter: PyFilter,
+    given_prefixes: Vec<Vec<u8>>,
+    accept: Vec<String>,
     revision: Option<i64>,
     deleted_from: Option<i64>,
     delete_extra: bool,
@@ -62,6 +65,8 @@ pub(super) fn plan_put_back(
     let options = PutBackOptions {
         access,
         filter,
+        given_prefixes,
+        accepted: Accepted::parse(accept)?,
         revision,
         deleted_from,
         delete_extra,

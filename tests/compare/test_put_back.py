@@ -382,7 +382,7 @@ def test_command_line_writes_only_with_yes(etcd_state: Cluster, tmp_path: Path) 
 def test_command_line_deletes_keys_only_with_delete_extra(etcd_state: Cluster, tmp_path: Path) -> None:
     archive = back_up_cluster(etcd_state, tmp_path)
     etcd_state.etcdctl("put", "/a/extra", "new")
-    assert run_put_back(etcd_state, archive, "--yes").returncode == 0
+    assert run_put_back(etcd_state, archive, "--yes", "--accept=prefix-unmatched").returncode == 0
     assert read_values(etcd_state) == {"/a/extra": "new"}
     quiet = run_put_back(etcd_state, archive, "--yes", "--delete-extra", "--quiet")
     assert (quiet.returncode, quiet.stdout, quiet.stderr) == (0, "", "")

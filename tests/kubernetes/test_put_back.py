@@ -109,7 +109,7 @@ def test_a_whole_namespace_is_written_before_its_objects(scene: Scene) -> None:
     order = [change.key.decode().split("/")[2] for change in plan]
     assert (order[0], order[-1]) == ("namespaces", "pods")
     assert order.index("statefulsets") < order.index("controllerrevisions")
-    assert plan.apply().created == len(keys) + 1
+    assert plan.apply().created == len(keys) + 1 - plan.counts.leased
 
 
 def test_a_value_that_is_being_deleted_names_the_revision_before(scene: Scene) -> None:

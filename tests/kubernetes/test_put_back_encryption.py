@@ -90,6 +90,9 @@ def test_a_copy_into_an_etcd_without_a_cluster_gets_only_warnings(scene: Scene) 
         copied = scene.run(scene.stored.backup, "--prefix", prefix, "--yes")
         assert copied.returncode == 0, copied.stderr
         assert not prefix or "warning: this etcd has no Kubernetes cluster" in copied.stderr
+    left_out = {key.split("/")[2] for key, value in scene.values.items() if scene.read(key) != value}
+    assert "events" in left_out <= {"events", "masterleases"}  # their leases are not in this etcd
+    assert scene.run(scene.stored.backup, "--prefix", "", "--yes", "--force").returncode == 0
     assert {key: scene.read(key) for key in scene.values} == scene.values
 
     scene.delete("/registry/namespaces/", SECRET)

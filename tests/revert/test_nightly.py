@@ -132,7 +132,7 @@ def test_a_mistyped_key_does_not_pass_in_silence(cluster, gateway, nightly):
     done = run(cluster, "revert", nightly, "--exact-key=/other", "--exact-key=/typo")
 
     assert (done.returncode, "/typo" in done.stderr, cluster.get("/other")) == (1, True, "later")
-    assert "no key /typo" in run(cluster, "put-back", nightly, "--exact-key=/typo").stderr
+    assert "/typo matches no key" in run(cluster, "put-back", nightly, "--exact-key=/typo").stderr
 
 
 def test_a_deleted_lock_returns_to_its_old_holder_only_by_force(cluster, gateway, tmp_path):
@@ -146,10 +146,17 @@ def test_a_deleted_lock_returns_to_its_old_holder_only_by_force(cluster, gateway
     assert cluster.get("/leader") == "old"
 
 
-def test_a_mistyped_second_prefix_gets_a_warning(cluster, nightly):
-    [warning] = dcos_etcd.plan_revert(nightly, prefix=["/app/", "/typo/"], **cluster.access).warnings
+def test_a_mistyped_second_prefix_is_a_risk(cluster, gateway, nightly):
+    first = gateway.put(b"/app/limit", b"later")
+    after = dcos_etcd.backup(nightly.with_name("after.db"), **cluster.access).path
 
-    assert "/typo/" in warning
+    for source in ([nightly], [after, f"--revisions={first}"]):
+        refused = run(cluster, "revert", *source, "--prefix=/app/", "--prefix=/other", "--prefix=/typo/")
+        assert (refused.returncode, refused.stderr.count("[prefix-unmatched]")) == (1, 1), refused.stderr
+        assert ("/typo/ matches no key" in refused.stderr, cluster.get("/app/limit")) == (True, "later")
+
+    report = dcos_etcd.revert(nightly, prefix=["/app/", "/typo/"], accept="prefix-unmatched", **cluster.access)
+    assert (read(gateway), "/typo/" in report.warnings[0]) == (SAVED, True)
 
 
 def test_a_wholly_new_prefix_is_deleted_on_request(cluster, gateway, nightly):

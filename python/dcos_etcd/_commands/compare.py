@@ -17,12 +17,14 @@ from dcos_etcd._calls.arguments import (
     ClusterAccess,
     StrPath,
     check_integer,
+    encode_keys,
     encode_prefixes,
     read_identities,
     to_list,
 )
 from dcos_etcd._calls.moments import Moment, choose_moment
 from dcos_etcd._calls.results import issue_warnings
+from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._calls.times import is_newest
 from dcos_etcd._commands.read import SnapshotAtRevision, core_snapshot
@@ -61,6 +63,7 @@ def compare(
     values: bool = False,
     only_keys: bool = False,
     ignore_rewritten: bool = False,
+    accept: str | Iterable[str] = (),
     limit: int | None = 10_000,
     on_difference: Callable[[KeyDifference], object] | None = None,
     identity: IdentityFiles = None,
@@ -112,6 +115,7 @@ def compare(
         values: Return the values of the different keys.
         only_keys: Do not compare members, leases, users, roles, alarms and versions.
         ignore_rewritten: Treat keys with the same value and lease as equal, even if their revisions differ.
+        accept: The codes of the risks that do not stop the call. See `Risk`.
         limit: The maximum number of returned keys, or `None` for all. 0 returns none. `counts` always counts all.
         on_difference: A function that is called with each different key, in order. The keys are then not returned, and
             `limit` has no effect. So the differences need no memory.
@@ -127,6 +131,9 @@ def compare(
         command_timeout: The timeout for a request.
         progress: See `dcos_etcd.api`.
 
+    Raises:
+        RiskError: A prefix matches no key of either side.
+
     Warns:
         SnapshotWarning: A file can be read, but it is not a normal snapshot. See `open`.
     """
@@ -135,7 +142,8 @@ def compare(
     build_access = partial(
         ClusterAccess, tls=tls, user=user, dial_timeout=dial_timeout, command_timeout=command_timeout
     )
-    prefixes = encode_prefixes(b"" if prefix is None else prefix)
+    given = encode_keys("prefix", b"" if prefix is None else prefix)
+    prefixes, accepted = encode_prefixes(given), read_accepted(accept)
     keys: list[KeyDifference] = []
     handle_difference = on_difference or keys.append
 
@@ -172,6 +180,8 @@ def compare(
             side_a,
             side_b,
             prefixes=prefixes,
+            given_prefixes=given,
+            accept=accepted,
             revision_a=moment_a.revision,
             revision_b=moment_b.revision,
             with_values=values,

@@ -24,6 +24,7 @@ from dcos_etcd._calls.arguments import (
 )
 from dcos_etcd._calls.moments import check_revisions
 from dcos_etcd._calls.results import issue_warnings
+from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._commands.read import Snapshot, SnapshotAtRevision, core_snapshot
 from dcos_etcd._commands.route import Route
@@ -59,6 +60,7 @@ def put_back(
     delete_extra: bool = False,
     missing: bool = False,
     force: bool = False,
+    accept: str | Iterable[str] = (),
     encryption_config: StrPath | None = None,
     skip_hash_check: bool = False,
     identity: IdentityFiles = None,
@@ -95,6 +97,7 @@ def put_back(
         force: Also change keys that another lease holds now, write keys whose lease has ended, and make changes that
             would harm a Kubernetes cluster. An ended lease is granted again, with its id and its time to live. Each
             refusal becomes a warning.
+        accept: The codes of the risks that do not stop the call. See `Risk`.
         encryption_config: The `EncryptionConfiguration` that the Kubernetes API servers use now. It proves that they
             can read the values, and lets encrypted objects be checked.
         skip_hash_check: Accept a `.db` file of `etcdctl snapshot save` with a wrong SHA-256. Archives are always
@@ -112,11 +115,13 @@ def put_back(
         progress: See `dcos_etcd.api`.
 
     Raises:
+        RiskError: A prefix or an exact key matches no key. Nothing was written.
         PutBackRefusedError: The changes would harm a Kubernetes cluster. Nothing was written.
         PutBackStoppedError: Not all changes were made. Run it again to make the others.
     """
     deleted_from, revision = _choose_revisions(revisions, deleted, revision, delete_extra=delete_extra)
-    key_filter = _choose_keys(prefix, exact_key, delete_extra=delete_extra)
+    given = None if prefix is None else encode_keys("prefix", prefix)
+    key_filter = _choose_keys(given, exact_key, delete_extra=delete_extra)
     source, moment = core_snapshot(path, at, revision, identity)
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     route = Route(access, containers, statefulset, context, image)
@@ -124,6 +129,8 @@ def put_back(
         _core.plan_put_back,
         source,
         key_filter=key_filter,
+        given_prefixes=given or [],
+        accept=read_accepted(accept),
         revision=moment.revision,
         deleted_from=deleted_from,
         delete_extra=delete_extra,
@@ -158,6 +165,7 @@ def plan_put_back(
     delete_extra: bool = False,
     missing: bool = False,
     force: bool = False,
+    accept: str | Iterable[str] = (),
     encryption_config: StrPath | None = None,
     skip_hash_check: bool = False,
     identity: IdentityFiles = None,
@@ -183,7 +191,8 @@ def plan_put_back(
     `put_back` would refuse the changes, `PutBackPlan.refusals` has the reasons.
     """
     deleted_from, revision = _choose_revisions(revisions, deleted, revision, delete_extra=delete_extra)
-    key_filter = _choose_keys(prefix, exact_key, delete_extra=delete_extra)
+    given = None if prefix is None else encode_keys("prefix", prefix)
+    key_filter = _choose_keys(given, exact_key, delete_extra=delete_extra)
     source, moment = core_snapshot(path, at, revision, identity)
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     route = Route(access, containers, statefulset, context, image)
@@ -191,6 +200,8 @@ def plan_put_back(
         _core.plan_put_back,
         source,
         key_filter=key_filter,
+        given_prefixes=given or [],
+        accept=read_accepted(accept),
         revision=moment.revision,
         deleted_from=deleted_from,
         delete_extra=delete_extra,
@@ -213,12 +224,11 @@ def format_source(snapshot: StrPath | SnapshotAtRevision, identity: IdentityFile
 
 
 def _choose_keys(
-    prefix: Key | Iterable[Key] | None, exact_key: Key | Iterable[Key] | None, *, delete_extra: bool
+    given: list[bytes] | None, exact_key: Key | Iterable[Key] | None, *, delete_extra: bool
 ) -> tuple[list[bytes], list[bytes]]:
     """One prefix inside another may be meant to replace it, so nothing is deleted on a guess."""
-    if prefix is None and exact_key is None:
+    if given is None and exact_key is None:
         raise InvalidArgumentError(f"choose the keys with {option('prefix')} or {option('exact_key')}")
-    given = None if prefix is None else encode_keys("prefix", prefix)
     prefixes, keys = encode_filter(given, exact_key)
     if delete_extra and (inner := min(set(given or ()) - set(prefixes), default=None)):
         outer = next(one for one in prefixes if inner.startswith(one))

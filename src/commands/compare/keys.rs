@@ -184,6 +184,25 @@ impl KeySource {
         Self::Cluster { keys: Box::new(reader), page: Vec::new(), received: 0 }
     }
 
+    /// Returns whether `range` has a key. The source must not have been read yet, and still begins with `first`.
+    ///
+    /// # Errors
+    /// The errors of [`KeyCursor::new`] and [`ClusterKeyReader::next_page`].
+    pub async fn has_key(&mut self, range: &KeyRange, first: &KeyRange, progress: &dyn Progress) -> Result<bool> {
+        match self {
+            Self::Snapshot { store, revision, .. } => {
+                let mut cursor = KeyCursor::new(Arc::clone(store), range, Some(*revision), Some(1), true, progress)?;
+                Ok(!cursor.next_digests(progress)?.is_empty())
+            }
+            Self::Cluster { keys, .. } => {
+                keys.switch_range(range.start(), range.end_key());
+                let page = keys.next_page(None).await?;
+                keys.switch_range(first.start(), first.end_key());
+                Ok(!page.is_empty())
+            }
+        }
+    }
+
     /// Continues with the keys of another range, at the same revision.
     fn switch_range(&mut self, range: &KeyRange, progress: &dyn Progress) -> Result<()> {
         match self {

@@ -8,8 +8,9 @@ pub use keys::{KeyChangeKind, KeyDiffCounts, KeyDifference, KeySource, KeySpaceC
 
 use super::open::{Input, Opened, read_metadata};
 use crate::base::error::{Error, Result};
-use crate::base::option::Choice;
+use crate::base::option::{Choice, PREFIX};
 use crate::base::progress::Progress;
+use crate::base::risk::{Accepted, PREFIX_UNMATCHED, Risk};
 use crate::base::timing::timed;
 use crate::client::{ClusterAccess, ClusterKeyReader, ClusterMetadata};
 use crate::snapshot::read::{KeyRange, SnapshotReader};
@@ -28,6 +29,10 @@ pub enum Side {
 pub struct CompareOptions {
     /// Prefixes of the compared keys, sorted. None begins with another one. An empty prefix selects all keys.
     pub prefixes: Vec<Vec<u8>>,
+    /// The prefixes as they were given, even those inside another one. Each must match a key of A or B.
+    pub given_prefixes: Vec<Vec<u8>>,
+    /// The risks that do not stop the comparison.
+    pub accepted: Accepted,
     /// Revision at which A is read. `None` is the newest one.
     pub revision_a: Option<i64>,
     /// Revision at which B is read. `None` is the newest one.
@@ -82,12 +87,22 @@ pub async fn compare(
     let is_a_live = matches!(a, OpenSide::Cluster(..));
     let a = Box::pin(async { timed!("reading A", a.read(range, with_metadata, progress).await) });
     let b = Box::pin(async { timed!("reading B", b.read(range, with_metadata, progress).await) });
-    let ((a, metadata_a), (b, metadata_b)) = if is_a_live {
+    let ((mut a, metadata_a), (mut b, metadata_b)) = if is_a_live {
         let b = b.await?;
         (a.await?, b)
     } else {
         (a.await?, b.await?)
     };
+    let mut risks = Vec::new();
+    for prefix in options.given_prefixes.iter().filter(|prefix| !prefix.is_empty()) {
+        let wanted = &KeyRange::with_prefix(prefix);
+        if !(a.has_key(wanted, range, progress).await? || b.has_key(wanted, range, progress).await?) {
+            let given = PREFIX.text(&prefix.escape_ascii().to_string());
+            let message = format!("{given} matches no key of A or B, so it compares nothing; check its spelling");
+            risks.push(Risk::new(PREFIX_UNMATCHED, message));
+        }
+    }
+    warnings.extend(options.accepted.check(risks)?);
     let mut comparer = KeySpaceComparer::new(a, b, options.with_values).followed_by(ranges);
     let mut remaining = options.max_differences;
     let walk = async {

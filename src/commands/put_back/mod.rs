@@ -30,8 +30,9 @@ use self::deleted::Deletion;
 use self::leases::{Leased, Leases};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
-use crate::base::option::{AT, Choice, FORCE};
+use crate::base::option::{AT, Choice, EXACT_KEY, FORCE, PREFIX};
 use crate::base::progress::Progress;
+use crate::base::risk::{Accepted, PREFIX_UNMATCHED, Risk};
 use crate::base::timing::timed;
 use crate::client::{ClusterAccess, ClusterKeyReader, EndpointUrl};
 use crate::commands::compare::{KeyChangeKind, KeyDifference, KeySource, KeySpaceComparer};
@@ -39,7 +40,7 @@ use crate::commands::log::KeyFilter;
 use crate::commands::open::{Input, Opened};
 use crate::repository::StoredBackup;
 use crate::snapshot::calico;
-use crate::snapshot::read::SnapshotReader;
+use crate::snapshot::read::{KeyRange, SnapshotReader};
 use crate::snapshot::schema::KeyVersion;
 
 /// Number of keys that a warning names.
@@ -53,6 +54,10 @@ pub struct PutBackOptions {
     pub access: ClusterAccess,
     /// The keys to put back. No prefix begins with another one.
     pub filter: KeyFilter,
+    /// The prefixes as they were given, even those inside another one.
+    pub given_prefixes: Vec<Vec<u8>>,
+    /// The risks that do not stop the put-back.
+    pub accepted: Accepted,
     /// Revision of the snapshot at which the keys are read. `None` is the newest revision.
     pub revision: Option<i64>,
     /// If set, only the keys are created that the revisions from this one to `revision` have deleted.
@@ -177,7 +182,7 @@ impl PutBackPlan {
             Some((first, last)) => Deletion::open(snapshot, first, last, progress).map(|(one, of)| (one, Some(of))),
             None => snapshot.open(options.revision, Choice::ONLY, progress).map(|opened| (opened, None)),
         };
-        let (Opened { reader: store, revision, warnings, continued }, mut deletion) =
+        let (Opened { reader: store, revision, mut warnings, continued }, mut deletion) =
             timed!("opening the snapshot", open())?;
         if let Some(backup) = continued.filter(|_| is_default) {
             return Err(ask_for_time(&backup, &options.source));
@@ -192,7 +197,7 @@ impl PutBackPlan {
         if !options.skip_hash_check {
             store.check_trailer(progress)?;
         }
-        let stored = timed!(
+        let mut stored = timed!(
             "reading the snapshot",
             KeySource::from_snapshot(Arc::clone(&store), first, Some(revision), progress)
         )?;
@@ -201,25 +206,30 @@ impl PutBackPlan {
         let live = open().await?;
         // Keys can be put back from a snapshot whose list of members is corrupt.
         let is_other = matches!(selection::shares_member(std::slice::from_ref(&store), &live).await, Ok(Some(false)));
+        let effects = Vec::from_iter(is_other.then(|| selection::describe_other(&live)));
+        let (cluster_id, cluster_revision, endpoint) =
+            (live.cluster_id(), live.revision(), live.endpoint().to_string());
+        let mut live = KeySource::from_cluster(live);
+        let risks = Box::pin(find_unmatched(&mut stored, &mut live, first, options, progress)).await?;
+        warnings.extend(options.accepted.check(risks)?);
         let mut plan = Self {
             store,
             selection: None,
             snapshot_revision: revision,
             access: options.access.clone(),
             start: first.start().to_vec(),
-            cluster_id: live.cluster_id(),
-            cluster_revision: live.revision(),
-            endpoint: live.endpoint().to_string(),
+            cluster_id,
+            cluster_revision,
+            endpoint,
             changes: Vec::new(),
             held: Vec::new(),
             old_leases: HashSet::new(),
             grants: HashMap::new(),
             counts: PutBackPlanCounts::default(),
             warnings,
-            effects: Vec::from_iter(is_other.then(|| selection::describe_other(&live))),
+            effects,
         };
-        let mut comparer =
-            KeySpaceComparer::new(KeySource::from_cluster(live), stored, false).followed_by(ranges.into_iter().skip(1));
+        let mut comparer = KeySpaceComparer::new(live, stored, false).followed_by(ranges.into_iter().skip(1));
         let mut leased = Vec::new();
         let walk = async {
             while let Some(differences) = comparer.next_differences(progress).await? {
@@ -243,11 +253,6 @@ impl PutBackPlan {
             plan.warnings.extend(deletion.warning(revision));
         } else if plan.changes.iter().any(|change| calico::is_ipam_key(&change.key)) {
             plan.effects.push(calico::ROLLBACK_WARNING.to_owned());
-        }
-        for key in &options.filter.keys {
-            if plan.store.get_key(key, Some(revision), progress)?.is_none() {
-                plan.warnings.push(format!("the snapshot has no key {}; 'keys' lists what it has", key.escape_ascii()));
-            }
         }
         Ok(plan)
     }
@@ -388,6 +393,38 @@ impl PutBackPlan {
         }
         self.changes.push(change);
     }
+}
+
+/// Returns a risk for each prefix or key that chooses nothing to write, and nothing to delete. Both sources begin with
+/// `first`.
+async fn find_unmatched(
+    stored: &mut KeySource,
+    live: &mut KeySource,
+    first: &KeyRange,
+    options: &PutBackOptions,
+    progress: &dyn Progress,
+) -> Result<Vec<Risk>> {
+    let mut wanted = Vec::new();
+    for prefix in options.given_prefixes.iter().filter(|prefix| !prefix.is_empty()) {
+        wanted.push((PREFIX, prefix, KeyRange::with_prefix(prefix)));
+    }
+    wanted.extend(options.filter.keys.iter().map(|key| (EXACT_KEY, key, KeyRange::single_key(key))));
+    let mut risks = Vec::new();
+    for (option, name, range) in wanted {
+        if stored.has_key(&range, first, progress).await?
+            || (options.delete_extra && live.has_key(&range, first, progress).await?)
+        {
+            continue;
+        }
+        let message = format!(
+            "{} matches no key of the snapshot at revision {}, so it puts nothing back; check its spelling with 'keys', \
+             or choose an earlier time",
+            option.text(&name.escape_ascii().to_string()),
+            stored.revision()
+        );
+        risks.push(Risk::new(PREFIX_UNMATCHED, message));
+    }
+    Ok(risks)
 }
 
 /// Keys with the same obstacle, of which a warning names the first.

@@ -34,12 +34,14 @@ from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.moments import Moment, choose_moment, choose_window
 from dcos_etcd._calls.plans import apply_at_once
 from dcos_etcd._calls.progress import forward_progress
+from dcos_etcd._calls.risks import check_risks, read_accepted
 from dcos_etcd._calls.tasks import Task, make_blocking
 from dcos_etcd._calls.waiting import CALLER
 from dcos_etcd._commands.log.request import to_time
 from dcos_etcd._commands.put_back import format_source
 from dcos_etcd._commands.revert.cases import CLAIMS, VOLUMES
 from dcos_etcd._commands.revert.changes import Changes
+from dcos_etcd._commands.revert.coverage import find_unmatched
 from dcos_etcd._commands.revert.edges import find_edges
 from dcos_etcd._commands.revert.kubectl import Kubectl
 from dcos_etcd._commands.revert.request import ETCD_FINDER, Request, run_core
@@ -154,6 +156,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
     object: str | Iterable[str] | None = None,  # noqa: A002 - the name of the flag
     delete_created: bool = False,
     force: bool = False,
+    accept: str | Iterable[str] = (),
     values: bool = False,
     new_addresses: bool = False,
     kubeconfig: StrPath | None = None,
@@ -207,6 +210,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
             whose deletion could delete a disk, such as bound PVCs, their volumes, and their unnamed owners.
         force: Also restore a key that the span has overwritten with another lease. It keeps the new lease, so never
             use this for a lock. In a return to a state, also write the keys that have a lease.
+        accept: The codes of the risks that do not stop the call. See `Risk`.
         values: Put the present and the restored value of each plain key into `RevertStep.fields`.
         new_addresses: Create Services with new cluster IPs and node ports, because others have taken the old ones.
         kubeconfig: The file for kubectl. `None` leaves the choice to it.
@@ -229,6 +233,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         InvalidArgumentError: Changes of the span were not recorded, or the cluster is another one.
         CompactedError: The values from before the span are compacted.
         ObjectNotFoundError: The span has no change that the other arguments choose.
+        RiskError: One of several prefixes matches no key.
         KubectlError: kubectl is missing, or can't reach the API server.
     """
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
@@ -283,6 +288,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         only_deleted=deleted,
         delete_created=delete_created,
         force=force,
+        accepted=read_accepted(accept),
         new_addresses=new_addresses,
         allow_other_cluster=allow_other_cluster,
         kubectl=Kubectl(config, context),
@@ -355,6 +361,8 @@ def _plan(changes: Changes, request: Request, route: Route, caller: Caller) -> R
         changes = replace(changes, path=path)
         request = replace(request, source=format_source(path, request.key_files))
     work = make_work(changes, request, caller)
+    # The plan has its own warning for each selector that matches nothing.
+    check_risks(find_unmatched(work.span, request, work.steps, work.book, caller), request.accepted)
     found = work.span.properties()
     if changes.moment is None:
         work.edges = find_edges(work.span, work.steps, changes, request, caller)

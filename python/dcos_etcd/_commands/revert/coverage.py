@@ -6,17 +6,21 @@ import os
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.commands import flag
-from dcos_etcd._base.output.formats import escape_bytes, list_some
+from dcos_etcd._base.output.formats import escape_bytes, list_some, unescape_bytes
 from dcos_etcd._base.output.options import option
+from dcos_etcd._commands.read import SnapshotAtRevision
 from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES
 from dcos_etcd._commands.revert.kubectl import Api, Ref
 from dcos_etcd._commands.revert.owners import list_owned_claims
-from dcos_etcd.exceptions import ObjectNotFoundError
+from dcos_etcd._commands.revert.request import run_core
+from dcos_etcd.exceptions import ObjectNotFoundError, Risk
 from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from dcos_etcd import _core
+    from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._commands.revert.casebook import Casebook
     from dcos_etcd._commands.revert.request import Request
     from dcos_etcd.models import RevertStep
@@ -27,7 +31,7 @@ def check_selectors(request: Request, steps: Sequence[RevertStep], book: Caseboo
 
     A return to a state refuses an unknown name, unless an earlier run can have deleted its key or object.
     """
-    keys = {step.key for step in steps} | (book.keys if book else set())
+    keys = _list_keys(steps, book)
     matched = book.selectors if book else set()
     names = [escape_bytes(key) for key in sorted(request.exact_keys - keys)]
     names += (name for name in request.names if ("name", name) not in matched)
@@ -47,11 +51,7 @@ def check_selectors(request: Request, steps: Sequence[RevertStep], book: Caseboo
             f"the backup has no {list_some(names)} to restore; 'keys' and 'objects' list what it has"
             + older * bool(request.objects or request.names)
         )
-    groups = [
-        option("prefix", escape_bytes(prefix))
-        for prefix in request.prefixes
-        if prefix and not any(key.startswith(prefix) for key in keys)
-    ]
+    groups = [option("prefix", escape_bytes(prefix)) for prefix in _list_idle(request, keys)]
     groups += (option("namespace", name) for name in request.namespaces if ("namespace", name) not in matched)
     groups += (f"the kind {kind}" for kind in request.kinds if ("kind", kind) not in matched)
     if request.state is None:
@@ -60,6 +60,32 @@ def check_selectors(request: Request, steps: Sequence[RevertStep], book: Caseboo
     for name in names:
         yield f"neither the backup nor the cluster has {name}; if no earlier run has deleted it, check the name"
     yield from (f"{selector} matches nothing to restore; check its spelling" for selector in groups)
+
+
+def find_unmatched(
+    span: _core.Span, request: Request, steps: Sequence[RevertStep], book: Casebook | None, caller: Caller
+) -> Iterator[Risk]:
+    """Yield a risk for each prefix that matches no key. One whose keys have nothing to undo is not mistyped."""
+    if not (idle := _list_idle(request, _list_keys(steps, book))):
+        return
+    last = span.properties()["last"]
+    data = SnapshotAtRevision(run_core(span.open(last), caller), last)
+    unmatched = {prefix for prefix in idle if next(data._keys(prefix), None) is None}
+    # The command line passes both meanings of a prefix with escapes, and one match is enough.
+    for prefix in set(request.prefixes) - unmatched:
+        unmatched -= {one for one in unmatched if unescape_bytes(one) == prefix or unescape_bytes(prefix) == one}
+    for prefix in sorted(unmatched):
+        message = f"{option('prefix', escape_bytes(prefix))} matches no key, so it undoes nothing; check its spelling"
+        yield Risk(code="prefix-unmatched", message=message)
+
+
+def _list_keys(steps: Sequence[RevertStep], book: Casebook | None) -> set[bytes]:
+    return {step.key for step in steps} | (book.keys if book else set())
+
+
+def _list_idle(request: Request, keys: set[bytes]) -> list[bytes]:
+    """Return the prefixes with which none of the keys begins."""
+    return [prefix for prefix in request.prefixes if prefix and not any(key.startswith(prefix) for key in keys)]
 
 
 def check_related(request: Request, steps: Sequence[RevertStep], book: Casebook) -> Iterator[str]:

@@ -54,6 +54,7 @@ class Request:
     only_deleted: bool
     delete_created: bool
     force: bool
+    accepted: list[str]
     shows_values: bool
     new_addresses: bool
     allow_other_cluster: bool

@@ -17,6 +17,7 @@ from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._printed_keys import resolve_prefixes
 from dcos_etcd.cli._report import hide_warnings, print_report
+from dcos_etcd.cli._risks import add_accept_flag
 from dcos_etcd.cli._values import ValuePrinter, add_value_flags
 from dcos_etcd.exceptions import CompactedError, FutureRevisionError, InvalidArgumentError, NoEndpointAvailableError
 from dcos_etcd.models import ClusterStateDifference, Entry, KeyDifference, Lease
@@ -44,6 +45,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         "--ignore-rewritten", action="store_true", help="ignore keys that were rewritten with the same value and lease"
     )
     shared.add_identity_flag(parser)
+    add_accept_flag(parser)
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
     shared.add_container_flags(parser)
@@ -116,6 +118,7 @@ def _run(flags: argparse.Namespace) -> int:
             values=flags.values,
             only_keys=flags.only_keys,
             ignore_rewritten=flags.ignore_rewritten,
+            accept=flags.accept,
             on_difference=print_difference,
             identity=identity,
             progress=update_bar and (lambda event: update_bar(event.stage, event.done, event.total)),

@@ -24,6 +24,7 @@ from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._printed_keys import resolve_prefixes
 from dcos_etcd.cli._question import can_ask, confirm
 from dcos_etcd.cli._report import hide_warnings, print_report
+from dcos_etcd.cli._risks import add_accept_flag
 from dcos_etcd.exceptions import EtcdError, PutBackRefusal, PutBackRefusedError
 from dcos_etcd.models import PutBackReport
 from dcos_etcd.models.put_back import conflict_warnings, unanswered_warning
@@ -60,6 +61,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--skip-hash-check", action="store_true", help="do not check the SHA-256 of a db file")
     shared.add_identity_flag(parser)
+    add_accept_flag(parser)
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
@@ -87,6 +89,7 @@ def _run(flags: argparse.Namespace) -> int:
             delete_extra=flags.delete_extra,
             missing=flags.missing,
             force=flags.force,
+            accept=flags.accept,
             encryption_config=flags.encryption_config,
             skip_hash_check=flags.skip_hash_check,
             identity=identity,

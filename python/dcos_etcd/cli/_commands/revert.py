@@ -18,6 +18,7 @@ from dcos_etcd.cli._parsing.span import add_span_flags, read_span
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._question import can_ask, confirm
 from dcos_etcd.cli._report import print_report
+from dcos_etcd.cli._risks import add_accept_flag
 from dcos_etcd.models.revert import WRITES, name_step
 
 
@@ -67,6 +68,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     add_encryption_flag(parser)
     add_etcd_prefix_flag(parser)
     shared.add_identity_flag(parser)
+    add_accept_flag(parser)
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
     shared.add_container_flags(parser, has_context=True)
@@ -93,6 +95,7 @@ def _run(flags: argparse.Namespace) -> int:
         object=flags.object,
         delete_created=flags.delete_created,
         force=flags.force,
+        accept=flags.accept,
         new_addresses=flags.new_addresses,
         kubeconfig=flags.kubeconfig,
         context=flags.kube_context,
