@@ -47,7 +47,6 @@ pub(crate) fn is_loopback(url: &str) -> bool {
 }
 
 /// Returns whether a URL leads each machine to itself, as a loopback or a wildcard address does.
-#[cfg(feature = "client")]
 pub(crate) fn is_local(url: &str) -> bool {
     is_loopback(url) || url_host(url).parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }

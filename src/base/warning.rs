@@ -66,7 +66,6 @@ warning_ids! {
         MarkNotStored = "mark-not-stored",
         MemberCorrupt = "member-corrupt",
         MemberSplit = "member-split",
-        NewCluster = "new-cluster",
         NotCompared = "not-compared",
         RecipientSkipped = "recipient-skipped",
         SettingsRejected = "settings-rejected",

@@ -3,18 +3,19 @@
 //! `prune` and `restore` do not distinguish clusters. So if two clusters back up to one repository, for example because
 //! a cron job was copied, `prune` could delete all backups of one of them.
 //!
-//! A restored cluster has a new id, and its backups must continue without a new setting. Its keys show that it is the same
-//! cluster, see [`continuity`](super::continuity). Otherwise a new id is accepted with a warning if the old and the new
-//! cluster have a member in common.
+//! A restored cluster has a new id, and its backups must continue without a new setting. A clone has a new id and the
+//! same keys too, and must not become the data that a restore takes. So the members decide: a cluster with a new id needs
+//! a member of the cluster that has written last. Its [keys](super::continuity) count only where the members leave a doubt.
 
+use std::fmt::Display;
 use std::io::ErrorKind;
 
 use super::Repository;
-use super::continuity::{Past, Review};
+use super::continuity::Past;
 use super::timeline::is_future;
 use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
-use crate::base::facts::{Member, clusters_differ, is_loopback};
+use crate::base::facts::{Member, clusters_differ, is_local};
 use crate::base::warning::{Warning, WarningId, Warnings};
 use crate::snapshot::file::Manifest;
 
@@ -43,9 +44,17 @@ impl From<&Manifest> for ClusterIdentity {
 }
 
 impl ClusterIdentity {
-    /// Returns the id and the names of the members, for example `cdf818194e3a8c32 (members m1, m2)`.
-    fn label(&self) -> String {
-        let names: Vec<_> = self.members.iter().map(|member| member.name.as_str()).collect();
+    /// Returns the id and the names of the members, for example `cdf818194e3a8c32 (members m1, m2)`. A member whose name
+    /// is in `other` too is shown with its URLs.
+    fn label(&self, other: &Self) -> String {
+        let describe = |member: &Member| {
+            if other.members.iter().any(|namesake| namesake.name == member.name) {
+                format!("{} at {}", member.name, [&member.peer_urls[..], &member.client_urls].concat().join(" "))
+            } else {
+                member.name.clone()
+            }
+        };
+        let names: Vec<_> = self.members.iter().map(describe).collect();
         format!("{} (members {})", self.cluster_id, names.join(", "))
     }
 }
@@ -73,53 +82,72 @@ impl Admission {
         newest.is_some_and(|newest| clusters_differ(&newest.cluster_id, cluster_id))
     }
 
-    /// Returns whether the keys of a backup can still admit a cluster that [`Self::check_cluster`] refuses without them.
+    /// Returns whether there are keys with which those of a new backup can be compared.
     pub fn can_compare_keys(&self) -> bool {
-        self.past.as_ref().is_some_and(Past::has_sample)
+        self.past.as_ref().is_some_and(|past| past.checked_cluster().is_some())
     }
 
-    /// Checks whether a backup of the cluster `new` may be added. Returns a warning if that is not certain.
+    /// Checks whether a backup of the cluster `new` may be added. Returns a warning if that can't be checked.
+    /// `has_same_keys` is called only if the members leave a doubt.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] if the newest backup is of another cluster, and this was not allowed.
-    pub fn check_cluster(&self, new: &ClusterIdentity, review: Option<&Review>) -> Result<Option<Warning>> {
-        let Some(past) = self.past.as_ref().filter(|_| !self.allow_other_cluster) else { return Ok(None) };
-        match review {
-            Some(review) if review.is_known_id => Ok(None),
-            Some(review) if review.is_same_cluster => Ok(past.warn_about_copy(new)),
-            // That warning calls a new id normal, and a loss has its own.
-            Some(review) if review.follows_loss => past.check_members(new).map(|_| None),
-            _ => past.check_members(new),
-        }
+    /// [`Error::InvalidArgument`] if the repository belongs to another cluster, and this was not allowed.
+    pub fn check_cluster(&self, new: &ClusterIdentity, has_same_keys: impl Fn() -> bool) -> Result<Option<Warning>> {
+        let past = self.past.as_ref().filter(|_| !self.allow_other_cluster && new.cluster_id != UNKNOWN_CLUSTER_ID);
+        past.map_or(Ok(None), |past| past.check_cluster(new, has_same_keys))
     }
 }
 
 /// Returns whether two clusters share a member name or a peer URL. Also returns true if the members of one cluster are
 /// unknown.
 pub(super) fn may_overlap(first: &[Member], second: &[Member]) -> bool {
-    first.is_empty() || second.is_empty() || first.iter().any(|a| second.iter().any(|b| is_same_member(a, b)))
+    first.is_empty() || second.is_empty() || any_pair(first, second, is_same_member)
+}
+
+fn any_pair(first: &[Member], second: &[Member], matches: fn(&Member, &Member) -> bool) -> bool {
+    first.iter().any(|a| second.iter().any(|b| matches(a, b)))
 }
 
 /// Returns whether two members have the same name or peer URL. Ignores the default name and loopback URLs, because
 /// members of different clusters can have them.
 fn is_same_member(a: &Member, b: &Member) -> bool {
     let has_same_name = a.name == b.name && !a.name.is_empty() && a.name != DEFAULT_MEMBER_NAME;
-    has_same_name || a.peer_urls.iter().any(|url| !is_loopback(url) && b.peer_urls.contains(url))
+    has_same_name || a.peer_urls.iter().any(|url| !is_local(url) && b.peer_urls.contains(url))
+}
+
+fn shares_peer_url(a: &Member, b: &Member) -> bool {
+    a.peer_urls.iter().any(|url| b.peer_urls.contains(url))
+}
+
+/// Returns whether two members can be the same one although [`is_same_member`] has nothing to go by. A single member
+/// often keeps the default name and peer URL, and then only its client URL shows where it runs.
+fn looks_alike(a: &Member, b: &Member) -> bool {
+    let [is_a_local, is_b_local] = [a, b].map(|member| member.peer_urls.iter().all(|url| is_local(url)));
+    // A restore without flags resets the peer URL, so one real peer URL does not contradict a real client URL.
+    let counts = |url: &str| if is_local(url) { is_a_local && is_b_local } else { is_a_local || is_b_local };
+    a.name == b.name && a.client_urls.iter().any(|url| counts(url) && b.client_urls.contains(url))
+}
+
+/// Returns the members on which the newest of the `stored` clusters can be restored. If it is what was left of an earlier
+/// cluster, as after a recovery on one survivor, the other members of that cluster count too.
+fn own_members(newest: &ClusterIdentity, stored: &[ClusterIdentity]) -> Vec<Member> {
+    let is_superset = |earlier: &&ClusterIdentity| {
+        newest.members.iter().all(|member| earlier.members.iter().any(|other| is_same_member(member, other)))
+    };
+    let earlier = stored.iter().skip(1).take_while(is_superset);
+    newest.members.iter().chain(earlier.flat_map(|cluster| &cluster.members)).cloned().collect()
 }
 
 /// Returns whether the backups of two clusters alternate, although the clusters have a member in common.
 ///
-/// `stored` are the clusters of the newest backups, newest first. A cluster gets the id of an older backup again if the
-/// administrator goes back to the old data directories, or restores the same snapshot again. So a single return to an
-/// old id is accepted.
+/// A cluster gets the id of an older backup again if the administrator goes back to the old data directories, or
+/// restores the same snapshot again. So a single return to an old id is accepted.
 fn clusters_alternate(new: &ClusterIdentity, stored: &[ClusterIdentity]) -> bool {
-    let mut ids: Vec<&str> = stored.iter().map(|cluster| cluster.cluster_id.as_str()).collect();
-    ids.dedup();
-    matches!(ids.as_slice(), [newest, second, third, ..] if *second == new.cluster_id && third == newest)
+    matches!(stored, [newest, second, third, ..] if second.cluster_id == new.cluster_id && third.cluster_id == newest.cluster_id)
 }
 
-/// Returns the warning for a list or a manifest that can't be read.
-fn skipped_warning(error: &Error) -> Warning {
+/// Returns the warning for a check that was not possible.
+fn skipped_warning(error: impl Display) -> Warning {
     let message = format!("can't check whether this repository contains backups of another cluster: {error}");
     Warning::new(WarningId::ClusterNotChecked, message)
 }
@@ -163,65 +191,65 @@ impl Repository {
     /// Returns the ids of the clusters of the last backups, newest first, as far as they can be read.
     pub fn cluster_ids(&self) -> Vec<String> {
         let past = Past::read(self, now_seconds());
-        past.iter().flat_map(Past::clusters).flatten().map(|cluster| cluster.cluster_id).collect()
+        let clusters = past.iter().flat_map(Past::clusters).take(MAX_COMPARED_BACKUPS);
+        clusters.flatten().map(|cluster| cluster.cluster_id).collect()
     }
 }
 
 impl Past {
-    /// Returns the clusters of the last backups, newest first.
+    /// Returns the clusters of the backups, newest first.
     fn clusters(&self) -> impl Iterator<Item = Result<ClusterIdentity>> {
-        let manifests = self.newest_first().take(MAX_COMPARED_BACKUPS).filter_map(|position| self.manifest(position));
+        let manifests = self.newest_first().filter_map(|position| self.manifest(position));
         manifests.map(|manifest| {
             manifest.map(|read| ClusterIdentity { cluster_id: read.cluster_id.clone(), members: read.members.clone() })
         })
     }
 
-    /// Returns a warning if only its keys admit a cluster, because it has no member of the newest backup.
-    fn warn_about_copy(&self, new: &ClusterIdentity) -> Option<Warning> {
-        let old = self.clusters().flatten().next().filter(|old| !may_overlap(&old.members, &new.members))?;
-        let message = format!(
-            "the cluster {} is new to this repository, and is accepted only because it has the keys of {}. This is \
-             normal if it replaces that cluster. If it is a copy, such as a rehearsal, give it its own repository: \
-             'restore' takes the data of whichever cluster wrote last",
-            new.label(),
-            old.label()
-        );
-        Some(Warning::new(WarningId::NewCluster, message))
-    }
-
-    /// Returns an error if the newest backup is of another cluster. Returns a warning if the cluster may have been
-    /// restored, or if the newest manifest can't be read.
-    fn check_members(&self, new: &ClusterIdentity) -> Result<Option<Warning>> {
-        if new.cluster_id == UNKNOWN_CLUSTER_ID {
-            return Ok(None);
-        }
-        let (mut stored, mut warning_about_manifest) = (Vec::new(), None);
-        for cluster in self.clusters() {
+    fn check_cluster(&self, new: &ClusterIdentity, has_same_keys: impl Fn() -> bool) -> Result<Option<Warning>> {
+        // A clone gets in unchecked if it can't list the repository. That must not lock out the original.
+        let checked = self.checked_cluster().filter(|id| *id != UNKNOWN_CLUSTER_ID);
+        let is_unchecked = |cluster: &Result<ClusterIdentity>| {
+            cluster.as_ref().is_ok_and(|cluster| checked.is_some_and(|id| id != cluster.cluster_id))
+        };
+        // The last backup of each turn of a cluster, newest first.
+        let (mut stored, mut warning) = (Vec::<ClusterIdentity>::new(), None);
+        let clusters = self.clusters().skip_while(is_unchecked).take(MAX_COMPARED_BACKUPS);
+        for cluster in clusters {
             match cluster {
-                Err(error) => drop(warning_about_manifest.get_or_insert(skipped_warning(&error))),
+                Err(error) => drop(warning.get_or_insert(skipped_warning(error))),
                 Ok(cluster) if cluster.cluster_id == UNKNOWN_CLUSTER_ID => {}
                 // Older manifests are needed only if the newest one is of another cluster.
                 Ok(cluster) if stored.is_empty() && cluster.cluster_id == new.cluster_id => break,
+                Ok(cluster) if stored.last().is_some_and(|later| later.cluster_id == cluster.cluster_id) => {}
                 Ok(cluster) => stored.push(cluster),
             }
         }
-        let Some(newest) = stored.first() else { return Ok(warning_about_manifest) };
-        let (old_id, new_id) = (&newest.cluster_id, &new.cluster_id);
-        if may_overlap(&newest.members, &new.members) && !clusters_alternate(new, &stored) {
-            let message = format!(
-                "the newest backup in this repository is of the cluster {old_id}, and not of {new_id}. This is normal \
-                 after a restore. If two clusters share this repository, give each its own: 'prune' and 'restore' \
-                 don't distinguish them"
-            );
-            return Ok(Some(Warning::new(WarningId::NewCluster, message)));
+        let Some(newest) = stored.first() else { return Ok(warning) };
+        if newest.members.is_empty() || new.members.is_empty() {
+            let cause = format!("the members of {} or of {} are unknown", newest.cluster_id, new.cluster_id);
+            return Ok(Some(skipped_warning(cause)));
         }
-        let (repository, old_cluster) = (self.repository.location(), newest.label());
+        let own = own_members(newest, &stored);
+        let is_admitted = if any_pair(&own, &new.members, is_same_member) {
+            // The same names at other addresses are a move, unless the original has gone on since.
+            let is_clone =
+                !any_pair(&newest.members, &new.members, shares_peer_url) && self.has_outlasted(&new.cluster_id);
+            !is_clone && (!clusters_alternate(new, &stored) || has_same_keys())
+        } else {
+            any_pair(&own, &new.members, looks_alike) && has_same_keys()
+        };
+        if is_admitted {
+            return Ok(warning);
+        }
+        let repository = self.repository.location();
         Err(Error::invalid_argument(format!(
-            "{repository} contains backups of another cluster: {old_cluster}, and not {}, which you are backing up. Give \
-             each cluster its own repository, because 'prune' and 'restore' don't distinguish them. If this cluster \
-             replaces the old one, run 'dcos-etcdctl backup {} --allow-other-cluster' once, with the other flags and \
-             variables of your backup job (in Python: allow_other_cluster=True)",
-            new.label(),
+            "{repository} contains backups of another cluster: {}, and not {}, which you are backing up. A restore \
+             takes the newest data, so give each cluster its own repository, even a copy such as a rehearsal. If the \
+             repository is to belong to this cluster from now on, as after a rebuild on new hosts, run 'dcos-etcdctl \
+             backup {} --allow-other-cluster' once, with the other flags and variables of your backup job (in Python: \
+             allow_other_cluster=True)",
+            newest.label(new),
+            new.label(newest),
             repository.quoted()
         )))
     }
@@ -233,6 +261,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
+    use crate::base::facts::is_loopback;
     use crate::storage::Location;
 
     /// Creates a cluster. Each member is written as `NAME=URL`.
@@ -247,7 +276,7 @@ mod tests {
     fn warnings(path: &Path, new: &ClusterIdentity, allow_other_cluster: bool) -> Result<Vec<String>> {
         let admission = Repository::open(&Location::local(path)).admission(allow_other_cluster);
         Ok(admission
-            .check_cluster(new, None)?
+            .check_cluster(new, || false)?
             .into_iter()
             .chain(admission.warnings)
             .map(|warning| warning.message)
@@ -290,12 +319,46 @@ mod tests {
             let checked = check(&[stored], &new);
 
             assert_eq!(checked.is_err(), is_refused, "{stored:?} {new:?} {checked:?}");
-            assert_eq!(checked.unwrap_or_default().len(), usize::from(!is_refused && new.cluster_id == "b2"));
+            assert_eq!(checked.unwrap_or_default().len(), usize::from(new.members.is_empty()));
         }
         let error = check(&[&old], &cluster("b2", &["n1=http://a:1"])).unwrap_err();
         assert!(error.contains("another cluster: a1 (members m1, m2), and not b2 (members n1)"), "{error}");
         assert!(error.contains("--allow-other-cluster"), "{error}");
         assert_eq!(check(&[], &old), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn accepts_the_other_members_after_a_recovery_on_a_survivor() {
+        let [m1, m2, n1] = ["m1=https://10.0.0.1:2380", "m2=https://10.0.0.2:2380", "n1=https://10.0.1.1:2380"];
+        let (whole, survivor, new) = (cluster("a1", &[m1, m2]), cluster("b2", &[m1]), cluster("c3", &[m2]));
+
+        assert_eq!(check(&[&whole, &survivor], &new), Ok(Vec::new()));
+        // A member that was removed or replaced can be a part of any cluster now.
+        assert!(check(&[&whole, &cluster("a1", &[m1])], &new).is_err());
+        assert!(check(&[&whole, &cluster("b2", &[m1, n1])], &new).is_err());
+    }
+
+    #[test]
+    fn tells_members_with_the_default_name_apart_by_their_urls() {
+        let member = |(peer, client): (&str, &str)| Member {
+            name: DEFAULT_MEMBER_NAME.to_owned(),
+            peer_urls: vec![format!("http://{peer}:2380")],
+            client_urls: vec![format!("http://{client}:2379")],
+            ..Member::default()
+        };
+        for (old, new, is_alike) in [
+            (("localhost", "localhost"), ("localhost", "localhost"), true),
+            (("localhost", "10.0.0.1"), ("localhost", "10.0.0.1"), true),
+            (("10.0.0.1", "10.0.0.1"), ("localhost", "10.0.0.1"), true),
+            (("localhost", "10.0.0.1"), ("localhost", "10.0.0.2"), false),
+            (("10.0.0.1", "localhost"), ("localhost", "localhost"), false),
+            (("10.0.0.1", "balancer"), ("10.0.0.2", "balancer"), false),
+            (("0.0.0.0", "10.0.0.1"), ("0.0.0.0", "10.0.0.2"), false),
+        ] {
+            let (a, b) = (member(old), member(new));
+
+            assert_eq!((is_same_member(&a, &b), looks_alike(&a, &b)), (false, is_alike), "{old:?} {new:?}");
+        }
     }
 
     #[test]

@@ -168,16 +168,16 @@ def test_a_recovery_to_older_data_and_its_undo_raise_no_alert(site):
     assert site.run_job() == []
 
 
-def test_a_clone_is_accepted_and_alerts_once_both_take_turns(site):
+def test_a_clone_with_the_same_names_alerts_once_both_take_turns(site):
     with Cluster(1, extra_args=QUICK_START) as clone:
         clone.remove_data()
         dcos_etcd.restore(site.snapshot, **clone.members[0].restore_arguments)
         clone.start()
         planned = call_main("backup", site.repository.path, "--dry-run", *cluster_flags(clone.access))
 
-        alerts = [site.run_job(cluster) for cluster in (clone, site.cluster, clone, site.cluster)]
+        alerts = [site.run_job(cluster) for cluster in (clone, site.cluster, site.cluster)]
 
-    assert (planned.returncode, alerts) == (0, [[], *[["second-cluster"]] * 3])
+    assert (planned.returncode, alerts) == (0, [[], *[["second-cluster"]] * 2])
 
 
 def test_a_clone_alerts_if_its_job_overlaps_that_of_the_original(site):

@@ -21,12 +21,12 @@ pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
 def back_up(cluster, path):
     cluster.put("/site", cluster.members[0].name)
     wait_for_next_second()
-    return dcos_etcd.Repository(path).backup(**cluster.access)
+    return dcos_etcd.Repository(path).backup(allow_other_cluster=True, **cluster.access)
 
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
-    """Production and its copy take turns. `stages[n]` is the repository after `n` backups."""
+    """Production and its copy are allowed to take turns. `stages[n]` is the repository after `n` backups."""
     root = tmp_path_factory.mktemp("shared")
     with Cluster(1, names="prod", extra_args=QUICK_START) as prod:
         for number in range(20):
@@ -71,10 +71,6 @@ def test_a_quiet_command_names_the_newest_backup_of_each_cluster(site, count, co
     done = call_main(*(one for word in command.split() for one in values.get(word, [word])), "-q")
 
     assert (done.returncode, find_named(site, done.stderr)) == (0, [count - 1, count]), done.stderr
-
-
-def test_backup_warns_only_the_first_time(site):
-    assert ["only because it has the keys" in str(one.warnings) for one in site.reports] == [False, True, False, False]
 
 
 def test_recover_has_a_risk_until_a_backup_is_named(site, tmp_path):

@@ -6,6 +6,7 @@ import struct
 
 import pytest
 
+from dcos_etcd import restore
 from dcos_etcd.testing import Cluster
 from safeguards.jobs import Site
 from support.command_line import call_main
@@ -111,15 +112,15 @@ def test_only_what_was_seen_can_be_accepted(site):
 def test_a_second_cluster_can_be_accepted_until_it_writes_again(site):
     path = json.loads(site.back_up().stdout)["path"]
     with Cluster.restored(path, members=1, names="copy", extra_args=QUICK_START) as copy:
-        site.run_job(cluster=copy)
-        assert "second-cluster" in site.run_job()
+        site.run_job("--allow-other-cluster", cluster=copy)
+        assert "second-cluster" in site.run_job("--allow-other-cluster")
         assert site.run_job() == ["second-cluster"]
 
         site.accept()
 
         assert site.run_job() == []
         assert site.repository.list().warnings == ()
-        assert "second-cluster" in site.run_job(cluster=copy)
+        assert "second-cluster" in site.run_job("--allow-other-cluster", cluster=copy)
 
 
 def test_a_stopped_recorder_can_be_accepted_until_it_runs_again(site):
@@ -198,16 +199,21 @@ def test_the_job_reports_the_corrupt_backup_that_a_prune_by_hand_has_found(site)
     site.assert_quiet()
 
 
-def test_a_recorder_reports_the_backup_with_which_it_admits_a_copy(site):
-    path, reports = json.loads(site.back_up().stdout)["path"], []
+def test_a_recorder_reports_the_backup_with_which_it_admits_a_restored_cluster(tmp_path):
+    """The default name does not show that it is the same cluster, so the recorder compares the keys in a backup."""
+    with Cluster.restored({"/app": "value"}, extra_args=[*QUICK_START, "--name=default"]) as cluster:
+        site, reports = Site(cluster, tmp_path / "repo"), []
+        path = json.loads(site.back_up().stdout)["path"]
+        cluster.put("/lost", "value")
+        site.back_up()
+        cluster.remove_data()
+        restore(path, **cluster.members[0].restore_arguments | {"initial_cluster_token": "new"})
+        cluster.start()
 
-    with (
-        Cluster.restored(path, members=1, names="copy", extra_args=QUICK_START) as copy,
-        site.repository.record_in_background(on_report=reports.append, **copy.access),
-    ):
-        wait_until(lambda: reports)
+        with site.repository.record_in_background(on_report=reports.append, **cluster.access):
+            wait_until(lambda: reports)
 
-    assert "new-cluster" in [problem.id for problem in reports[0].all_problems]
+    assert "before-restore" in [problem.id for problem in reports[0].all_problems]
 
 
 def test_each_hold_of_a_backup_is_reported_and_unpin_names_them(site):

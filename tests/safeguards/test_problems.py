@@ -227,8 +227,9 @@ def test_another_cluster_reaches_the_monitors(cluster, run_job):
         both = ",".join([*cluster.endpoints, *copy.endpoints])
 
         assert run_job(cluster, f"--endpoints={both}").problems == {"member-split": "warning"}
-        assert run_job(copy).problems["new-cluster"] == "warning"
-        assert run_job(cluster).problems["second-cluster"] == "alert"
+        assert run_job(copy).problems == {"backup-failed": "failure"}
+        run_job(copy, "--allow-other-cluster")
+        assert run_job(cluster, "--allow-other-cluster").problems["second-cluster"] == "alert"
 
 
 def test_a_failed_backup_has_its_id_in_the_ping(cluster, run_job):

@@ -126,8 +126,8 @@ def backup(  # noqa: PLR0913 - one argument for each flag
         recipients_file: A file with more public keys, one in each line, or a list of such files.
         include: Files and folders of this machine to save in the archive, such as certificates. It needs `recipients`.
             Links are followed. The limits are 32 MiB and 10,000 files. `dcos_etcd.files` gets them back.
-        allow_other_cluster: Accept a repository whose backups are of a cluster with other keys and other members. Use
-            one repository for each cluster, because `Repository.prune` does not distinguish them.
+        allow_other_cluster: Take over a repository whose backups are of a cluster with other members. Pass it once
+            after a rebuild on new hosts; the old cluster is refused from then on. A clone needs its own repository.
         pin: A reason to keep this backup, such as `"before the upgrade"`. See `Repository.pin`.
         every: Repeat the job with this interval, such as `"1h"`, until Ctrl-C, a cancellation or an exception of a
             callback ends the call. A failed backup is repeated earlier, and raises no exception.

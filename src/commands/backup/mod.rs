@@ -74,7 +74,7 @@ pub struct BackupOptions {
     pub include: Vec<PathBuf>,
     /// Finds the keys for encryption at rest in an included file.
     pub read_config: ReadConfig,
-    /// Allows a backup to a repository with backups of another cluster. `prune` does not distinguish clusters.
+    /// Hands a repository over to this cluster, although its backups are of a cluster with other members.
     pub allow_other_cluster: bool,
     /// Exempts the backup from `prune`.
     pub pin: Option<Pin>,

@@ -41,8 +41,8 @@ pub struct BackupPlan {
 }
 
 /// Makes the checks with which [`backup`](super::backup) begins. The download is opened and dropped, because only this
-/// shows whether the user may take a snapshot. It is read only if its keys decide whether the repository takes it. The
-/// right to write to an object store is not checked.
+/// shows whether the user may take a snapshot. It is read only if its content decides whether the repository takes it.
+/// The right to write to an object store is not checked.
 ///
 /// # Errors
 /// Those of a backup before its download.
@@ -67,9 +67,14 @@ pub async fn plan(location: &Location, options: &BackupOptions) -> Result<Backup
     if let Some(repository) = repository {
         let publisher = Publisher::new(repository, options, &manifest)?;
         let mut keys = None;
-        if publisher.admit(&manifest, None).is_err() {
+        // A proxy does not list the members.
+        let lacks_members = manifest.members.is_empty() && publisher.admission.has_new_id(&manifest.cluster_id);
+        if lacks_members || publisher.admit(&manifest, None).is_err() {
             let mut received = check_snapshot(stream, location).await?;
             manifest.check = Some(received.check);
+            if lacks_members {
+                manifest.members.clone_from(&received.members);
+            }
             keys = received.take_entries().as_ref().map(EntryList::live_keys);
         }
         warnings.extend(publisher.admit(&manifest, keys.as_deref())?);

@@ -47,9 +47,7 @@ impl Publisher {
     pub(super) fn new(repository: Repository, options: &BackupOptions, manifest: &Manifest) -> Result<Self> {
         let started_at_millis = now_millis();
         let admission = repository.admission(options.allow_other_cluster);
-        if !admission.can_compare_keys() {
-            admission.check_cluster(&ClusterIdentity::from(manifest), None)?;
-        }
+        admission.check_cluster(&ClusterIdentity::from(manifest), || admission.can_compare_keys())?;
         let fingerprints = Recipients::parse(&options.recipients)?.fingerprints();
         Ok(Self { repository, admission, fingerprints, pin: options.pin.clone(), started_at_millis })
     }
@@ -111,8 +109,8 @@ impl Publisher {
 
     /// Checks that a snapshot is of the repository's cluster. Returns a warning if that is not certain.
     pub(super) fn admit(&self, manifest: &Manifest, keys: Option<&[HashedEntry]>) -> Result<Option<Warning>> {
-        let review = self.admission.has_new_id(&manifest.cluster_id).then(|| self.review(manifest, keys, None));
-        self.admission.check_cluster(&ClusterIdentity::from(manifest), review.as_ref())
+        let has_same_keys = || self.review(manifest, keys, None).is_same_cluster;
+        self.admission.check_cluster(&ClusterIdentity::from(manifest), has_same_keys)
     }
 
     pub(super) fn review(

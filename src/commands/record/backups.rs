@@ -19,7 +19,7 @@ use super::position::Position;
 use super::writer::Writer;
 use super::{JobEvent, JobFunction, Notice, NoticeFunction, RecordingOptions, now};
 use crate::base::error::{Error, Result};
-use crate::base::facts::{MemberList, clusters_differ};
+use crate::base::facts::{Member, clusters_differ};
 use crate::base::hex::hex_id;
 use crate::base::progress::{NoProgress, Progress, ProgressStage};
 use crate::base::threads::{CancelFlag, cancel_flag};
@@ -129,6 +129,7 @@ impl Backups {
         &mut self,
         builder: &FileBuilder,
         writer: &Writer,
+        members: &[Member],
         is_stopping: bool,
         notify: &NoticeFunction,
     ) {
@@ -156,7 +157,11 @@ impl Backups {
                     is_encrypted: !self.options.recipients.is_empty(),
                     other_status: written.other_status,
                 };
-                let check = run_on_thread(repository, move |repository| lookup::check(repository, &open, alone_since));
+                let recorded = (!self.options.allow_other_cluster)
+                    .then(|| ClusterIdentity { cluster_id: open.cluster_id.clone(), members: members.to_vec() });
+                let check = run_on_thread(repository, move |repository| {
+                    lookup::check(repository, &open, alone_since, recorded.as_ref())
+                });
                 Box::pin(async { Outcome::Check(check.await) })
             }
         });
@@ -266,14 +271,12 @@ impl Backups {
         self.alone_since.is_some()
     }
 
-    /// Returns an error if the repository belongs to another cluster. `members` is given unless the cluster continues a
-    /// recording. A repository that can't be read within a few seconds is accepted, because later checks repeat this.
-    pub(super) async fn admit(&mut self, cluster_id: &str, members: Option<MemberList>) -> RecordingResult<()> {
+    /// Returns an error if the repository belongs to another cluster. A repository that can't be read within a few
+    /// seconds is accepted, because later checks repeat this.
+    pub(super) async fn admit(&mut self, cluster_id: &str, members: Vec<Member>) -> RecordingResult<()> {
         let mut alone_since = now().unix_millis / 1000 + 1;
         if !self.options.allow_other_cluster {
-            if let Some(members) = members {
-                self.check_members(cluster_id, members).await?;
-            }
+            self.check_members(cluster_id, members).await?;
             let cluster_id = cluster_id.to_owned();
             let check =
                 run_on_thread(self.repository.clone(), move |repository| lookup::admit(repository, &cluster_id));
@@ -304,16 +307,15 @@ impl Backups {
         found.ok()?.inspect_err(|error| note_unknown_history(error)).ok()
     }
 
-    async fn check_members(&mut self, cluster_id: &str, list: MemberList) -> RecordingResult<()> {
-        let cluster = ClusterIdentity { cluster_id: cluster_id.to_owned(), members: list.members };
+    async fn check_members(&mut self, cluster_id: &str, members: Vec<Member>) -> RecordingResult<()> {
+        let cluster = ClusterIdentity { cluster_id: cluster_id.to_owned(), members };
         let check =
             run_on_thread(self.repository.clone(), move |repository| lookup::check_members(repository, &cluster));
         let checked = timeout(MAX_CLUSTER_CHECK_TIME, check).await.unwrap_or(Ok(()));
         if checked.is_ok() || self.refused_clusters.contains(cluster_id) {
             return checked.map_err(ConnectionEnd::OtherCluster);
         }
-        // A backup compares the keys, which show whether the cluster was only restored. It also finds the members that a
-        // proxy hides.
+        // A backup compares the keys if the members leave a doubt. It also finds the members that a proxy hides.
         match back_up(self.repository.clone(), self.options.clone(), Arc::new(NoProgress)).await {
             Ok(_) => Ok(()),
             // The repository has accepted this snapshot too. Each reconnection would save it again.

@@ -34,6 +34,8 @@ pub(super) struct Findings {
     pub(super) rival: Option<Rival>,
     /// True if another writer has begun a newer history for the recorded cluster.
     pub(super) is_superseded: bool,
+    /// The reason to stop, if the repository now belongs to the rival.
+    pub(super) refusal: Option<Error>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -123,7 +125,13 @@ fn find_bases(survey: &mut Survey<'_>, open: &OpenRecording) -> Result<Vec<Base>
 }
 
 /// Lists the backups of a recording, and looks for files of another cluster from the time `alone_since` on.
-pub(super) fn check(repository: &Repository, open: &OpenRecording, alone_since: u64) -> Result<Findings> {
+/// `recorded` is `None` if the recorder may write to the repository of another cluster.
+pub(super) fn check(
+    repository: &Repository,
+    open: &OpenRecording,
+    alone_since: u64,
+    recorded: Option<&ClusterIdentity>,
+) -> Result<Findings> {
     let identities = Identities::default();
     let mut survey = survey(repository, &identities)?;
     let bases = find_bases(&mut survey, open)?;
@@ -131,7 +139,9 @@ pub(super) fn check(repository: &Repository, open: &OpenRecording, alone_since: 
         let presences = timeline.has_other_cluster(open, alone_since).then(|| timeline.presences(open))?;
         Rival::find(&presences, &open.cluster_id, alone_since)
     })?;
-    Ok(Findings { bases, rival, is_superseded: is_superseded(&mut survey, open.history, &open.cluster_id)? })
+    let recorded = recorded.filter(|_| rival.is_some());
+    let refusal = recorded.and_then(|cluster| repository.admission(false).check_cluster(cluster, || true).err());
+    Ok(Findings { bases, rival, refusal, is_superseded: is_superseded(&mut survey, open.history, &open.cluster_id)? })
 }
 
 fn is_superseded(survey: &mut Survey<'_>, history: Option<HistoryId>, cluster_id: &str) -> Result<bool> {
@@ -140,7 +150,7 @@ fn is_superseded(survey: &mut Survey<'_>, history: Option<HistoryId>, cluster_id
 
 /// Returns an error if the repository contains backups of a cluster with other members.
 pub(super) fn check_members(repository: &Repository, cluster: &ClusterIdentity) -> Result<()> {
-    repository.admission(false).check_cluster(cluster, None).map(drop)
+    repository.admission(false).check_cluster(cluster, || false).map(drop)
 }
 
 /// Returns the time from which on a file of another cluster shows that this cluster is still alive. A restored cluster

@@ -113,8 +113,8 @@ pub struct RecordingReport {
 /// # Errors
 /// `Unavailable` and `Denied` if no endpoint can be used when the recorder starts, and the errors of its first backup.
 /// After that, the recorder tries again until it is stopped, and reports errors to `notify`. `InvalidArgument` if the
-/// repository contains backups of another cluster, also if the cluster was replaced while the recorder was running, and
-/// if a cluster that was there first still writes to the repository.
+/// repository contains backups of another cluster, also if the cluster was replaced while the recorder was running, if
+/// another cluster has taken it over, and if a cluster that was there first still writes to it.
 /// `UnsavedChanges` if the recorder can't show at its stop that all changes are saved and have a backup, also if no
 /// server answers although one may run. The recorder also ends with this error if the credentials of the store have
 /// expired, or if etcd keeps denying its login, so that its supervisor can start it with new credentials.

@@ -259,7 +259,10 @@ impl Recorder {
         let is_same_cluster = self.builder.position.cluster_id == cluster_id;
         if !is_same_cluster || !self.backups.has_admitted() {
             // Nothing is written to the repository of another cluster.
-            let members = if is_same_cluster { None } else { Some(connection.local_member_list().await?) };
+            let members = match connection.local_member_list().await {
+                Err(_) if is_same_cluster => Vec::new(),
+                list => list?.members,
+            };
             self.backups.admit(&cluster_id, members).await?;
         }
         self.last_read = (newest, read_at);
@@ -354,7 +357,7 @@ impl Recorder {
             self.progress.mark_started();
         }
         // A recording without a backup can't be restored. So its backup is started even after a cancellation.
-        self.backups.start_due(&self.builder, &self.writer, self.progress.is_requested(), &self.notify);
+        self.backups.start_due(&self.builder, &self.writer, &self.members, self.progress.is_requested(), &self.notify);
         if !self.progress.proceed(ProgressStage::Receive, self.writer.written_size(), None) {
             return Ok(true);
         }
@@ -505,6 +508,9 @@ impl Recorder {
             Outcome::Backup(Err(error)) => self.backups.note_failure(&error, &self.notify),
             // The check was about the recording before this one.
             Outcome::Check(_) if self.backups.is_required() => {}
+            Outcome::Check(Ok(lookup::Findings { refusal: Some(error), .. })) => {
+                return Err(ConnectionEnd::Failed(error));
+            }
             Outcome::Check(Ok(lookup::Findings { is_superseded: true, .. })) => {
                 self.backups.note_failed_check();
                 return Err(self.end_recording(Gap::new(GapReason::RecorderStarted, lookup::NEW_HISTORY)));

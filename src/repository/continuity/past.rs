@@ -135,9 +135,19 @@ impl Past {
         recent.find_map(|position| self.sampled(position))
     }
 
-    /// Returns whether the keys of a new backup can show that it is of the same cluster.
-    pub(in crate::repository) fn has_sample(&self) -> bool {
-        self.previous().is_some()
+    /// Returns the cluster id of the [previous](Self::previous) backup. Only a writer that has listed the repository stores
+    /// a sample, so that cluster was checked or allowed.
+    pub(in crate::repository) fn checked_cluster(&self) -> Option<&str> {
+        self.previous().map(|previous| previous.manifest.cluster_id.as_str())
+    }
+
+    /// Returns whether the cluster of the previous backup was there before the cluster `id`, and went on after it.
+    pub(in crate::repository) fn has_outlasted(&self, id: &str) -> bool {
+        self.previous().is_some_and(|Sampled { manifest, continuity, .. }| {
+            let first_turn = |id: &str| continuity.turns.iter().position(|turn| turn.cluster_id == id);
+            continuity.surrounding(id) == Some(&manifest.cluster_id)
+                && first_turn(&manifest.cluster_id) < first_turn(id)
+        })
     }
 
     /// Returns the backups before `later` that are of a cluster from which its data comes, newest first.

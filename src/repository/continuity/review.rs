@@ -27,10 +27,8 @@ pub struct Review {
     pub holds: Vec<(String, HoldReason)>,
     /// True if the backup follows a loss that was neither accepted nor repaired.
     pub follows_loss: bool,
-    /// True if its keys show that it is of the same cluster as the previous backup, whatever its id is.
+    /// True if its keys show that it is of the same cluster as the previous backup, or of a clone, whatever its id is.
     pub is_same_cluster: bool,
-    /// True if its cluster id has had this data before.
-    pub is_known_id: bool,
     /// Dropped recipients.
     pub warnings: Vec<String>,
     /// The name of the last backup before a new loss.
@@ -85,8 +83,7 @@ impl Past {
         let is_reported = self.open_losses.iter().any(|loss| loss.before == step.old.name);
         review.lost = (course.is_loss() && !is_reported).then(|| step.old.name.to_owned());
         review.follows_loss |= course.is_loss();
-        review.is_known_id = step.old.has_turn(&new.manifest.cluster_id);
-        review.is_same_cluster = review.is_known_id || step.is_related();
+        review.is_same_cluster = step.old.has_turn(&new.manifest.cluster_id) || step.is_related();
         if review.is_same_cluster {
             self.pass_turn(step.old.continuity, continuity);
         }

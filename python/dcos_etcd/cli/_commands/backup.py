@@ -105,7 +105,7 @@ def add_backup_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--allow-other-cluster",
         action="store_true",
-        help="accept a repository whose backups are of a cluster with other keys and other members",
+        help="take over a repository whose backups are of a cluster with other members; pass it once after a rebuild",
     )
 
 

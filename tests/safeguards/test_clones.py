@@ -1,0 +1,128 @@
+"""A clone never becomes the newest data by itself, and a restore on the same members needs no flag."""
+
+import json
+import re
+import shlex
+
+import pytest
+
+import dcos_etcd
+from dcos_etcd.testing import Cluster
+from safeguards.jobs import Site
+from support.command_line import call_main, cluster_flags
+from support.etcd.flags import QUICK_START
+from support.etcd.grpc_proxy import run_grpc_proxy
+from support.etcd.recording import record
+from support.waiting import wait_until
+
+KEYS = {f"/app/{number}": "value" for number in range(20)}
+DEFAULT_NAME = [*QUICK_START, "--name=default"]
+REFUSAL = "contains backups of another cluster"
+ALLOW = "--allow-other-cluster"
+
+
+@pytest.fixture
+def site(request, tmp_path):
+    with Cluster.restored(KEYS, extra_args=getattr(request, "param", QUICK_START)) as cluster:
+        site = Site(cluster, tmp_path / "repo")
+        site.seed = json.loads(site.back_up().stdout)["path"]
+        yield site
+
+
+@pytest.fixture
+def clone(site):
+    with Cluster.restored(site.seed, names="staging", extra_args=QUICK_START) as cluster:
+        cluster.put("/site", "staging")
+        yield cluster
+
+
+def assert_refused(site, cluster, *flags):
+    files = site.files()
+    done = site.back_up(*flags, cluster=cluster)
+    assert (done.returncode, REFUSAL in done.stderr, site.files()) == (2, True, files), done.stderr
+    return done.stderr
+
+
+def test_a_clone_can_neither_back_up_nor_record(site, clone):
+    files = site.files()
+
+    assert_refused(site, clone, "--keep-last=1")
+    assert_refused(site, clone, "--dry-run")
+    for add_data in (site.repository.backup, site.repository.record):
+        with pytest.raises(dcos_etcd.InvalidArgumentError, match=REFUSAL):
+            add_data(**clone.access)
+
+    assert site.files() == files
+    site.assert_quiet()
+
+
+@pytest.mark.parametrize("flags", [[], ["--dry-run"]])
+def test_a_proxy_does_not_hide_a_clone(site, clone, flags, tmp_path):
+    with run_grpc_proxy(clone, tmp_path) as proxy:
+        done = call_main("backup", site.path, f"--endpoints={proxy}", *flags)
+
+    assert (REFUSAL in done.stderr, len(site.repository.list().snapshots)) == (True, 1), done.stderr
+
+
+def test_the_advised_command_hands_the_repository_over(site, clone):
+    [advice] = re.findall(r"run 'dcos-etcdctl (.*)' once", assert_refused(site, clone))
+
+    assert call_main(*shlex.split(advice), *cluster_flags(clone.access)).returncode == 0
+
+    assert site.run_job(cluster=clone) == []
+    assert_refused(site, site.cluster)
+    assert site.back_up(ALLOW).returncode == 0
+    assert_refused(site, clone)
+
+
+def test_the_recorder_of_the_old_cluster_stops_after_a_handover(site, clone):
+    with record(site.path, site.cluster.endpoints, "--max-delay=10ms") as recorder:
+        wait_until(lambda: site.back_up(ALLOW, cluster=clone) and recorder.process.poll() is not None)
+
+        assert REFUSAL in recorder.log.read_text()
+    assert REFUSAL in call_main("record", site.path, *cluster_flags(site.cluster.access)).stderr
+
+
+def test_an_unchecked_backup_of_a_clone_does_not_lock_out_the_original(site, clone):
+    site.back_up(ALLOW, cluster=clone)
+    # A writer that can't list the repository stores no sample.
+    path = max(site.path.glob("snapshots/*.json"))
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"continuity": None}))
+
+    assert_refused(site, clone)
+    assert site.back_up().returncode == 0
+
+
+@pytest.mark.parametrize("site", [QUICK_START, DEFAULT_NAME], ids=["named", "default"], indirect=True)
+def test_a_restore_in_place_needs_no_flag(site):
+    site.cluster.remove_data()
+    dcos_etcd.restore(site.seed, **site.cluster.members[0].restore_arguments | {"initial_cluster_token": "new"})
+    site.cluster.start()
+
+    assert site.back_up("--dry-run").returncode == 0
+    site.assert_quiet()
+
+
+@pytest.mark.parametrize("site", [DEFAULT_NAME], ids=["default"], indirect=True)
+def test_the_default_name_does_not_admit_a_clone(site):
+    with Cluster.restored(site.seed, extra_args=DEFAULT_NAME) as clone:
+        message = assert_refused(site, clone)
+
+        assert [cluster.endpoints[0] in message for cluster in (site.cluster, clone)] == [True, True]
+
+
+def test_a_member_may_move_unless_the_original_goes_on(site):
+    with Cluster.restored(site.seed, extra_args=QUICK_START) as moved:
+        assert site.run_job(cluster=moved) == []
+
+        assert site.run_job("--keep-last=1") == ["second-cluster"]
+
+        assert_refused(site, moved)
+        assert site.run_job() == ["second-cluster"]
+
+
+def test_a_stored_event_with_an_unknown_id_is_ignored(site):
+    name = site.repository.list().snapshots[0].name
+    (site.path / f"snapshots/{name}.event.new-cluster").write_text('["the cluster is new to this repository"]')
+
+    site.assert_quiet("--keep-last=1")
