@@ -108,6 +108,8 @@ def _find_different(snapshot: read.Snapshot, cluster: ClusterAccess, keys: set[b
         snapshot._core,
         cluster,
         prefixes=encode_prefixes(keys),
+        given_prefixes=[],
+        accept=[],
         revision_a=snapshot.revision,
         revision_b=None,
         with_values=False,
