@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use dcos_etcd::base::progress::NoProgress;
+use dcos_etcd::base::risk::{Accepted, PREFIX_UNMATCHED};
 use dcos_etcd::commands::restore::{NoMoveHooks, ResetOptions, RestoreOptions, RewriteOptions, restore};
 use dcos_etcd::snapshot::raft::BootstrapConfig;
 use dcos_etcd::snapshot::read::{HashKvVariant, KeyCursor, KeyRange, RevisionScan, SnapshotReader};
@@ -181,7 +182,7 @@ pub fn restore_and_compare(path: &Path, report: &VerifyReport, options_seed: u32
     };
     let options = RestoreOptions {
         bump_revision: bump,
-        mark_compacted: bump.is_some(),
+        accepted: Accepted::parse([PREFIX_UNMATCHED.to_owned()]).expect("the code exists"),
         skip_hash_check: !report.hash_checked,
         rewrite: rewrite.clone(),
         dry_run,
@@ -191,12 +192,6 @@ pub fn restore_and_compare(path: &Path, report: &VerifyReport, options_seed: u32
         Ok(_) => {}
         // A restore is rejected if the revision bump would exceed the maximum revision.
         Err(Error::InvalidArgument { .. }) if current > (1 << 61) - 2_000 => return,
-        // A restore is rejected if no live key has one of the prefixes.
-        Err(Error::InvalidArgument { .. }) if !rewrite.prefixes.is_empty() => {
-            let live = read_live_rows(&store, None).expect("a verified snapshot can be read");
-            assert!(!live.iter().any(|row| rewrite.prefixes.iter().any(|prefix| row.key.starts_with(prefix))));
-            return;
-        }
         Err(error) => panic!("verified, but {error} with {rewrite:?} and a bump by {bump:?}"),
     }
     if !dry_run {

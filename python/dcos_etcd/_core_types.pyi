@@ -59,9 +59,9 @@ class DataOptions(RewriteOptions):
     identities: Identities
 
 class FileOptions(DataOptions):
-    """Adds the plain switches of `DataFromPython`."""
+    """Adds the plain values of `DataFromPython`."""
 
-    mark_compacted: bool
+    accept: list[str]
     skip_hash_check: bool
     dry_run: bool
 
@@ -77,8 +77,6 @@ class RestoreOptions(FileOptions):
     initial_cluster: str
     initial_advertise_peer_urls: str | None
     initial_cluster_token: str
-    derive_token: bool
-    is_fixture_token: bool
 
 class SnapshotExportOptions(RewriteOptions):
     """See `export_snapshot` in `python/recover.rs`."""

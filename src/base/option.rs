@@ -57,11 +57,6 @@ pub fn join(options: &[&dyn Display]) -> String {
     words.join(either(" ", ", "))
 }
 
-/// Writes the two options of a revision bump.
-pub fn bump(increment: i64) -> String {
-    join(&[&BUMP_REVISION.number(increment), &MARK_COMPACTED])
-}
-
 /// The options that choose the data of one source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Choice {
@@ -128,7 +123,6 @@ options! {
     KEEP_WITHIN = "--keep-within", "keep_within";
     KEEP_YEARLY = "--keep-yearly", "keep_yearly";
     KEY = "--key", "Tls.key";
-    MARK_COMPACTED = "--mark-compacted", "mark_compacted=True";
     MAX_DELAY = "--max-delay", "max_delay";
     MAX_DRILL_AGE = "--max-drill-age", "max_drill_age";
     MAX_RATE = "--max-rate", "max_rate";

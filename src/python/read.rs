@@ -21,6 +21,7 @@ use crate::base::progress::{NoProgress, Progress};
 use crate::base::version::EtcdVersion;
 use crate::client::ClusterMetadata;
 use crate::commands::open::{Input, read_metadata};
+use crate::commands::restore::{Holder, find_moved};
 use crate::repository::{self, Earlier, Policy, Request, Selection};
 use crate::snapshot::compose::KeyChange;
 use crate::snapshot::read::{HashKvVariant, KeyCursor, KeyRange, RevisionScan, SnapshotReader};
@@ -301,6 +302,14 @@ impl PySnapshotReader {
             })?;
             Ok(versions)
         }))
+    }
+
+    /// Creates a task for [`find_moved`]. Each holder is a key, a lease and a CRC.
+    fn find_moved(&self, py: Python<'_>, holders: Vec<(String, i64, u32)>) -> PyResult<PyStartableTask> {
+        let holders: Vec<_> =
+            holders.into_iter().map(|(key, lease, value_crc)| Holder { key, lease, value_crc }).collect();
+        let reader = self.reader(py)?;
+        Ok(PyStartableTask::blocking(move |reporter| find_moved(reader, &holders, 0, reporter)))
     }
 
     /// Creates a task that returns the newest versions and deletions without their values, oldest first.

@@ -8,12 +8,14 @@ use super::access::PyIdentities;
 use super::location::{PySource, SalvageFromPython};
 use super::work::{PyStartableTask, TaskReporter};
 use crate::base::error::{Error, Result};
+use crate::base::risk::Accepted;
 use crate::commands::export::export;
 use crate::commands::restore::{
-    MoveHooks, NoMoveHooks, OldDirPolicy, ResetOptions, RestoreOptions, RewriteOptions, restore,
+    DEFAULT_CLUSTER, MoveHooks, NoMoveHooks, OldDirPolicy, ResetOptions, RestoreOptions, RewriteOptions, restore,
 };
 use crate::repository::{Purpose, resolve_url};
 use crate::snapshot::raft::BootstrapConfig;
+use crate::snapshot::schema::USUAL_BUMP;
 use crate::storage::Location;
 
 /// The options of a restore that describe the member, from a Python dictionary.
@@ -29,19 +31,16 @@ struct MemberFromPython {
     initial_cluster: String,
     initial_advertise_peer_urls: Option<String>,
     initial_cluster_token: String,
-    derive_token: bool,
-    is_fixture_token: bool,
 }
 
 /// The options that a restore and an export share, from the same dictionary.
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 struct DataFromPython {
     at: Option<u64>,
     is_age: bool,
     bump_revision: Option<u64>,
-    mark_compacted: bool,
+    accept: Vec<String>,
     skip_hash_check: bool,
     salvage: SalvageFromPython,
     identities: PyIdentities,
@@ -72,15 +71,15 @@ fn read_data(options: &Bound<'_, PyAny>) -> PyResult<RestoreOptions> {
     let data = options.extract::<DataFromPython>()?;
     let bootstrap = BootstrapConfig {
         name: "default".to_owned(),
-        initial_cluster: "default=http://localhost:2380".to_owned(),
+        initial_cluster: DEFAULT_CLUSTER.to_owned(),
         initial_advertise_peer_urls: "http://localhost:2380".to_owned(),
         initial_cluster_token: String::new(),
     };
     Ok(RestoreOptions {
         at: data.at,
         is_age: data.is_age,
-        bump_revision: data.bump_revision,
-        mark_compacted: data.mark_compacted,
+        bump_revision: Some(data.bump_revision.unwrap_or(USUAL_BUMP.unsigned_abs())).filter(|by| *by > 0),
+        accepted: Accepted::parse(data.accept)?,
         skip_hash_check: data.skip_hash_check,
         salvage: data.salvage.into_options()?,
         identities: data.identities.0,
@@ -108,8 +107,6 @@ impl MemberFromPython {
                 initial_advertise_peer_urls,
                 initial_cluster_token: self.initial_cluster_token,
             },
-            derive_token: self.derive_token,
-            is_fixture_token: self.is_fixture_token,
             ..data
         })
     }

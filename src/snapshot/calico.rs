@@ -12,6 +12,11 @@ pub const ROLLBACK_WARNING: &str = "this rolls back Calico's address assignments
      Calico has given out since the time of the restored data can be given out again, so replace all containers that \
      have started since then";
 
+/// Returns whether a key belongs to Calico.
+pub fn is_own_key(key: &[u8]) -> bool {
+    key.starts_with(b"/calico/")
+}
+
 /// Returns whether a key belongs to Calico's IP address management.
 pub fn is_ipam_key(key: &[u8]) -> bool {
     key.starts_with(b"/calico/ipam/")

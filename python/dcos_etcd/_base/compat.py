@@ -72,7 +72,6 @@ PARAMETERS: dict[str, dict[str, str | None]] = {
     "restore": {
         "carry_over": "copy_entries",
         "clear_alarms": None,
-        "derive_token": "initial_cluster_token",
         "handover": "move_hooks",
     },
     "ClusterFactory.__init__": {
@@ -126,12 +125,6 @@ class _KeyFigureFields(NamedTuple):
 
 class KeyFigure(_KeyFigureFields, metaclass=ABCMeta):
     """A key and a number. `KeyWithValueSize` and `KeyWithVersionCount` count as subclasses."""
-
-    __slots__ = ()
-
-
-class TokenPrefix(str):
-    """A cluster token to which a restore appends the digest of the data."""
 
     __slots__ = ()
 
@@ -253,11 +246,6 @@ def _replace_argument(function: str, arguments: Arguments, old: str, new: str | 
     value, subject = arguments.pop(old), f"the argument {old} of {function}"
     if new is None:
         _warn(subject, "omit it, because a restore always removes alarms")
-        return
-    if old == "derive_token":
-        _warn(subject, f"omit it, because the token is derived unless {new} is given")
-        token = arguments.get(new, "etcd-cluster")
-        arguments[new] = TokenPrefix(token) if value and token is not None else token
         return
     is_named = new != "self" and not new.startswith("_")
     _warn(subject, f"use {new}" if is_named else "pass it by position")

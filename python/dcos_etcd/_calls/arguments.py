@@ -110,12 +110,6 @@ def read_identities(identity: IdentityFiles | _core.Identities) -> _core.Identit
     return _core.read_identities(list_identities(identity))
 
 
-class FixtureToken(str):
-    """The token of a `dcos_etcd.testing.Cluster`. A restore with it keeps that cluster's ids, and does not warn."""
-
-    __slots__ = ()
-
-
 def list_includes(include: StrPath | Iterable[StrPath]) -> list[str]:
     """Return absolute paths, so that a service saves the same files after a change of the working directory."""
     # An empty path stays empty, and is reported. It must not mean the working directory.

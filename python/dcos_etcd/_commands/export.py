@@ -11,6 +11,7 @@ from dcos_etcd._calls.arguments import core_path
 from dcos_etcd._calls.moments import choose_moment
 from dcos_etcd._calls.recipients import read_recipients
 from dcos_etcd._calls.rewrite import Rewrite, choose_prefixes
+from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd._commands.restore import data_options
 from dcos_etcd.models import ExportReport
@@ -37,12 +38,13 @@ def export(  # noqa: D417 - `restore` describes the others
     disable_auth: bool = False,
     drop_leases: bool = False,
     bump_revision: int | None = None,
-    mark_compacted: bool = False,
+    mark_compacted: bool = True,  # noqa: ARG001
     skip_hash_check: bool = False,
     salvage: bool | StrPath = False,
     identity: IdentityFiles = None,
     recipients: str | Iterable[str] = (),
     recipients_file: StrPath | Iterable[StrPath] | None = None,
+    accept: str | Iterable[str] = (),
     dry_run: bool = False,
     progress: ProgressArgument = None,
 ) -> StartableTask[ExportReport]:
@@ -52,8 +54,8 @@ def export(  # noqa: D417 - `restore` describes the others
     >>> report.keys
     3
 
-    The file has no alarms and no members. It gets its name only when it is complete and verified. The arguments that
-    are not listed here are those of `restore`.
+    The file has no alarms and no members. Its revision is raised, because the other tools don't do that by default. It
+    gets its name only when it is complete and verified. The arguments that are not listed here are those of `restore`.
 
     Args:
         path: A snapshot, a repository or a data directory.
@@ -66,12 +68,13 @@ def export(  # noqa: D417 - `restore` describes the others
     Raises:
         ArchiveExistsError: `file` already exists.
         NoDiskSpaceError: The file system has too little free space.
+        RiskError: The export has a risk that is not in `accept`.
     """
     moment = choose_moment(at, revision)
     rewrite = Rewrite.check(*choose_prefixes(prefix, exclude_prefix, (), ()), compact, disable_auth, drop_leases)
     options: FileOptions = {
         **data_options(moment, rewrite, bump_revision, salvage, identity),
-        "mark_compacted": mark_compacted,
+        "accept": read_accepted(accept),
         "skip_hash_check": skip_hash_check,
         "dry_run": dry_run,
     }

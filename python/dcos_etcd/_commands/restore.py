@@ -7,10 +7,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Literal, SupportsIndex
 
 from dcos_etcd import _core
-from dcos_etcd._base import compat
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import (
-    FixtureToken,
     check_integer,
     check_pair,
     check_salvage,
@@ -19,6 +17,7 @@ from dcos_etcd._calls.arguments import (
 )
 from dcos_etcd._calls.moments import choose_moment
 from dcos_etcd._calls.rewrite import Rewrite, choose_prefixes
+from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd._machine.unfinished import recovery_warnings
 from dcos_etcd.exceptions import InvalidArgumentError
@@ -50,7 +49,7 @@ def restore(  # noqa: PLR0913 - two arguments also have their released names
     owner: tuple[int, int] | None = None,
     move_hooks: DataDirMoveHooks | None = None,
     bump_revision: int | None = None,
-    mark_compacted: bool = False,
+    mark_compacted: bool = True,  # noqa: ARG001
     revision: Revision = None,
     prefix: Key | Iterable[Key] | None = None,
     exclude_prefix: Key | Iterable[Key] | None = None,
@@ -60,6 +59,7 @@ def restore(  # noqa: PLR0913 - two arguments also have their released names
     skip_hash_check: bool = False,
     salvage: bool | StrPath = False,
     identity: IdentityFiles = None,
+    accept: str | Iterable[str] = (),
     dry_run: bool = False,
     progress: ProgressArgument = None,
     prefixes: Key | Iterable[Key] = (),
@@ -84,9 +84,8 @@ def restore(  # noqa: PLR0913 - two arguments also have their released names
         name: The name of this member.
         initial_cluster: The peer URLs of all members by name, or text in the format of etcd's flag.
         initial_advertise_peer_urls: The peer URLs of this member. `None` takes them from `initial_cluster`.
-        initial_cluster_token: The token of the new cluster. etcd calculates all ids from the token and the peer URLs.
-            `None` derives the token from the restored data, so all members that are restored with the same data get the
-            same new cluster id. A given token lets members with different data form one cluster, and causes a warning.
+        initial_cluster_token: The start of the new cluster's token, from which etcd calculates all ids. A hash of the
+            restored data is always added, so only members with the same data can form one cluster.
         wal_dir: The directory for the write-ahead log, which must be empty or not exist. `None` uses `member/wal` in
             the data directory.
         existing: What to do if the data directory is not empty. `refuse` raises an error. `keep` swaps the old and the
@@ -98,20 +97,21 @@ def restore(  # noqa: PLR0913 - two arguments also have their released names
             exist.
         owner: The user id and group id that will own the new files.
         move_hooks: An object whose methods are called directly before and after the new directory is moved into place.
-        bump_revision: Increase the revision by this number, so that clients notice that their cached data is outdated.
-        mark_compacted: Mark all revisions of the snapshot as compacted. Requires `bump_revision`.
+        bump_revision: Raise the revision by this number, and mark all earlier ones as compacted, so that clients notice
+            the restore. `None` means a billion. 0 gives an exact copy, in which old revisions can be read.
+        mark_compacted: Has no effect, because a raised revision is always marked.
         revision: Restore the keys as they were at this revision, with their history up to it. Leases, users and roles
             have no revisions, so they are restored as they are in the snapshot. `"latest"` is the same as `at="now"`.
-        prefix: Restore only keys that begin with this prefix, or with one of a list, with their history. If the
-            snapshot has live keys, but none of them matches, an error is raised.
+        prefix: Restore only keys that begin with this prefix, or with one of a list, with their history.
         exclude_prefix: Do not restore keys that begin with this prefix, or with one of a list.
-        compact: Write the database without free pages. With `mark_compacted`, also drop the old versions of keys.
+        compact: Write the database without free pages. Unless `bump_revision` is 0, also drop the old versions of keys.
         disable_auth: Disable authentication. Users and roles are kept.
         drop_leases: Remove all leases. The keys are kept, but do not expire any more.
         skip_hash_check: Accept a snapshot without a SHA-256.
         salvage: Save what is left of the corrupt data directory or backup `path`. The path of a good backup also checks
             and completes the data with it. `RestoreReport.salvage` says whether the result is exact.
         identity: As in `verify`.
+        accept: The code of each `Risk` that is intended.
         dry_run: Write nothing. The report lists the steps of the restore.
         progress: See `dcos_etcd.api`.
         prefixes: An older name of `prefix`. Here, an empty list means all keys.
@@ -124,7 +124,8 @@ def restore(  # noqa: PLR0913 - two arguments also have their released names
         InitialClusterError: The members or URLs of the new cluster are inconsistent.
         MissingHashError: The snapshot has no SHA-256.
         RestoredDataError: The check of the new directory found defects. The new directory was deleted.
-        InvalidArgumentError: An argument is invalid, or no key matches `prefix`.
+        RiskError: The restore has a risk that is not in `accept`.
+        InvalidArgumentError: An argument is invalid, or `bump_revision` is too small.
         OSError: The snapshot could not be read, or the directory could not be written.
     """
     cluster = _format_initial_cluster(initial_cluster)
@@ -145,10 +146,8 @@ def restore(  # noqa: PLR0913 - two arguments also have their released names
         "initial_cluster": cluster,
         "initial_advertise_peer_urls": advertised,
         "initial_cluster_token": "etcd-cluster" if initial_cluster_token is None else initial_cluster_token,
-        "derive_token": initial_cluster_token is None or isinstance(initial_cluster_token, compat.TokenPrefix),
-        "is_fixture_token": isinstance(initial_cluster_token, FixtureToken),
         **data_options(moment, rewrite, bump_revision, salvage, identity),
-        "mark_compacted": mark_compacted,
+        "accept": read_accepted(accept),
         "skip_hash_check": skip_hash_check,
         "dry_run": dry_run,
     }

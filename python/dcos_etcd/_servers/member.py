@@ -12,7 +12,7 @@ from http.client import HTTPException
 from typing import TYPE_CHECKING, Any, Protocol
 from urllib.parse import urlsplit
 
-from dcos_etcd._calls.arguments import Duration, FixtureToken, to_seconds
+from dcos_etcd._calls.arguments import Duration, to_seconds
 from dcos_etcd._calls.programs import wait_for_exit
 from dcos_etcd._calls.signatures import check_arguments
 from dcos_etcd._servers.processes import spawn_process
@@ -141,12 +141,13 @@ class Member:
 
     @property
     def restore_arguments(self) -> dict[str, Any]:
-        """The arguments for `dcos_etcd.restore` to create the data directory of this member."""
+        """The arguments for `dcos_etcd.restore` to create the data directory of this member, as an exact copy."""
         return {
             "data_dir": self.data_dir,
             "name": self.name,
             "initial_cluster": self._cluster.initial_cluster,
-            "initial_cluster_token": FixtureToken(self._cluster.token),
+            "initial_cluster_token": self._cluster.token,
+            "bump_revision": 0,
         }
 
     @property

@@ -42,6 +42,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from dcos_etcd import _core, api
 from dcos_etcd._calls.arguments import as_local_path, core_path
 from dcos_etcd._calls.moments import locate
+from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import hide_frames, run_task
 from dcos_etcd._machine.data_dir import inspect
 from dcos_etcd._machine.dcos import docker_network, liveness, local_master, master_lists, restore_lock, start_files
@@ -71,6 +72,7 @@ def restore(
     masters: str | Iterable[str] | None = None,
     existing: Literal["keep", "discard"] = "keep",
     discard_old: bool = False,
+    accept: str | Iterable[str] = (),
     dry_run: bool = False,
     root: StrPath = "/",
     **options: Unpack[RestoreOptions],
@@ -86,16 +88,18 @@ def restore(
         existing: `keep` gives the old data directory a dated name. `discard` deletes it at the end, which is an error
             if the archive is in this directory.
         discard_old: The same as `existing="discard"`.
+        accept: The code of each `Risk` that is intended.
         dry_run: Check everything and write nothing.
         root: A prefix for all DC/OS paths.
-        options: Other arguments of `dcos_etcd.restore`, such as `revision`, `prefix`, `bump_revision` and
-            `progress`. Use the same values on all masters. Names, URLs, directories and the owner can't be changed.
+        options: Other arguments of `dcos_etcd.restore`, such as `revision`, `prefix` and `progress`.
+            Use the same values on all masters. Names, URLs, directories and the owner can't be changed.
 
     Raises:
         DataDirInUseError: etcd, a recovery or another restore runs on this master.
         DcosError: This machine is not a DC/OS master or not in the list of masters, the list is not certain, or a
             setting is missing or invalid.
         PermissionError: This process does not run as root.
+        RiskError: The restore has a risk that is not in `accept`.
         NoDiskSpaceError: The file system does not have enough space.
         SnapshotError: The archive can't be used as a snapshot.
         CompactedError: `revision` is compacted in the archive.
@@ -129,6 +133,8 @@ def restore(
             existing="discard" if discard_old else existing,
             copy_entries=_COPY_ENTRIES,
             owner=hooks.owner,
+            # DC/OS fixes the data directory, so a member beside it is only a copy.
+            accept=[*read_accepted(accept), "data-elsewhere"],
             **options,
         )
         loses_network = docker_network.has_calico(master.root) or _has_v2_keys(master.data_dir)

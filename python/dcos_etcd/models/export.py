@@ -50,8 +50,8 @@ class ExportReport(TabularReport):
 
     @property
     def ok(self) -> bool:
-        """False only after a salvage that is not exact."""
-        return self.salvage is None or self.salvage.ok
+        """Always true, because a failure and a risk that is not accepted raise an error."""
+        return True
 
     def _printable(self) -> PrintableReport:
         raised = "" if self.bumped_revision is None else f", raised to {self.bumped_revision}"

@@ -130,8 +130,8 @@ class RestoreReport(TabularReport):
 
     @property
     def ok(self) -> bool:
-        """False only after a salvage that is not exact."""
-        return self.salvage is None or self.salvage.ok
+        """Always true, because a failure and a risk that is not accepted raise an error."""
+        return True
 
     def _printable(self) -> PrintableReport:
         database = self.rewritten

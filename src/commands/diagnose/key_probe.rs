@@ -3,7 +3,7 @@
 //! No single request shows this, so there are three steps:
 //!
 //! 1. The positions of the members show revisions that differ although the raft logs are equal. Such members may have no
-//!    revision in common, for example after a restore with `--mark-compacted`.
+//!    revision in common, for example after a restore.
 //! 2. Each member hashes its keys at a common revision. This transfers no keys.
 //! 3. If the hashes prove nothing, the keys are read from each member. For example, a learner computes no hash.
 

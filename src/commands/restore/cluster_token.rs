@@ -1,7 +1,7 @@
 //! Derives a suffix of the cluster token (`--initial-cluster-token`) from the snapshot and the restore options.
 //!
-//! A fixed token keeps the cluster id. If such a restore also leaves out keys, and the backups of the old cluster are
-//! gone, the old changes can be added to a backup of the new cluster. The restore warns about this.
+//! etcd computes the cluster id from the token, and does not compare the data of its members. With the suffix, members
+//! get the same id if they have the same data, and can't form one cluster otherwise. So no option leaves it out.
 
 use aws_lc_rs::digest::{SHA256, digest};
 
@@ -13,23 +13,19 @@ use crate::snapshot::verify::VerifiedSnapshot;
 /// Length in bytes of the options digest. The cluster token contains it as 16 hexadecimal digits.
 const DIGEST_LEN: usize = 8;
 
-/// Returns the token of the new cluster. If [`RestoreOptions::derive_token`] is true, it has a suffix that is derived
-/// from the snapshot.
+/// Returns the token of the new cluster: the given one, and the suffix.
 pub(super) fn new_token(source: &Source, options: &RestoreOptions, snapshot: &VerifiedSnapshot) -> String {
-    let contents = snapshot.contents();
-    let mut token = options.bootstrap.initial_cluster_token.clone();
-    if options.derive_token {
-        let revision = contents.current_revision();
-        token.push_str(&token_suffix(options, &snapshot.database_sha256(), revision));
-        if matches!(source, Source::BackupWithChanges(_)) {
-            // The SHA-256 is that of the backup. The revision and the CRC of all entries identify the added changes.
-            token = format!("{token}-r{revision}-{:08x}", contents.hash);
-        }
+    let (contents, given) = (snapshot.contents(), &options.bootstrap.initial_cluster_token);
+    let revision = contents.current_revision();
+    let token = format!("{given}{}", token_suffix(options, &snapshot.database_sha256(), revision));
+    match source {
+        // The SHA-256 is that of the backup. The revision and the CRC of all entries identify the added changes.
+        Source::BackupWithChanges(_) => format!("{token}-r{revision}-{:08x}", contents.hash),
+        _ => token,
     }
-    token
 }
 
-/// Returns the derived token for all data of a backup with this SHA-256.
+/// Returns the token for all data of a backup with this SHA-256.
 pub(super) fn token_of_backup(options: &RestoreOptions, sha256: &str) -> String {
     format!("{}{}", options.bootstrap.initial_cluster_token, token_suffix(options, sha256, 0))
 }

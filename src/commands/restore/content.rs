@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use bbolt::{DatabasePatch, Defect, FileSource, ReadAt};
 
 use super::leased::Leased;
-use super::options::{RewriteOptions, quote_prefix, quote_prefixes};
+use super::options::{RewriteOptions, quote_prefix};
 use super::rewrite::{self, EmptyPrefix, RewriteInputs, RewriteOutcome};
 use crate::base::error::{Error, Result};
-use crate::base::option::{COMPACT, EXCLUDE_PREFIX, PREFIX};
+use crate::base::option::{EXCLUDE_PREFIX, PREFIX};
 use crate::base::progress::Progress;
+use crate::base::risk::{self, Risk};
 use crate::base::size::format_size;
 use crate::snapshot::calico;
 use crate::snapshot::extend::read_bucket;
@@ -64,36 +65,26 @@ impl Content<'_> {
         let (outcome, defects) = read?;
         synced.map_err(Error::io("writing", path_in_errors))?;
         reject(defects)?;
-        self.check_prefixes(&outcome)?;
         Ok(outcome)
-    }
-
-    /// Returns an error if `--prefix` is given and the new database has no live key, because the prefixes were probably
-    /// mistyped.
-    ///
-    /// Returns `Ok` anyway if the prefixes kept every key, or if the snapshot has no live key and `--revision` is not
-    /// given.
-    fn check_prefixes(&self, outcome: &RewriteOutcome) -> Result<()> {
-        let options = self.options;
-        let is_empty = outcome.counts.dropped_excluded == 0
-            || (options.revision.is_none() && self.snapshot.contents().client_key_count() == 0);
-        if options.prefixes.is_empty() || outcome.live_key_count() > 0 || is_empty {
-            return Ok(());
-        }
-        let excluded = match &options.exclude_prefixes[..] {
-            [] => String::new(),
-            some => format!(" and {EXCLUDE_PREFIX} {}", quote_prefixes(some)),
-        };
-        Err(Error::invalid_argument(format!(
-            "{PREFIX} {}{excluded} matches no live key of {} at revision {}; 'dcos-etcdctl keys' lists the keys",
-            quote_prefixes(&options.prefixes),
-            self.path.display(),
-            self.revision
-        )))
     }
 }
 
 impl<R: ReadAt> Content<'_, R> {
+    /// Returns a risk for each `--prefix` that keeps no live key, and each `--exclude-prefix` that leaves out nothing.
+    pub(super) fn check_prefixes(&self, outcome: &RewriteOutcome) -> Vec<Risk> {
+        let place = format!("{} at revision {}", self.path.display(), self.revision);
+        let kept = outcome.empty_prefixes.iter().map(|EmptyPrefix { prefix, versions }| {
+            let found = if *versions > 0 { "only deleted keys" } else { "no live key" };
+            format!("{PREFIX} {} matches {found} of {place}, so it keeps nothing", quote_prefix(prefix))
+        });
+        let excluded = self.options.exclude_prefixes.iter().zip(&outcome.counts.by_exclusion);
+        let excluded = excluded.filter(|(_, versions)| **versions == 0).map(|(prefix, _)| {
+            format!("{EXCLUDE_PREFIX} {} matches no key of {place}, so it leaves out nothing", quote_prefix(prefix))
+        });
+        let advise = |problem| format!("{problem}. A prefix has no wildcards, and 'dcos-etcdctl keys' lists the keys");
+        kept.chain(excluded).map(|problem| Risk::new(risk::PREFIX_UNMATCHED, advise(problem))).collect()
+    }
+
     /// Returns the warning for data that is older than that of the cluster which it replaces.
     pub(super) fn rollback_warning(&self, outcome: Option<&RewriteOutcome>) -> Option<String> {
         let restored = outcome.map_or(self.snapshot.contents(), |outcome| &outcome.contents);
@@ -107,21 +98,13 @@ impl<R: ReadAt> Content<'_, R> {
         needs
     }
 
-    /// Returns warnings about the restored content, for example about a prefix that matches no key.
+    /// Returns warnings about the restored content, for example about an alarm.
     pub(super) fn warnings(&self, outcome: Option<&RewriteOutcome>) -> Vec<String> {
         let (options, revision) = (self.options, self.revision);
         let mut contents = self.snapshot.contents().clone();
-        let mut warnings = Vec::new();
         contents.auth_enabled &= !options.removals.disable_auth;
-        if self.is_bumped && !options.compact && take_nospace(&mut contents) {
-            // The usual advice for this alarm names the flags of the bump too.
-            warnings.push(format!(
-                "alarm NOSPACE is active in the snapshot; a restore removes it. To get space, add {COMPACT}, which \
-                 drops free pages and old versions of keys. If live keys fill the quota, start etcd with a larger \
-                 --quota-backend-bytes"
-            ));
-        }
-        let Some(outcome) = outcome else { return [warnings, contents.warnings()].concat() };
+        let Some(outcome) = outcome else { return contents.warnings() };
+        let mut warnings = Vec::new();
         contents.keys_with_missing_lease = outcome.contents.keys_with_missing_lease;
         contents.leases_unchecked = outcome.contents.leases_unchecked;
         contents.leases = outcome.contents.leases;
@@ -130,8 +113,8 @@ impl<R: ReadAt> Content<'_, R> {
         if outcome.live_key_count() > 0 {
             (contents.total_key, contents.has_live_empty_key) = (outcome.live_key_count(), false);
         }
-        if self.is_bumped && take_nospace(&mut contents) {
-            // The usual advice for this alarm is to pass these flags.
+        if self.is_bumped && options.compact && take_nospace(&mut contents) {
+            // The usual advice for this alarm is to pass this flag.
             warnings.push(format!(
                 "alarm NOSPACE is active in the snapshot; a restore removes it. The live keys need {}: if this is \
                  close to the quota, start etcd with a larger --quota-backend-bytes",
@@ -139,19 +122,6 @@ impl<R: ReadAt> Content<'_, R> {
             ));
         }
         warnings.extend(contents.warnings().into_iter().chain(self.leased.warning()));
-        for EmptyPrefix { prefix, versions } in &outcome.empty_prefixes {
-            let prefix = quote_prefix(prefix);
-            warnings.push(match versions {
-                0 if outcome.counts.old_versions_dropped == 0 => format!("{PREFIX} {prefix} matches no key"),
-                _ if self.is_bumped => {
-                    format!("{PREFIX} {prefix} matches no live key at revision {revision}")
-                }
-                _ => format!(
-                    "{PREFIX} {prefix} matches only keys that are deleted at revision {revision}: their {versions} \
-                     old versions are restored"
-                ),
-            });
-        }
         let chooses = options.revision.is_some() || !options.exclude_prefixes.is_empty();
         if chooses && options.prefixes.is_empty() && outcome.live_key_count() == 0 {
             warnings.push(format!("no live key is restored: the options match none at revision {revision}"));

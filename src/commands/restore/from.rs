@@ -10,7 +10,6 @@ use super::staged_member::MoveHooks;
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
-use crate::base::option::INITIAL_CLUSTER_TOKEN;
 use crate::base::progress::Progress;
 use crate::repository::timeline::RESTORE_VERB;
 use crate::repository::{Peers, Policy, Request, Selection, Source, choose};
@@ -32,7 +31,7 @@ pub fn restore(
     let selection = Selection { at: options.at, revision: options.rewrite.revision, ..Selection::default() };
     let peer_urls: Vec<_> = options.bootstrap.initial_advertise_peer_urls.split(',').map(str::to_owned).collect();
     let cluster_id = |sha256: &str| {
-        let initial_cluster_token = options.derive_token.then(|| token_of_backup(options, sha256))?;
+        let initial_cluster_token = token_of_backup(options, sha256);
         let membership = derive_membership(&BootstrapConfig { initial_cluster_token, ..options.bootstrap.clone() });
         Some(hex_id(membership.ok()?.cluster_id))
     };
@@ -45,7 +44,7 @@ pub fn restore(
     let request =
         Request { location, selection, identities: &options.identities, policy, salvage: options.salvage.as_ref() };
     let chosen = choose(request, progress, |source, highest| {
-        let options = RestoreOptions { repository_revision: highest.cloned(), ..options_for(&source, options)? };
+        let options = RestoreOptions { repository_revision: highest.cloned(), ..options_for(&source, options) };
         let mut report = restore_source(&source, &destination, &options, progress, move_hooks)?;
         report.warnings.extend(missing_keys::warn(&missing_keys::archive(&source, location), &report.needs));
         Ok((report.revision, report))
@@ -71,25 +70,12 @@ fn check_destination(location: &Location, options: &RestoreOptions) -> Result<Re
     Ok(destination)
 }
 
-/// Returns the options for a source. Members with different data from a repository must not form one cluster. A token
-/// that is derived from the data prevents this, but a token from the user does not.
-pub(super) fn options_for(source: &Source, options: &RestoreOptions) -> Result<RestoreOptions> {
+/// Returns the options for a source.
+pub(super) fn options_for(source: &Source, options: &RestoreOptions) -> RestoreOptions {
     let mut options = options.clone();
     options.rewrite.revision = source.revision_in_file();
     options.skip_hash_check |= options.salvage.is_some();
-    match source {
-        Source::Backup { stored, .. } if !options.derive_token && has_several_members(&options) => {
-            return Err(Error::invalid_argument(format!(
-                "restore all members from the same backup: omit {INITIAL_CLUSTER_TOKEN}, or pass the path of one \
-                 backup, such as {}",
-                stored.location.quoted()
-            )));
-        }
-        // No single file has this data, so the user can't pass its path.
-        Source::BackupWithChanges(_) => options.derive_token |= has_several_members(&options),
-        _ => {}
-    }
-    Ok(options)
+    options
 }
 
 fn has_several_members(options: &RestoreOptions) -> bool {

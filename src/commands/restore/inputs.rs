@@ -4,13 +4,13 @@ use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf, absolute};
 
-use super::old_revisions::highest_local;
+use super::old_revisions::inspect_kept;
 use super::options::{DEFAULT_WAL_DIR, OldDirPolicy, RestoreOptions};
 use crate::base::error::{Error, Result};
 use crate::base::option::{DATA_DIR, DISCARD_OLD, REPLACE, WAL_DIR};
 use crate::base::progress::NoProgress;
 use crate::member::{MemberInspection, check_unused, find_nearby, has_data, has_member, inspect_member_dir};
-use crate::repository::{SeenRevision, Source};
+use crate::repository::Source;
 use crate::snapshot::raft::derive_membership;
 use crate::storage::disk::{DirDestination, PinnedDir, is_in_temp_dir, list_content};
 
@@ -118,8 +118,8 @@ pub(super) struct RestoreInputs<'o> {
     pub(super) snapshot_in_old_dir: Option<PathBuf>,
     /// The member in the directory that is replaced. `None` if nothing is replaced, or if the files can't be read.
     pub(super) replaced_member: Option<MemberInspection>,
-    /// The highest revision of the old data on this machine.
-    pub(super) local_revision: Option<SeenRevision>,
+    /// The data that earlier restores and recoveries have kept.
+    pub(super) kept_members: Vec<MemberInspection>,
     /// The data directories near the destination, if it should be replaced but has no member.
     pub(super) nearby_data: Vec<PathBuf>,
 }
@@ -139,10 +139,10 @@ impl<'o> RestoreInputs<'o> {
         // Old data that can't be read must not prevent its replacement.
         let inspect = || inspect_member_dir(&options.data_dir, None, false, &NoProgress).ok();
         let replaced_member = destination.data_dir.has_content().then(inspect).flatten();
-        let local_revision = highest_local(destination.data_dir.absolute_path(), replaced_member.as_ref());
+        let kept_members = inspect_kept(destination.data_dir.absolute_path());
         let misses_member = options.existing != OldDirPolicy::Refuse && !has_data(&options.data_dir);
         let nearby_data = if misses_member { find_nearby(&canonical_path(&options.data_dir)) } else { Vec::new() };
-        Ok(Self { source, destination, options, snapshot_in_old_dir, replaced_member, local_revision, nearby_data })
+        Ok(Self { source, destination, options, snapshot_in_old_dir, replaced_member, kept_members, nearby_data })
     }
 }
 

@@ -7,6 +7,7 @@ use hashbrown::HashMap;
 use prost::Message;
 use serde::Serialize;
 
+use super::locks::Holder;
 use super::options::RewriteOptions;
 use crate::base::error::Result;
 use crate::snapshot::extend::read_bucket;
@@ -28,22 +29,13 @@ pub struct LeasedKeys {
     pub count: u64,
 }
 
-/// A key with its lease.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Holder {
-    /// The key.
-    pub key: String,
-    /// The id of its lease.
-    pub lease: i64,
-}
-
 /// The keys with a lease. Each needs about 30 bytes of memory.
 #[derive(Debug, Default)]
 pub(super) struct Leased {
     /// Sorted by prefix.
     pub(super) counts: Vec<LeasedKeys>,
-    /// The first keys that can be locks, with their leases. Those of Kubernetes are only Events and addresses.
-    holders: BTreeMap<Vec<u8>, i64>,
+    /// The first keys that can be locks, with their leases and the CRCs of their values.
+    holders: BTreeMap<Vec<u8>, (i64, u32)>,
     /// The leases that have ended between an earlier restored revision and the snapshot.
     pub(super) ended: BTreeSet<i64>,
 }
@@ -65,15 +57,15 @@ impl Leased {
                 keys.remove(&hash);
                 holders.remove(&hash);
             }
-            Some(LeasedPut { key, lease, is_of_kubernetes }) if options.includes(key) => {
+            Some(LeasedPut { key, lease, lock_crc }) if options.includes(key) => {
                 let prefix = folder(key, 0, 2);
                 if prefixes.len() <= MAX_PREFIXES && !prefixes.iter().any(|known| known == prefix) {
                     prefixes.push(prefix.to_vec());
                 }
                 let position = prefixes.iter().position(|known| known == prefix).unwrap_or_default();
                 keys.insert(hash, (position, lease));
-                if !is_of_kubernetes && (holders.len() < MAX_HOLDERS || holders.contains_key(&hash)) {
-                    holders.insert(hash, (key.to_vec(), lease));
+                if let Some(crc) = lock_crc.filter(|_| holders.len() < MAX_HOLDERS || holders.contains_key(&hash)) {
+                    holders.insert(hash, (key.to_vec(), (lease, crc)));
                 }
             }
             Some(_) => {}
@@ -98,7 +90,9 @@ impl Leased {
     }
 
     pub(super) fn list_holders(&self) -> Vec<Holder> {
-        let describe = |(key, &lease): (&Vec<u8>, _)| Some(Holder { key: str::from_utf8(key).ok()?.to_owned(), lease });
+        let describe = |(key, &(lease, value_crc)): (&Vec<u8>, _)| {
+            Some(Holder { key: str::from_utf8(key).ok()?.to_owned(), lease, value_crc })
+        };
         self.holders.iter().filter_map(describe).collect()
     }
 

@@ -16,10 +16,8 @@ const ENTRIES_PER_REPORT: u64 = 4096;
 /// The newest version of each restored key that is live at the restored revision.
 #[derive(Debug, Default)]
 pub(super) struct LiveVersions {
-    /// Revision and size in bytes of the newest version, by key.
-    newest: HashMap<Vec<u8>, (Revision, u64)>,
-    /// Size of all other versions and deletions of the restored keys, in bytes.
-    pub(super) old_bytes: u64,
+    /// Revision of the newest version, by key.
+    newest: HashMap<Vec<u8>, Revision>,
 }
 
 impl LiveVersions {
@@ -35,7 +33,7 @@ impl LiveVersions {
                 && at.revision.main <= revision
                 && rewrite.includes(kv.key)
             {
-                versions.add(kv.key, at, (entry.key.len() + entry.value.len()) as u64);
+                versions.add(kv.key, at);
             }
             entries += 1;
             if entries % ENTRIES_PER_REPORT == 0 {
@@ -47,18 +45,16 @@ impl LiveVersions {
         reported.map(|()| versions)
     }
 
-    fn add(&mut self, key: &[u8], at: RevisionKey, size: u64) {
-        let replaced = if at.tombstone {
-            self.old_bytes += size;
-            self.newest.remove(key)
+    fn add(&mut self, key: &[u8], at: RevisionKey) {
+        if at.tombstone {
+            self.newest.remove(key);
         } else {
-            self.newest.insert(key.to_vec(), (at.revision, size))
-        };
-        self.old_bytes += replaced.map_or(0, |(_, size)| size);
+            self.newest.insert(key.to_vec(), at.revision);
+        }
     }
 
     /// Returns true if `key` is live, and has its value since `revision`.
     pub(super) fn contains(&self, key: &[u8], revision: Revision) -> bool {
-        self.newest.get(key).is_some_and(|(newest, _)| *newest == revision)
+        self.newest.get(key) == Some(&revision)
     }
 }

@@ -1,4 +1,4 @@
-//! Warns about names, URLs and tokens that are valid, but probably give another cluster than the operator wants.
+//! Warns about names and URLs that are valid, but probably give another cluster than the operator wants.
 
 use std::env;
 use std::os::unix::fs::MetadataExt;
@@ -10,28 +10,21 @@ use rustix::process::geteuid;
 use super::inputs::{RestoreInputs, canonical_path};
 use super::plan::RestorePlan;
 use crate::base::advice::shell_word;
-use crate::base::hex::hex_id;
-use crate::base::option::{BUMP_REVISION, DATA_DIR, INITIAL_CLUSTER, INITIAL_CLUSTER_TOKEN, MARK_COMPACTED, NAME};
+use crate::base::option::{INITIAL_CLUSTER, NAME};
 use crate::base::progress::NoProgress;
 use crate::member::{has_member, inspect_member_dir};
 use crate::snapshot::raft::{BootstrapConfig, derive_membership};
 use crate::snapshot::schema::{StoredMember, buckets};
-
-/// Number of nearby data directories that a warning names.
-const MAX_NAMED: usize = 3;
 
 /// Returns all warnings about the members of the new cluster.
 pub(super) fn warn_about_members(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Vec<String> {
     let (old_members, read_warning) = read_old_members(plan.snapshot.database());
     let warnings = [
         read_warning,
-        warn_about_place(inputs),
         warn_about_v2_keys(inputs),
         warn_about_other_member(plan, inputs),
         warn_about_default_member(plan, &old_members),
         warn_about_client_urls(plan, &old_members),
-        warn_about_given_token(plan),
-        warn_about_same_cluster_id(plan, inputs),
         warn_about_owner(plan, inputs),
     ];
     warnings.into_iter().flatten().chain(warn_about_etcd_variables(plan)).collect()
@@ -68,25 +61,6 @@ fn warn_about_other_member(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -
             old_urls.join(","),
             new.name,
             new.peer_urls.join(",")
-        )
-    })
-}
-
-/// Returns a warning if there is no member to replace, but one lies nearby. etcd would not serve the restored data.
-fn warn_about_place(inputs: &RestoreInputs<'_>) -> Option<String> {
-    let nearby: Vec<_> = inputs.nearby_data.iter().take(MAX_NAMED).map(shell_word).collect();
-    let is_moved = inputs.nearby_data.iter().any(|dir| inputs.destination.replaces_member_of(dir));
-    let effect = if is_moved {
-        "find neither the restored data nor its old data, which this restore moves to the old data dir"
-    } else {
-        "not see the restored data"
-    };
-    (!nearby.is_empty()).then(|| {
-        format!(
-            "no member to replace was found in {}, but member data was found in {}. If etcd uses that directory, it \
-             will {effect}: restore with that path as {DATA_DIR}",
-            shell_word(&inputs.options.data_dir),
-            nearby.join(", ")
         )
     })
 }
@@ -151,35 +125,6 @@ fn warn_about_client_urls(plan: &RestorePlan<'_>, old_members: &[StoredMember]) 
              each other. The peer URLs in the snapshot are {}",
             wrong.join(", "),
             old_peer_urls.join(", ")
-        )
-    })
-}
-
-fn warn_about_given_token(plan: &RestorePlan<'_>) -> Option<String> {
-    (!plan.options.derive_token && !plan.options.is_fixture_token).then(|| {
-        format!(
-            "{INITIAL_CLUSTER_TOKEN} switches off a protection: members that are restored from different backups, or \
-             with different flags, can then form one cluster with different keys. Omit it on every member, so that \
-             the token is derived from the data"
-        )
-    })
-}
-
-/// Returns a warning if the new cluster has the id of the replaced one, so that old and new members accept each other.
-fn warn_about_same_cluster_id(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<String> {
-    let old_id = inputs.replaced_member.as_ref()?.cluster_id.as_ref()?;
-    let (cause, remedy) = if plan.options.derive_token {
-        (
-            "this data was restored here before",
-            format!("A higher {BUMP_REVISION} with {MARK_COMPACTED}, the same on every member,"),
-        )
-    } else {
-        ("it has the same token", format!("A restore without {INITIAL_CLUSTER_TOKEN}"))
-    };
-    (*old_id == hex_id(plan.membership.cluster_id) && plan.membership.members.len() > 1).then(|| {
-        format!(
-            "the old data belongs to the same cluster {old_id}, because {cause}. Restore every member before you start \
-             etcd: a member that you skip would join this cluster with its other data. {remedy} prevents this"
         )
     })
 }

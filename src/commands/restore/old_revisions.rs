@@ -1,115 +1,117 @@
-//! Warns if the restored cluster starts at a revision that clients have already seen.
+//! Refuses a restore whose cluster would start at a revision that clients have already seen.
 //!
-//! The evidence is the old data directory, the data that `restore` and `recover` have kept, and the repository. An old
-//! WAL outside of the data directory is not seen.
+//! Such clients would not notice that the data is older, and their watches would skip the next writes. The evidence is
+//! the old data directory, the data that `restore` and `recover` have kept, and the repository. An old WAL outside of
+//! the data directory is not seen.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::inputs::RestoreInputs;
 use super::plan::RestorePlan;
-use crate::base::option::{BUMP_REVISION, bump};
+use crate::base::advice::shell_word;
+use crate::base::error::{Error, Result};
+use crate::base::hex::hex_id;
+use crate::base::option::{BUMP_REVISION, INITIAL_CLUSTER_TOKEN};
 use crate::base::progress::NoProgress;
 use crate::member::{MemberInspection, inspect_member_dir};
-use crate::repository::SeenRevision;
+use crate::snapshot::raft::RESTORED_TERM;
 use crate::snapshot::schema::USUAL_BUMP;
-use crate::snapshot::verify::DatabaseSummary;
 use crate::storage::disk::is_old_dir_name;
 use crate::storage::disk::side_dir::list_sides;
 
-fn in_member(member: &MemberInspection) -> Option<SeenRevision> {
-    Some(SeenRevision { revision: member.revision_with_wal?, path: member.data_dir.clone(), waiting_cluster: None })
-}
-
-/// Returns the highest revision in the replaced member, and in the data that earlier restores and recoveries have kept:
-/// the directories `NAME.old-DATE`, and the side directories in them and in the data directory.
+/// Returns the data that earlier restores and recoveries have kept: the directories `NAME.old-DATE`, and the side
+/// directories in them and in the data directory.
 ///
 /// These directories count, because a repeated restore replaces only the result of the first attempt.
-pub(super) fn highest_local(data_dir: &Path, replaced: Option<&MemberInspection>) -> Option<SeenRevision> {
-    let name = data_dir.file_name()?;
-    let siblings = fs::read_dir(data_dir.parent()?).into_iter().flatten().flatten();
+pub(super) fn inspect_kept(data_dir: &Path) -> Vec<MemberInspection> {
+    let (Some(name), Some(parent)) = (data_dir.file_name(), data_dir.parent()) else { return Vec::new() };
+    let siblings = fs::read_dir(parent).into_iter().flatten().flatten();
     siblings
         .filter(|entry| is_old_dir_name(&entry.file_name(), name))
         .flat_map(|entry| list_sides(&entry.path()).into_iter().chain([entry.path()]))
         .chain(list_sides(data_dir))
         .filter_map(|dir| inspect_member_dir(&dir, None, false, &NoProgress).ok())
-        .filter_map(|member| in_member(&member))
-        .chain(replaced.and_then(in_member))
-        .max_by_key(|seen| seen.revision)
+        .collect()
 }
 
-/// Returns warnings if the revision after `--bump-revision` is not above all known revisions of the old cluster.
-/// `inputs` is `None` for an export, which replaces no member.
-pub(super) fn warn_about_bump(plan: &RestorePlan<'_>, inputs: Option<&RestoreInputs<'_>>) -> Vec<String> {
-    let Some(to) = plan.bumped_revision else { return Vec::new() };
-    let from = plan.revision;
-    let in_snapshot = plan.snapshot.contents().current_revision();
-    let elsewhere = list_seen(plan, inputs).max_by_key(|seen| seen.revision).filter(|seen| seen.revision > in_snapshot);
-    let seen = elsewhere.map_or(in_snapshot, |seen| seen.revision);
-    let mut warnings = Vec::new();
-    if to <= seen {
-        let least = seen.saturating_sub(from);
-        let enough = round_up_bump(least);
-        let problem = match elsewhere {
-            None => format!(
-                "clients have seen revision {seen}: they won't notice that the data is older. Use a value above \
-                 {least}, such as {enough}"
-            ),
-            Some(SeenRevision { path, .. }) if inputs.is_none() => format!(
-                "{} has revisions up to {seen}: clients won't notice that the data is older. Export again with {}",
-                path.display(),
-                BUMP_REVISION.number(enough)
-            ),
-            Some(SeenRevision { path, .. }) => format!(
-                "{} has revisions up to {seen}: clients won't notice that the data is older. Restore every member with \
-                 {}, or with the highest value that another member names. Keep your value only \
-                 if the other members already run with it",
-                path.display(),
-                BUMP_REVISION.number(enough)
-            ),
-        };
-        warnings.push(format!("{BUMP_REVISION} raises the revision from {from} to {to}, but {problem}"));
+/// Returns an error unless the new revision is above all that clients are known to have seen. `inputs` is `None` for an
+/// export, which replaces no member.
+pub(super) fn check_bump(plan: &RestorePlan<'_>, inputs: Option<&RestoreInputs<'_>>) -> Result<()> {
+    let Some(to) = plan.bumped_revision else { return inputs.map_or(Ok(()), |inputs| check_cluster_id(plan, inputs)) };
+    let (from, (seen, path)) = (plan.revision, find_highest(plan, inputs, to));
+    let enough = round_up_bump(seen.saturating_sub(from));
+    // The cluster has gone on after the evidence. So the default must leave room, and not only reach a higher revision.
+    if to > seen && (to - from != USUAL_BUMP || enough == USUAL_BUMP) {
+        return Ok(());
     }
-    let Some(inputs) = inputs else { return warnings };
-    let data_dir = &inputs.options.data_dir;
-    let is_unread = inputs.replaced_member.as_ref().is_none_or(|member| member.revision_with_wal.is_none());
-    if is_unread && inputs.destination.data_dir.has_content() && data_dir.join("member/snap/db").exists() {
-        warnings.push(format!(
-            "the revision of the old data in {} can't be read, so it was not compared with the new revision {to}: \
-             look for a warning about {BUMP_REVISION} on the other members",
-            data_dir.display()
-        ));
-    }
-    warnings
-}
-
-/// Returns a warning if `--bump-revision` is missing, and the revision goes back, or the data is of Kubernetes.
-pub(super) fn warn_about_missing_bump(
-    plan: &RestorePlan<'_>,
-    inputs: Option<&RestoreInputs<'_>>,
-    restored: &DatabaseSummary,
-) -> Option<String> {
-    let seen =
-        list_seen(plan, inputs).map(|seen| seen.revision).fold(plan.snapshot.contents().current_revision(), i64::max);
-    let cause = match plan.revision {
-        _ if plan.bumped_revision.is_some() => return None,
-        _ if restored.has_kubernetes_keys => {
-            "this is data of Kubernetes, whose controllers miss changes if the revision goes back".to_owned()
-        }
-        revision if revision < seen => {
-            format!("the revision goes back from {seen} to {revision}, so clients that watch keys miss changes")
-        }
-        _ => return None,
+    let option = BUMP_REVISION.number(enough);
+    let advice = match inputs {
+        None => format!("Export with {option}"),
+        Some(_) if plan.membership.members.len() == 1 => format!("Restore with {option}"),
+        Some(_) => format!(
+            "Restore every member with {option}. To bring only this member back into a running cluster, use \
+             'dcos-etcdctl replace-member'"
+        ),
     };
-    let verb = if inputs.is_some() { "restore every member" } else { "export again" };
-    Some(format!("{cause}: {verb} with {}", bump(round_up_bump(seen.saturating_sub(plan.revision)))))
+    Err(Error::invalid_argument(format!(
+        "{} has revisions up to {seen}, so raising the revision from {from} to {to} is not enough: clients would not \
+         notice the restore, and miss writes. Nothing was changed. {advice}",
+        shell_word(path)
+    )))
 }
 
-fn list_seen<'a>(
-    plan: &RestorePlan<'a>,
-    inputs: Option<&'a RestoreInputs<'_>>,
-) -> impl Iterator<Item = &'a SeenRevision> + use<'a> {
-    inputs.and_then(|inputs| inputs.local_revision.as_ref()).into_iter().chain(&plan.options.repository_revision)
+/// Returns the highest revision that clients have seen, and the place that shows it. `to` is the new revision.
+fn find_highest(plan: &RestorePlan<'_>, inputs: Option<&RestoreInputs<'_>>, to: i64) -> (i64, PathBuf) {
+    let new_id = Some(hex_id(plan.membership.cluster_id));
+    // The id of a cluster depends on its data. So with this id and revision, clients have seen just the restored data.
+    let is_same = |member: &MemberInspection| member.cluster_id == new_id && member.revision_with_wal == Some(to);
+    let members = inputs.into_iter().flat_map(|inputs| inputs.replaced_member.iter().chain(&inputs.kept_members));
+    let local = members
+        .filter(|member| has_served(member) && !is_same(member))
+        .filter_map(|member| Some((member.revision_with_wal?, member.data_dir.clone())));
+    // A member that is restored late joins the cluster which has made the newest revisions.
+    let repository = plan.options.repository_revision.iter().filter(|seen| seen.waiting_cluster != new_id);
+    let own = (plan.snapshot.contents().current_revision(), plan.source.path());
+    let others = local.chain(repository.map(|seen| (seen.revision, seen.path.clone())));
+    others.fold(own, |highest, other| if other.0 > highest.0 { other } else { highest })
+}
+
+/// Returns false for restored data whose cluster has never had a leader, so that no client has seen it.
+fn has_served(member: &MemberInspection) -> bool {
+    // A restore writes one entry for each member, in the first term. A leader begins a later term.
+    member.applied_index != Some(member.members.len() as u64) || member.end_term > Some(RESTORED_TERM)
+}
+
+/// Refuses an exact copy with the id of the replaced cluster, if that cluster has taken writes. A member that the
+/// operator misses would join the restored ones with its other data.
+fn check_cluster_id(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Result<()> {
+    let is_repeated = |old: &MemberInspection| {
+        old.cluster_id == Some(hex_id(plan.membership.cluster_id)) && old.revision_with_wal > Some(plan.revision)
+    };
+    if plan.membership.members.len() == 1 || !inputs.replaced_member.as_ref().is_some_and(is_repeated) {
+        return Ok(());
+    }
+    Err(Error::invalid_argument(format!(
+        "this data was restored in {} before, and the cluster has taken writes since. The same restore gives the same \
+         cluster id, so a member that you miss would join with its other data. Nothing was changed. On every member, \
+         omit {}, or pass a new {INITIAL_CLUSTER_TOKEN}",
+        shell_word(&plan.options.data_dir),
+        BUMP_REVISION.number(0)
+    )))
+}
+
+/// Returns a warning if the replaced data can't show whether the new revision is high enough.
+pub(super) fn warn_about_unread(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<String> {
+    let (to, data_dir) = (plan.bumped_revision?, &inputs.options.data_dir);
+    let is_unread = inputs.replaced_member.as_ref().is_none_or(|member| member.revision_with_wal.is_none());
+    (is_unread && inputs.destination.data_dir.has_content() && data_dir.join("member/snap/db").exists()).then(|| {
+        format!(
+            "the revision of the old data in {} can't be read, so it was not compared with the new revision {to}. If \
+             another member demands a higher {BUMP_REVISION}, use it here too",
+            data_dir.display()
+        )
+    })
 }
 
 /// Returns a round value that is at least half of [`USUAL_BUMP`] above `least`.

@@ -5,7 +5,8 @@ use std::path::{Component, Path, PathBuf};
 use bbolt::Defect;
 
 use crate::base::error::{Error, Result};
-use crate::base::option::{BUMP_REVISION, EXCLUDE_PREFIX, MARK_COMPACTED, PREFIX, REVISION};
+use crate::base::option::{EXCLUDE_PREFIX, PREFIX, REVISION};
+use crate::base::risk::Accepted;
 use crate::member::SalvageOptions;
 use crate::repository::SeenRevision;
 use crate::snapshot::raft::BootstrapConfig;
@@ -14,6 +15,9 @@ use crate::storage::encryption::Identities;
 
 /// Default path of the WAL directory, relative to the data directory.
 pub(super) const DEFAULT_WAL_DIR: &str = "member/wal";
+
+/// The value of `--initial-cluster` if it is omitted, as in etcd.
+pub const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
 
 /// Decides what a restore does if the data directory exists and is not empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -30,7 +34,6 @@ pub enum OldDirPolicy {
 
 /// Options of a restore. They include all options of `etcdutl snapshot restore`.
 #[derive(Debug, Clone)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub struct RestoreOptions {
     /// `--at`: a Unix time in seconds, or [`LATEST`](crate::repository::LATEST).
     pub at: Option<u64>,
@@ -51,24 +54,16 @@ pub struct RestoreOptions {
     /// `--wal-dir`: the new WAL directory, which must be missing or empty. `None` means `member/wal` in the data
     /// directory.
     pub wal_dir: Option<PathBuf>,
-    /// Name of the restored member, and the members and the token of the new cluster.
+    /// Name of the restored member, and the members of the new cluster. Its token begins with the one that is given
+    /// here, and ends with a hash of the data.
     pub bootstrap: BootstrapConfig,
-    /// If true, a suffix is appended to the cluster token: the SHA-256 of the snapshot, and a digest of the options
-    /// that change the content. With recorded changes, the revision and the CRC of all entries follow.
-    ///
-    /// The cluster id is calculated from the token, including this suffix. So members with the same snapshot and
-    /// options get the same cluster id. A member with different data gets a different cluster id, and can't join the
-    /// cluster by mistake.
-    pub derive_token: bool,
-    /// True if the token is that of a cluster for tests. The user has not chosen it, and gets no warning about it.
-    pub is_fixture_token: bool,
     /// `--bump-revision`: number that is added to the restored revision, so that clients don't see lower revisions than
-    /// before the restore.
+    /// before the restore. All revisions up to the new one are marked as compacted, so that etcd cancels old watches.
+    /// `None` gives an exact copy.
     pub bump_revision: Option<u64>,
-    /// `--mark-compacted`: marks all revisions up to the one of `--bump-revision` as compacted, so that etcd cancels
-    /// old watches.
-    pub mark_compacted: bool,
-    /// The highest revision in the repository of the snapshot. A restore warns if `--bump-revision` does not exceed it.
+    /// `--accept`: the risks that don't stop the restore.
+    pub accepted: Accepted,
+    /// The highest revision in the repository of the snapshot, which the new revision must exceed.
     pub repository_revision: Option<SeenRevision>,
     /// `--skip-hash-check`: accepts a database that has no SHA-256 at its end, or a wrong one.
     pub skip_hash_check: bool,
@@ -94,10 +89,8 @@ impl RestoreOptions {
             owner: None,
             wal_dir: None,
             bootstrap,
-            derive_token: false,
-            is_fixture_token: false,
             bump_revision: None,
-            mark_compacted: false,
+            accepted: Accepted::default(),
             repository_revision: None,
             skip_hash_check: false,
             salvage: None,
@@ -132,16 +125,6 @@ impl RestoreOptions {
                 )));
             }
         }
-        match (self.bump_revision, self.mark_compacted) {
-            (Some(0), _) => return Err(Error::invalid_argument(format!("{BUMP_REVISION} must be greater than 0"))),
-            (Some(_), false) => {
-                return Err(Error::invalid_argument(format!("{MARK_COMPACTED} required if {BUMP_REVISION} is given")));
-            }
-            (None, true) => {
-                return Err(Error::invalid_argument(format!("{BUMP_REVISION} required if {MARK_COMPACTED} is given")));
-            }
-            _ => {}
-        }
         Ok(())
     }
 }
@@ -155,7 +138,7 @@ pub struct RewriteOptions {
     pub prefixes: Vec<Vec<u8>>,
     /// `--exclude-prefix`: drops keys that begin with one of these prefixes.
     pub exclude_prefixes: Vec<Vec<u8>>,
-    /// `--compact`: writes a database without free pages. With `--mark-compacted`, it has no old versions either.
+    /// `--compact`: writes a database without free pages. With a raised revision, it has no old versions either.
     pub compact: bool,
     /// `--disable-auth` and `--drop-leases`.
     pub removals: ResetOptions,

@@ -5,19 +5,18 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use crate::base::hex::hex_id;
-use crate::base::option::bump;
 use crate::base::size::format_size;
 use crate::repository::Source;
 use crate::repository::changes::BuiltDatabaseFacts;
 use crate::snapshot::file::Salvage;
 use crate::snapshot::raft::snap;
-use crate::snapshot::schema::{DEFAULT_QUOTA, Revision, StoredMember, USUAL_BUMP};
+use crate::snapshot::schema::{DEFAULT_QUOTA, Revision, StoredMember};
 use crate::snapshot::verify::{Needs, VerifiedSnapshot};
 
 use super::inputs::RestoreInputs;
 use super::leased::LeasedKeys;
 use super::member_warnings::warn_about_members;
-use super::old_revisions::{warn_about_bump, warn_about_missing_bump};
+use super::old_revisions::warn_about_unread;
 use super::options::{RewriteOptions, quote_prefixes};
 use super::plan::RestorePlan;
 use super::rewrite::RewriteOutcome;
@@ -179,16 +178,14 @@ pub(super) fn list_warnings(
 ) -> Vec<String> {
     let snapshot = plan.snapshot;
     let mut warnings = warn_about_file(snapshot);
+    // The report of a salvage that is not exact is a risk.
+    let inexact =
+        snapshot.salvage().filter(|salvage| !salvage.is_exact).map(|salvage| salvage.describe(&plan.source.path()));
+    warnings.retain(|warning| Some(warning) != inexact.as_ref());
     warnings.extend(plan.content().warnings(rewritten));
     warnings.extend(plan.content().rollback_warning(rewritten));
     warnings.extend(inputs.into_iter().flat_map(|inputs| warn_about_members(plan, inputs)));
-    warnings.extend(warn_about_bump(plan, inputs));
-    warnings.extend(warn_about_missing_bump(
-        plan,
-        inputs,
-        rewritten.map_or(snapshot.contents(), |outcome| &outcome.contents),
-    ));
-    warnings.extend(rewritten.and_then(|outcome| warn_about_old_versions(outcome, inputs.is_some())));
+    warnings.extend(inputs.and_then(|inputs| warn_about_unread(plan, inputs)));
     warnings.extend(warn_about_quota(rewritten.map_or(snapshot.database_size(), |outcome| outcome.size)));
     warnings.extend(warn_about_changes(plan.source, plan.built, &plan.options.rewrite));
     warnings
@@ -215,20 +212,6 @@ pub(super) fn warn_about_changes(
 ) -> Vec<String> {
     let (Source::BackupWithChanges(composite), Some(built)) = (source, built) else { return Vec::new() };
     built.warnings(options.removals.drop_leases).into_iter().chain(composite.unproven_warning(built)).collect()
-}
-
-/// Returns a warning if old versions of keys use most of a database that `--compact` should make small.
-fn warn_about_old_versions(outcome: &RewriteOutcome, is_member: bool) -> Option<String> {
-    let old_bytes = outcome.counts.old_version_bytes;
-    (old_bytes > outcome.size / 2).then(|| {
-        format!(
-            "old versions of keys still use {} of the {} of the new database. To drop them, add {}{}",
-            format_size(old_bytes),
-            format_size(outcome.size),
-            bump(USUAL_BUMP),
-            if is_member { " on every member" } else { "" }
-        )
-    })
 }
 
 /// Returns a warning if the database is too large for etcd's default quota. The new cluster would then reject all

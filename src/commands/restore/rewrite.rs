@@ -12,7 +12,7 @@
 //!   space hash differs from the old cluster, but is the same on all members that are restored with the same options.
 //! - `--exclude-prefix`: the same, but the versions of keys with the prefix are dropped.
 //! - `--drop-leases`: all leases are dropped. Their keys are kept without a lease.
-//! - `--compact`: the new database has no free pages. With `--mark-compacted`, no client can read old versions and
+//! - `--compact`: the new database has no free pages. With a raised revision, no client can read old versions and
 //!   deletions, and etcd would remove them at its start without shrinking the file. So they are dropped here.
 //!
 //! Only keys have revisions. So `--revision` does not change leases, users and roles: they are restored as they are in
@@ -75,10 +75,8 @@ pub(super) struct RewriteCounts {
     pub(super) dropped_later: u64,
     /// Number of versions that were dropped because `--prefix` or `--exclude-prefix` excludes their key.
     pub(super) dropped_excluded: u64,
-    /// Number of versions that were dropped because of `--compact` with `--mark-compacted`.
+    /// Number of versions that were dropped because of `--compact` with a raised revision.
     pub(super) old_versions_dropped: u64,
-    /// Size in bytes of the old versions and deletions that were written in spite of `--compact`.
-    pub(super) old_version_bytes: u64,
     /// Number of versions that were written without their lease (`--drop-leases`).
     pub(super) unleased: u64,
     /// Number of leases that were dropped.
@@ -89,6 +87,8 @@ pub(super) struct RewriteCounts {
     versions_written: u64,
     /// Statistics about the written versions, for each value of `--prefix` in order.
     by_prefix: Vec<PrefixCounts>,
+    /// Number of versions that each value of `--exclude-prefix` matches, in order.
+    pub(super) by_exclusion: Vec<u64>,
 }
 
 /// The number of written versions of the keys that begin with one value of `--prefix`, and an example of a live key.
@@ -150,17 +150,15 @@ pub(super) fn write_new_database<R: ReadAt, W: Write + Seek>(
     progress: &dyn Progress,
 ) -> Result<WrittenDatabase> {
     let RewriteInputs { database, from, rewrite, changes, to, .. } = *inputs;
-    let live_versions = rewrite.compact.then(|| LiveVersions::read(inputs, progress)).transpose()?;
-    let old_version_bytes =
-        live_versions.as_ref().filter(|_| !inputs.is_history_compacted).map_or(0, |live| live.old_bytes);
+    let drops_old = rewrite.compact && inputs.is_history_compacted;
     let mut rewriter = DatabaseRewriter {
         inputs,
-        only_versions: live_versions.filter(|_| inputs.is_history_compacted),
+        only_versions: drops_old.then(|| LiveVersions::read(inputs, progress)).transpose()?,
         progress,
         writer: NewDatabaseWriter::new(empty_file, database.meta().page_size),
         counts: RewriteCounts {
             by_prefix: vec![PrefixCounts::default(); rewrite.prefixes.len()],
-            old_version_bytes,
+            by_exclusion: vec![0; rewrite.exclude_prefixes.len()],
             ..RewriteCounts::default()
         },
         read_hash: 0,
@@ -344,6 +342,9 @@ impl<R: ReadAt, W: Write + Seek> DatabaseRewriter<'_, R, W> {
         let kv = KeyValue::parse_message(entry.value).map_err(malformed)?;
         if !rewrite.includes(kv.key) {
             self.counts.dropped_excluded += 1;
+            for (prefix, versions) in rewrite.exclude_prefixes.iter().zip(&mut self.counts.by_exclusion) {
+                *versions += u64::from(kv.key.starts_with(prefix));
+            }
             return Ok(());
         }
         if self.only_versions.as_ref().is_some_and(|live| !live.contains(kv.key, at.revision)) {

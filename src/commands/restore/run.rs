@@ -4,10 +4,12 @@ use super::database::{Database, stage_database, verify_database};
 use super::free_space::check_free_space;
 use super::inputs::{RestoreDestination, RestoreInputs};
 use super::old_dir::{self, describe_copy};
+use super::old_revisions::check_bump;
 use super::options::RestoreOptions;
 use super::plan::RestorePlan;
 use super::report::{RestoreReport, build_report};
 use super::rewrite::RewriteOutcome;
+use super::risks;
 use super::staged_member::{MoveHooks, StagedMember};
 use crate::base::error::Result;
 use crate::base::progress::{Progress, ProgressStage};
@@ -34,7 +36,7 @@ pub(super) fn restore_source(
     let staged = timed!("creating the new directory", StagedMember::create(&inputs))?;
     let database = timed!("copying and verifying the snapshot", stage_database(&staged, progress))?;
     let written = timed!("writing the member", write_member(staged, &database, progress))?;
-    let checked = timed!("verifying the new files", verify_member(written))?;
+    let checked = timed!("verifying the new files", verify_member(written, progress))?;
     timed!("moving the directory into place", commit(checked, move_hooks, progress))
 }
 
@@ -42,14 +44,28 @@ pub(super) fn restore_source(
 fn simulate(inputs: &RestoreInputs<'_>, progress: &dyn Progress) -> Result<RestoreReport> {
     let database = verify_database(inputs, progress)?;
     let plan = RestorePlan::new(inputs.source, inputs.options, &database)?;
+    check_bump(&plan, Some(inputs))?;
     let rewritten = database.snapshot.confirm(plan.simulate(progress))?;
-    let mut report = build_report(inputs, &plan, rewritten.as_ref());
+    let mut report = review(inputs, &plan, rewritten.as_ref(), progress)?;
     old_dir::predict(inputs, &mut report);
     // This is no error, because operators often make the dry run without `sudo`.
     if let Err(error) = inputs.destination.check_access() {
         let advice = "run it as a user who may write there, or choose another directory";
         report.warnings.push(format!("the real restore would fail: {error}; {advice}"));
     }
+    Ok(report)
+}
+
+/// Returns the report, unless the restore has a risk that is not accepted.
+fn review(
+    inputs: &RestoreInputs<'_>,
+    plan: &RestorePlan<'_>,
+    rewritten: Option<&RewriteOutcome>,
+    progress: &dyn Progress,
+) -> Result<RestoreReport> {
+    let accepted = risks::check(plan, Some(inputs), rewritten, progress)?;
+    let mut report = build_report(inputs, plan, rewritten);
+    report.warnings.splice(..0, accepted);
     Ok(report)
 }
 
@@ -68,6 +84,7 @@ fn write_member<'p>(
     progress: &dyn Progress,
 ) -> Result<WrittenMember<'p>> {
     let plan = RestorePlan::new(staged.inputs.source, staged.inputs.options, database)?;
+    check_bump(&plan, Some(staged.inputs))?;
     let snap_dir = staged.pinned_path().join("member/snap");
     let written = plan.write_database(&staged.database_file, &snap_dir.join("db"), progress);
     let rewritten = database.snapshot.confirm(written)?;
@@ -83,11 +100,11 @@ struct VerifiedMember<'d> {
 }
 
 /// Reads the files of the new member again. Returns an error if they differ from those that a restore writes.
-fn verify_member(written: WrittenMember<'_>) -> Result<VerifiedMember<'_>> {
+fn verify_member<'p>(written: WrittenMember<'p>, progress: &dyn Progress) -> Result<VerifiedMember<'p>> {
     let WrittenMember { staged, plan, rewritten } = written;
     let defects = verify_member_files(&staged.pinned_path(), &staged.wal_path, &plan.membership)?;
     plan.options.reject_defects(defects)?;
-    Ok(VerifiedMember { report: build_report(staged.inputs, &plan, rewritten.as_ref()), staged })
+    Ok(VerifiedMember { report: review(staged.inputs, &plan, rewritten.as_ref(), progress)?, staged })
 }
 
 /// Moves the new member to the data directory, and keeps or deletes the old data directory.
@@ -145,11 +162,8 @@ mod tests {
             fs::create_dir_all(data_dir.join("member/wal")).unwrap();
             fs::write(data_dir.join("member/wal/precious"), b"").unwrap();
         }
-        let options = RestoreOptions {
-            existing,
-            derive_token: true,
-            ..RestoreOptions::new(data_dir.clone(), create_single_member_config())
-        };
+        let options =
+            RestoreOptions { existing, ..RestoreOptions::new(data_dir.clone(), create_single_member_config()) };
         let progress = CancelAfterSwap { data_dir: &data_dir, accepted_calls, calls: AtomicU32::new(0) };
 
         let report = restore(&Location::local(&snapshot), &options, &progress, &NoMoveHooks).unwrap();

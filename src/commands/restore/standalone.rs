@@ -10,10 +10,12 @@ use super::database::Database;
 use super::free_space::check_space;
 use super::from::options_for;
 use super::leased::LeasedKeys;
+use super::old_revisions::check_bump;
 use super::options::RestoreOptions;
 use super::plan::RestorePlan;
 use super::report::{list_changes, list_warnings};
 use super::rewrite::RewriteOutcome;
+use super::risks;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::repository::{Policy, Request, Selection, Source, choose};
@@ -62,7 +64,7 @@ pub fn write_standalone(
     let request =
         Request { location, selection, identities: &options.identities, policy, salvage: options.salvage.as_ref() };
     let chosen = choose(request, progress, |source, highest| {
-        let options = RestoreOptions { repository_revision: highest.cloned(), ..options_for(&source, options)? };
+        let options = RestoreOptions { repository_revision: highest.cloned(), ..options_for(&source, options) };
         write(&source, target, &options, progress)
     })?;
     let mut written = chosen.value;
@@ -91,12 +93,14 @@ fn write(
         _ => Database::open(source, options, progress)?,
     };
     let mut plan = RestorePlan::new(source, options, &database)?;
+    check_bump(&plan, None)?;
     plan.drop_members();
     let outcome = match target {
         Some((file, _)) => plan.write_database(file, &options.data_dir, progress),
         None => plan.simulate(progress),
     };
     let (snapshot, outcome) = (&database.snapshot, database.snapshot.confirm(outcome)?);
+    let accepted = risks::check(&plan, None, outcome.as_ref(), progress)?;
     let manifest = match source {
         Source::BackupWithChanges(composite) => composite.backup.manifest(),
         _ => snapshot.manifest(),
@@ -109,7 +113,7 @@ fn write(
         bumped_revision: plan.bumped_revision,
         keys: outcome.as_ref().map_or(snapshot.contents().client_key_count(), RewriteOutcome::live_key_count),
         changes: list_changes(&plan, outcome.as_ref()),
-        warnings: list_warnings(&plan, None, outcome.as_ref()),
+        warnings: [accepted, list_warnings(&plan, None, outcome.as_ref())].concat(),
         salvage: snapshot.salvage().cloned(),
         leased_keys: plan.leased.counts.clone(),
     };

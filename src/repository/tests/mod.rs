@@ -153,7 +153,6 @@ fn read_last_value(Found { reader, revision, .. }: &Found) -> (i64, String) {
 fn restore(repository: &Path, seconds: Option<u64>, revision: Option<i64>) -> Result<RestoreReport> {
     let dir = tempfile::tempdir().unwrap();
     let options = RestoreOptions {
-        derive_token: true,
         rewrite: RewriteOptions { revision, ..RewriteOptions::default() },
         dry_run: true,
         ..RestoreOptions::new(dir.path().join("data"), create_single_member_config())

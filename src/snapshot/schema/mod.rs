@@ -26,7 +26,7 @@ pub use meta::{KeySpace, MetaBucketContents, NEWEST_STORAGE_VERSION, conf_state_
 /// Maximum database size of etcd in bytes if `--quota-backend-bytes` is not set. A larger cluster rejects writes.
 pub const DEFAULT_QUOTA: i64 = 2 * 1024 * 1024 * 1024;
 
-/// The value of `--bump-revision` in the guides. Every advised value is a multiple of it.
+/// The default of `--bump-revision`. Every advised value is a multiple of it.
 pub const USUAL_BUMP: i64 = 1_000_000_000;
 
 /// Reason why a database entry is malformed, as text for an error message. The text starts in lower case, because other

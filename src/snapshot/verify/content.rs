@@ -8,11 +8,11 @@ use bbolt::{
 };
 
 use crate::base::error::{BareDefect, Error, OVER_LIMIT, Result};
-use crate::base::option::{COMPACT, DROP_LEASES, bump, join};
+use crate::base::option::{COMPACT, DROP_LEASES};
 use crate::base::progress::{Progress, check_database};
 use crate::snapshot::schema::{
-    Lease, MetaBucketContents, Revision, RevisionKey, StoredAlarm, StoredMember, StoredRole, StoredUser, USUAL_BUMP,
-    buckets, parse_member_id, parse_u64,
+    Lease, MetaBucketContents, Revision, RevisionKey, StoredAlarm, StoredMember, StoredRole, StoredUser, buckets,
+    parse_member_id, parse_u64,
 };
 
 use super::crc::combine_crcs;
@@ -48,8 +48,6 @@ pub struct DatabaseSummary {
     pub total_key: u64,
     /// True if `total_key` includes the empty key, which `--bump-revision` writes and clients can't see.
     pub has_live_empty_key: bool,
-    /// True if a version of a key has the prefix or the value format of Kubernetes.
-    pub has_kubernetes_keys: bool,
     /// True if a version of a key passes [`is_ipam_key`](crate::snapshot::calico::is_ipam_key).
     pub has_ipam_keys: bool,
     /// Number of entries in bucket `key`: versions of keys, and deletions.
@@ -113,10 +111,9 @@ impl DatabaseSummary {
             let (alarm_type, id) = (alarm.type_name(), alarm.member_id);
             let advice = match alarm_type {
                 "NOSPACE" => &format!(
-                    ". To get space, restore with {}, which drops \
+                    ". To get space, restore with {COMPACT}, which drops \
                      free pages and old versions of keys. If live keys fill the quota, start etcd with a larger \
-                     --quota-backend-bytes",
-                    join(&[&COMPACT, &bump(USUAL_BUMP)])
+                     --quota-backend-bytes"
                 ),
                 "CORRUPT" => {
                     ". The members had different data, and this snapshot may contain the wrong data: compare it with \
@@ -260,7 +257,6 @@ impl EntryChecker {
         self.contents.revisions = self.key_bucket.revisions;
         self.contents.wrong_mod_revisions = self.key_bucket.wrong_mod_revisions;
         self.contents.has_live_empty_key = self.key_bucket.is_empty_key_live.unwrap_or_default();
-        self.contents.has_kubernetes_keys = self.key_bucket.has_kubernetes_keys;
         self.contents.has_ipam_keys = self.key_bucket.has_ipam_keys;
         self.contents.total_key = self.counter.live_key_count();
         self.contents.keys_with_missing_lease = self.counter.missing_leases();
@@ -392,7 +388,6 @@ impl DatabaseVisitor for EntryChecker {
             revisions,
             wrong_mod_revisions,
             is_empty_key_live,
-            has_kubernetes_keys,
             has_ipam_keys,
             has_bootstrap_key,
         } = accumulator.key_bucket
@@ -407,7 +402,6 @@ impl DatabaseVisitor for EntryChecker {
         self.key_bucket.last_missing = self.key_bucket.last_missing.max(last_missing);
         self.key_bucket.revisions += revisions;
         self.key_bucket.is_empty_key_live = is_empty_key_live.or(self.key_bucket.is_empty_key_live);
-        self.key_bucket.has_kubernetes_keys |= has_kubernetes_keys;
         self.key_bucket.has_ipam_keys |= has_ipam_keys;
         self.key_bucket.has_bootstrap_key |= has_bootstrap_key;
         self.key_bucket.wrong_mod_revisions += wrong_mod_revisions;
@@ -459,7 +453,6 @@ struct KeyBucketChecker {
     wrong_mod_revisions: u64,
     /// True if the last entry of the empty key is a put. `None` if this key has no entry.
     is_empty_key_live: Option<bool>,
-    has_kubernetes_keys: bool,
     has_ipam_keys: bool,
     has_bootstrap_key: bool,
 }
@@ -501,7 +494,6 @@ impl KeyBucketChecker {
         if facts.has_empty_key {
             self.is_empty_key_live = Some(!tombstone);
         }
-        self.has_kubernetes_keys |= facts.is_of_kubernetes;
         self.has_ipam_keys |= facts.is_ipam;
         self.has_bootstrap_key |= facts.is_bootstrap;
         Ok(hasher.classify(&facts, tombstone))

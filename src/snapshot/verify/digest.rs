@@ -31,6 +31,9 @@ pub(super) struct ValueFacts<'a> {
     pub(super) label: &'a [u8],
     /// The key, if it has a lease. An outline has it only with [`RevisionDigester::keeps_leased_keys`].
     pub(super) leased_key: &'a [u8],
+    /// The CRC-32C of the value of a `leased_key` that can be a lock. The leased keys of Kubernetes are only Events and
+    /// addresses, and those of Calico are reports.
+    pub(super) lock_crc: Option<u32>,
 }
 
 impl<'a> ValueFacts<'a> {
@@ -48,6 +51,8 @@ impl<'a> ValueFacts<'a> {
         // Two kinds of entries have no `mod_revision` and are correct: deletions, and the entry with an empty value
         // that `--bump-revision` adds.
         let has_mod_revision = !at.tombstone && !value.is_empty();
+        let label = label(kv.value);
+        let can_be_lock = kv.lease != 0 && !kv.is_of_kubernetes() && label.is_empty() && !calico::is_own_key(kv.key);
         Ok(Self {
             key_hash: hash(kv.key),
             lease: kv.lease,
@@ -58,8 +63,9 @@ impl<'a> ValueFacts<'a> {
             is_of_kubernetes: kv.is_of_kubernetes(),
             is_ipam: calico::is_ipam_key(kv.key),
             is_bootstrap: kv.key.starts_with(b"/bootstrap/"),
-            label: label(kv.value),
+            label,
             leased_key: if kv.lease == 0 { &[] } else { kv.key },
+            lock_crc: can_be_lock.then(|| crc32c::crc32c(kv.value)),
         })
     }
 }
@@ -101,9 +107,11 @@ impl<'a> Digest<'a> {
         let (crc, rest) = rest.split_first_chunk()?;
         let (len, rest) = rest.split_first_chunk()?;
         let (&[flags, label_len], rest) = rest.split_first_chunk()?;
-        let (label, leased_key) = rest.split_at_checked(label_len.into())?;
-        let [is_valid, has_empty_key, is_of_kubernetes, is_ipam, is_bootstrap] =
-            [16, 8, 4, 2, 1].map(|bit| flags & bit != 0);
+        let (label, rest) = rest.split_at_checked(label_len.into())?;
+        let [has_lock_crc, is_valid, has_empty_key, is_of_kubernetes, is_ipam, is_bootstrap] =
+            [32, 16, 8, 4, 2, 1].map(|bit| flags & bit != 0);
+        let (lock_crc, leased_key) = rest.split_at_checked(if has_lock_crc { 4 } else { 0 })?;
+        let lock_crc = lock_crc.try_into().ok().map(u32::from_le_bytes);
         let key_hash = u64::from_le_bytes(*key_hash);
         let [lease, lead, age] = [*lease, *lead, *age].map(i64::from_le_bytes);
         let facts = ValueFacts {
@@ -118,6 +126,7 @@ impl<'a> Digest<'a> {
             is_bootstrap,
             label,
             leased_key,
+            lock_crc,
         };
         Some(Self { facts, crc: u32::from_le_bytes(*crc), len: u32::from_le_bytes(*len) })
     }
@@ -135,8 +144,9 @@ impl<'a> Digest<'a> {
             is_bootstrap,
             label,
             leased_key,
+            lock_crc,
         } = self.facts;
-        let flags = [is_valid, has_empty_key, is_of_kubernetes, is_ipam, is_bootstrap];
+        let flags = [lock_crc.is_some(), is_valid, has_empty_key, is_of_kubernetes, is_ipam, is_bootstrap];
         let mut bytes = [0; DIGEST_LEN];
         bytes[..8].copy_from_slice(&key_hash.to_le_bytes());
         bytes[8..16].copy_from_slice(&lease.to_le_bytes());
@@ -146,10 +156,11 @@ impl<'a> Digest<'a> {
         bytes[36..40].copy_from_slice(&self.len.to_le_bytes());
         bytes[40] = flags.into_iter().fold(0, |bits, flag| bits << 1 | u8::from(flag));
         bytes[41] = u8::try_from(label.len()).unwrap_or(u8::MAX);
-        if label.is_empty() && leased_key.is_empty() {
+        if label.is_empty() && leased_key.is_empty() && lock_crc.is_none() {
             DigestBytes::Plain(bytes)
         } else {
-            DigestBytes::Named([bytes.as_slice(), label, leased_key].concat())
+            let lock_crc = lock_crc.map(u32::to_le_bytes);
+            DigestBytes::Named([&bytes[..], label, lock_crc.as_slice().as_flattened(), leased_key].concat())
         }
     }
 
@@ -191,7 +202,7 @@ impl Digester for RevisionDigester {
             samples.borrow_mut().offer(facts.label, revision, crc, value);
         }
         if !self.keeps_leased_keys {
-            facts.leased_key = &[];
+            (facts.leased_key, facts.lock_crc) = (&[], None);
         }
         Digest { facts, crc, len: u32::try_from(key.len() + value.len()).unwrap_or(u32::MAX) }.to_bytes()
     }

@@ -15,7 +15,8 @@ use crate::snapshot::schema::{RevisionKey, open_key_space};
 pub(crate) struct LeasedPut<'a> {
     pub(crate) key: &'a [u8],
     pub(crate) lease: i64,
-    pub(crate) is_of_kubernetes: bool,
+    /// The CRC-32C of the value, if the key can be a lock.
+    pub(crate) lock_crc: Option<u32>,
 }
 
 impl<R: ReadAt> VerifiedSnapshot<R> {
@@ -28,8 +29,7 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
                     return ControlFlow::Break(());
                 };
                 let facts = ValueFacts::read(at, &entry, hash_key).unwrap_or_default();
-                let put =
-                    LeasedPut { key: facts.leased_key, lease: facts.lease, is_of_kubernetes: facts.is_of_kubernetes };
+                let put = LeasedPut { key: facts.leased_key, lease: facts.lease, lock_crc: facts.lock_crc };
                 visit(facts.key_hash, (facts.lease != 0 && !at.tombstone).then_some(put));
                 ControlFlow::Continue(())
             })

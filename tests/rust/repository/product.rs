@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use dcos_etcd::base::clock::format_rfc3339;
 use dcos_etcd::base::progress::NoProgress;
+use dcos_etcd::base::risk::{self, Accepted};
 use dcos_etcd::commands::check::{Check, MaxAges, check};
 use dcos_etcd::commands::list::{ListOptions, list};
 use dcos_etcd::commands::open::{Input, Opened};
@@ -164,11 +165,10 @@ impl Product {
             initial_cluster_token: "token".to_owned(),
         };
         let mut options = RestoreOptions {
-            derive_token: true,
             dry_run: true,
             at: query.at,
             bump_revision: rewrite.bump.then_some(BUMP.unsigned_abs()),
-            mark_compacted: rewrite.bump,
+            accepted: Accepted::parse([risk::PREFIX_UNMATCHED.to_owned()]).unwrap(),
             identities: self.identities.clone(),
             ..RestoreOptions::new(self.dir.path().join("member"), bootstrap)
         };

@@ -153,8 +153,6 @@ def identity_flags(paths: Iterable[str]) -> list[str]:
 
 DIAGNOSE = Command(PROGRAM, "diagnostic", "--all-members", Need.MEMBERS)
 
-BUMP_FLAGS = ("--bump-revision", str(_core.USUAL_BUMP), "--mark-compacted")
-
 
 def etcdctl(*words: str, endpoint: str | None = None) -> Command:
     return Command("etcdctl", *words, Need.ENDPOINTS, Need.LOGIN, endpoint=endpoint)

@@ -15,7 +15,7 @@ from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath,
 from dcos_etcd._calls.moments import Revision, Time, choose_moment
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import StartableTask, run_raw
-from dcos_etcd.exceptions import SnapshotWarning
+from dcos_etcd.exceptions import Risk, SnapshotWarning
 from dcos_etcd.models import LeasedKeys, Member, RestoreNeeds, Salvage
 from dcos_etcd.models._convert import build_model
 
@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 class Holder:
     key: str
     lease: int
+    value_crc: int = 0
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -56,6 +57,7 @@ class Export:
         salvage_warning: The one of the `warnings` which reports the salvage. Use `find_salvage_warning`.
         leased_keys: The keys that have a lease, by prefix.
         holders: The first of them that can be locks.
+        risks: The risks of the options.
         needs: What a restored cluster needs besides the data. `None` from an agent of version 0.5.0 or older.
     """
 
@@ -78,6 +80,7 @@ class Export:
     salvage_warning: str | None = None
     leased_keys: tuple[LeasedKeys, ...] = ()
     holders: tuple[Holder, ...] = ()
+    risks: tuple[Risk, ...] = ()
     needs: RestoreNeeds | None = None
     key_count: int | None = None
 

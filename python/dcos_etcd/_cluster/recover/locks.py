@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.formats import escape_line, list_some
 from dcos_etcd._base.output.options import option
+from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.recover import calls
 from dcos_etcd._commands import read
 from dcos_etcd._machine.member_files import open_view
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.recover.export import Export, Holder
     from dcos_etcd.models import MemberSetup
 
-_NO_LEASE = 0
 _WAY = "Pause these clients first, and leave their keys out with"
 
 
@@ -34,21 +34,8 @@ def read_member(setup: MemberSetup, holders: Iterable[Holder]) -> list[str]:
 
 
 def find_moved(snapshot: read.Snapshot, holders: Iterable[Holder]) -> list[str]:
-    """Return the keys that another lease has in the data of a member."""
-    return [holder.key for holder in holders if _has_moved(snapshot, holder)]
-
-
-def _has_moved(snapshot: read.Snapshot, holder: Holder) -> bool:
-    """Return whether another client holds the lock now. After a recovery, both clients could act as its holder."""
-    entry = snapshot.get(holder.key)
-    folder, _, name = holder.key.rpartition("/")
-    is_etcd_lock = name == f"{holder.lease:x}"
-    if entry is None and is_etcd_lock:
-        # etcd's own locks have a key for each client, which is named after its lease. The next holder has another key
-        # in the same folder, so the old key alone would make the lock look free.
-        entry = next(iter(snapshot.range(prefix=f"{folder}/", limit=1)), None)
-    # Nobody holds a key that is deleted or has no lease. A risk for such a key would block a harmless recovery.
-    return entry is not None and entry.lease not in (_NO_LEASE, holder.lease)
+    """Return the keys that another client holds in the data of a member."""
+    return run_raw(snapshot._core.find_moved([(one.key, one.lease, one.value_crc) for one in holders]))
 
 
 def check_locks(

@@ -115,7 +115,7 @@ class LocalMember:
             initial_cluster_token=recovery.token,
             owner=setup.owner,
             bump_revision=recovery.new_revision - recovery.revision,
-            mark_compacted=True,
+            accept="prefix-unmatched",  # the plan has checked the prefixes
             progress=progress,
             **options,
         )

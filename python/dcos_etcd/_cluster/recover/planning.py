@@ -441,6 +441,8 @@ class _Planner:
     def _find_risks(self, export: Export, verdict: Verdict, source: Evidence | None) -> list[RecoveryRisk]:
         """Return the risks, and add the other warnings."""
         request, surveys, warnings = self._request, self._surveys, self._warnings
+        if export.risks:
+            raise InvalidArgumentError("; ".join(risk.message for risk in export.risks))
         warnings += risks.warn_about_settings(surveys)
         warnings += risks.warn_about_v2_keys(surveys, request.path)
         warnings += risks.warn_about_members(surveys)

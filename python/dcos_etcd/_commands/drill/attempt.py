@@ -59,13 +59,12 @@ async def try_restore(drill: Drill, source: Source) -> int:
             stack.enter_context(closing(cluster))
         except BinariesNotFoundError:
             # Even if etcd is not installed, the restore finds all damage that `verify` finds.
-            await drill.run_task(create(data_dir=Path(directory, "m1")))
+            await drill.run_task(create(data_dir=Path(directory, "m1"), bump_revision=0))
             raise
         stack.enter_context(_blame_machine(cluster))
         for member in cluster.members:
-            arguments: dict[str, Any] = {**member.restore_arguments, "initial_cluster_token": None}
             with log.timed("drill", f"restoring {member.name}"):
-                drill.needs = (await drill.run_task(create(**arguments))).needs
+                drill.needs = (await drill.run_task(create(**member.restore_arguments))).needs
         # The warnings about the data belong in the result, so the task issues no Python warnings.
         opening = task_factory(read.open)(source.path, **moment)
         opening = replace(opening, build_result=partial(read.Snapshot, path=str(source.path)))

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import BUMP_FLAGS, PROGRAM, Command, quote
+from dcos_etcd._base.output.commands import PROGRAM, Command, quote
 from dcos_etcd._machine.data_dir import is_missing
 from dcos_etcd._machine.dcos import docker_network
 from dcos_etcd._machine.dcos.local_master import INITIAL_NODES, INITIAL_STATE, UNIT, build_initial_cluster
@@ -69,9 +69,8 @@ class _Wording(SystemdWording):
     def restore(self, controls: Controls, file: str, cluster: str) -> Advice:
         return join(
             f"Copy {file} to every master, and run on each of them:",
-            on_files(_STOP_COMMAND, Command(PROGRAM, "restore", file, *BUMP_FLAGS)),
-            "If a restore names a higher --bump-revision, repeat it with that value on all masters. When all masters "
-            "are restored, run on each of them:",
+            on_files(_STOP_COMMAND, Command(PROGRAM, "restore", file)),
+            "When all masters are restored, run on each of them:",
             on_files(START_ALL_COMMAND),
         )
 

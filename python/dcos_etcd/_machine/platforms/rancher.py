@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import BUMP_FLAGS, PROGRAM, Command
+from dcos_etcd._base.output.commands import PROGRAM, Command
 from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.discovery.rancher import TITLES, UNITS, default_config, read_server
 from dcos_etcd._machine.platforms.systemd import Systemd, SystemdWording
@@ -132,7 +132,7 @@ class _Wording(SystemdWording):
 
     def _restore(self, controls: Controls, where: str, source: str, *flags: str) -> Advice:
         file, token = f"/root/{self.name_file('restore')}.db", str(controls.data_dir.parents[1] / "token")
-        export = Command(PROGRAM, "export", source, file, *flags, *BUMP_FLAGS)
+        export = Command(PROGRAM, "export", source, file, *flags)
         effect = f"needs the token of that data. On a new machine, first copy the saved token to {token}"
         # Without the flag, a new server makes a random token, and overwrites the file with it.
         options = f' --cluster-reset-restore-path={file} --etcd-s3=false --token="$({Command("cat", token)})"'

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import BUMP_FLAGS, PROGRAM, Command, Need, etcdctl, is_plain
+from dcos_etcd._base.output.commands import PROGRAM, Command, Need, etcdctl, is_plain
 from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd.models.advice import (
     Advice,
@@ -167,9 +167,8 @@ class Wording:
             f"Stop etcd on all machines, and copy {file} to each. Restore it there with the NAME and data directory "
             "DIR of the member:",
             restore_member(file, "DIR", cluster),
-            "If etcd does not run as the user who restores, add --owner with etcd's user. If a restore names a higher "
-            "--bump-revision, repeat it with that value on all members. When all members are restored, start etcd on "
-            "all of them.",
+            "If etcd does not run as the user who restores, add --owner with etcd's user. When all members are "
+            "restored, start etcd on all of them.",
         )
 
     def place_only_copy(self, name: str) -> tuple[str, str]:
@@ -196,6 +195,5 @@ def back_up(file: str, endpoint: str) -> AdviceStep:
 
 
 def restore_member(file: str, data_dir: str, cluster: str) -> AdviceStep:
-    """The command has no token. `restore` derives one from the data, so a member with another file can't join."""
     member = ("--data-dir", data_dir, "--replace", "--name", "NAME", "--initial-cluster", cluster)
-    return on_files(Command(PROGRAM, "restore", file, *member, *BUMP_FLAGS))
+    return on_files(Command(PROGRAM, "restore", file, *member))

@@ -5,7 +5,7 @@ import os
 from contextlib import nullcontext
 
 from dcos_etcd import api
-from dcos_etcd.cli._output import DONE, FAILED, UsageError, failure_note, print_warnings
+from dcos_etcd.cli._output import DONE, UsageError, failure_note, print_warnings
 from dcos_etcd.cli._parsing import defaults, shared
 from dcos_etcd.cli._parsing.rewrite import DATA_FLAGS, PREFIX_FLAGS, add_data_flags
 from dcos_etcd.cli._parsing.spec import Spec
@@ -14,7 +14,7 @@ from dcos_etcd.cli._report import print_result
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("path", metavar="PATH", help="snapshot to read, or a repository to export its newest backup")
+    parser.add_argument("path", metavar="PATH", help="snapshot to read, or a repository to export its newest data")
     parser.add_argument(
         "file",
         metavar="NEW_FILE",
@@ -45,7 +45,7 @@ def _run(flags: argparse.Namespace) -> int:
         )
     with nullcontext() if flags.dry_run else failure_note(f"the file {report.path} is complete"):
         print_result(report, flags.write_out)
-    return DONE if report.ok else FAILED
+    return DONE
 
 
 def _is_encrypted(flags: argparse.Namespace) -> bool:

@@ -48,7 +48,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     add("--id", metavar="ID", help="id of the recovery; --resume and --undo need it after a day")
     shared.add_at_flag(parser, "restore the data of a repository as it was")
     add("--revision", metavar="R", type=shared.parse_revision, help="restore the keys as they were at revision R")
-    add_change_flags(parser, "write a database without free pages and old versions")
+    add_change_flags(parser)
     shared.add_hash_flag(parser)
     shared.add_salvage_flags(parser)
     shared.add_identity_flag(parser)

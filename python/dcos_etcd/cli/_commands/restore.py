@@ -37,14 +37,14 @@ _MEMBER_FLAGS = ("data_dir", "wal_dir", "name", "initial_cluster", "initial_adve
 
 # Flags that the other members need with the same value.
 _REPEATED_FLAGS = (
-    "drop_leases", "disable_auth", "compact", "bump_revision", "mark_compacted", "initial_cluster_token",
-    "skip_hash_check", "salvage", "salvage_base", "identity",
+    "drop_leases", "disable_auth", "compact", "bump_revision", "initial_cluster_token",
+    "skip_hash_check", "salvage", "salvage_base", "identity", "accept",
 )  # fmt: skip
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("path", metavar="PATH", help="snapshot to read, or a repository to restore its newest backup")
+    add("path", metavar="PATH", help="snapshot to read, or a repository to restore its newest data")
     add(
         "--data-dir",
         metavar="DIR",
@@ -65,7 +65,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     add(
         "--initial-cluster-token",
         metavar="TOKEN",
-        help="token of the new cluster (default: derived from the data, so that members with other data can't join)",
+        help="start of the new cluster's token; a hash of the data is added, so members with other data can't join",
     )
     add_data_flags(parser)
     add(

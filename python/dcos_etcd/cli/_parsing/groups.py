@@ -16,7 +16,7 @@ _GROUPS = {
         "--selector", "--field-selector",
     ),
     "flags that change the data": (
-        "--bump-revision", "--mark-compacted", "--compact", "--disable-auth", "--drop-leases",
+        "--bump-revision", "--compact", "--disable-auth", "--drop-leases",
     ),
     "retention flags": (
         "--keep-last", "--keep-hourly", "--keep-daily", "--keep-weekly", "--keep-monthly", "--keep-yearly",

@@ -6,12 +6,14 @@ from functools import partial
 
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd.cli._parsing import shared
+from dcos_etcd.cli._parsing.ignored import accept_always_on
+from dcos_etcd.cli._risks import add_accept_flag
 
 PREFIX_FLAGS = ("prefixes", "exclude_prefixes")
 CHANGE_FLAGS = Rewrite._fields
 """Flags that change the restored data, also in `recover`."""
 
-DATA_FLAGS = ("at", "revision", "bump_revision", "mark_compacted", *CHANGE_FLAGS, "skip_hash_check", "dry_run")
+DATA_FLAGS = ("at", "revision", "bump_revision", *CHANGE_FLAGS, "skip_hash_check", "accept", "dry_run")
 """Flags that have the same names as the arguments of `dcos_etcd.restore`, and are passed on as they are."""
 
 
@@ -24,16 +26,17 @@ def add_data_flags(parser: argparse.ArgumentParser) -> None:
         "--bump-revision",
         metavar="N",
         type=shared.parse_uint,
-        help="increase the revision by N, so that watching clients notice the restore; needs --mark-compacted",
+        help="raise the revision by N, so that clients notice the restore (default 1000000000; 0 for an exact copy)",
     )
-    add("--mark-compacted", action="store_true", help="mark old revisions as compacted; needs --bump-revision")
-    add_change_flags(parser, "write a database without free pages; with --mark-compacted, also without old versions")
+    accept_always_on(parser, "--mark-compacted")
+    add_change_flags(parser)
     shared.add_hash_flag(parser)
     shared.add_salvage_flags(parser)
     shared.add_identity_flag(parser)
+    add_accept_flag(parser)
 
 
-def add_change_flags(parser: argparse.ArgumentParser, compact_help: str) -> None:
+def add_change_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `CHANGE_FLAGS`."""
     add = parser.add_argument
     add_prefix = partial(add, metavar="P", type=os.fsencode, action="append", default=[])
@@ -43,6 +46,6 @@ def add_change_flags(parser: argparse.ArgumentParser, compact_help: str) -> None
     add_prefix(
         "--exclude-prefix", dest="exclude_prefixes", help="do not restore keys that start with P; can be repeated"
     )
-    add("--compact", action="store_true", help=compact_help)
+    add("--compact", action="store_true", help="write a database without free pages and old versions")
     add("--disable-auth", action="store_true", help="disable authentication; users and roles are kept")
     add("--drop-leases", action="store_true", help="do not restore leases; their keys are kept and never expire")

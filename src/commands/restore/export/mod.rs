@@ -20,7 +20,8 @@ pub use self::member::export_member;
 use self::pack::Target;
 use super::content::Content;
 use super::database::Database;
-use super::leased::{Holder, Leased, LeasedKeys};
+use super::leased::{Leased, LeasedKeys};
+use super::locks::Holder;
 use super::options::RewriteOptions;
 use super::report::{warn_about_changes, warn_about_file, warn_about_quota};
 use super::rewrite::RewriteOutcome;
@@ -28,6 +29,7 @@ use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result, read_error};
 use crate::base::facts::{Member, known_cluster};
 use crate::base::progress::Progress;
+use crate::base::risk::Risk;
 use crate::repository::{Policy, Request, Selection, Source, choose};
 use crate::snapshot::file::{Manifest, Salvage, SnapshotFile};
 use crate::snapshot::schema::{StoredMember, StoredUser, buckets};
@@ -100,6 +102,8 @@ pub struct Export {
     pub needs: Needs,
     /// The first of them that can be locks and are text.
     pub holders: Vec<Holder>,
+    /// The risks of the options.
+    pub risks: Vec<Risk>,
     /// The warning that only a snapshot gets, because the data of a member is current.
     #[serde(skip)]
     pub rollback_warning: Option<String>,
@@ -280,6 +284,7 @@ fn describe<R: ReadAt>(
         leased_keys: leased.counts.clone(),
         needs: content.needs(outcome.as_ref()),
         holders: leased.list_holders(),
+        risks: outcome.iter().flat_map(|outcome| content.check_prefixes(outcome)).collect(),
         rollback_warning: content.rollback_warning(outcome.as_ref()),
         warnings,
         path: content.path,

@@ -1,0 +1,125 @@
+//! Finds the risks of a restore or an export. The evidence about a member is the data that the restore replaces.
+
+use std::path::Path;
+
+use super::inputs::RestoreInputs;
+use super::locks;
+use super::options::DEFAULT_CLUSTER;
+use super::plan::RestorePlan;
+use super::rewrite::RewriteOutcome;
+use crate::base::advice::shell_word;
+use crate::base::error::Result;
+use crate::base::option::{DATA_DIR, EXCLUDE_PREFIX, INITIAL_CLUSTER, NAME, REPLACE, join};
+use crate::base::progress::Progress;
+use crate::base::risk::{self, Risk};
+
+/// Number of directories or keys that a message names.
+const MAX_NAMED: usize = 3;
+
+/// Returns the warnings about the accepted risks, or an error with all others. `inputs` is `None` for an export.
+pub(super) fn check(
+    plan: &RestorePlan<'_>,
+    inputs: Option<&RestoreInputs<'_>>,
+    rewritten: Option<&RewriteOutcome>,
+    progress: &dyn Progress,
+) -> Result<Vec<String>> {
+    let mut risks = Vec::new();
+    if let Some(inputs) = inputs {
+        risks.extend(check_peers(plan, inputs));
+        risks.extend(check_place(inputs));
+        risks.extend(check_locks(plan, inputs, progress)?);
+    }
+    let inexact = plan.snapshot.salvage().filter(|salvage| !salvage.is_exact);
+    risks.extend(inexact.map(|salvage| Risk::new(risk::SALVAGE_INEXACT, salvage.describe(&plan.source.path()))));
+    risks.extend(rewritten.into_iter().flat_map(|outcome| plan.content().check_prefixes(outcome)));
+    plan.options.accepted.check(risks)
+}
+
+/// Finds a member that would be a cluster of its own by omission, or would take the name of one of its peers.
+fn check_peers(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<Risk> {
+    let (old, new) = (inputs.replaced_member.as_ref()?, &plan.membership);
+    let old_members = if old.log_members.is_empty() { &old.members } else { &old.log_members };
+    let data_dir = shell_word(&plan.options.data_dir);
+    if old_members.len() > 1 && plan.options.bootstrap.initial_cluster == DEFAULT_CLUSTER {
+        let mut peers: Vec<_> =
+            old_members.iter().flat_map(|one| one.peer_urls.iter().map(|url| format!("{}={url}", one.name))).collect();
+        peers.sort_unstable();
+        let message = format!(
+            "the old data in {data_dir} belongs to a cluster of {} members, but the restored member would be a cluster \
+             of its own. Restore each member with its own name. Here, add {}",
+            old_members.len(),
+            join(&[&NAME.text(old.name.as_deref().unwrap_or("NAME")), &INITIAL_CLUSTER.text(&peers.join(","))])
+        );
+        return Some(Risk::new(risk::LEAVES_PEERS, message));
+    }
+    let old_urls = &old_members.iter().find(|one| Some(&one.id) == old.member_id.as_ref())?.peer_urls;
+    let listed = new.members.iter().find(|one| one.peer_urls.iter().any(|url| old_urls.contains(url)))?;
+    (listed.id != new.local_id).then(|| {
+        let message = format!(
+            "the old data in {data_dir} belongs to the member at {}, but it would be restored as its peer {}, so the \
+             other members would not find it. Here, use {}",
+            old_urls.join(","),
+            plan.options.bootstrap.name,
+            NAME.text(&listed.name)
+        );
+        Risk::new(risk::LEAVES_PEERS, message)
+    })
+}
+
+/// Finds member data near a directory that should be replaced, but has none. etcd would not serve the restored data.
+fn check_place(inputs: &RestoreInputs<'_>) -> Option<Risk> {
+    let data_dir = inputs.destination.data_dir.absolute_path();
+    let nearby: Vec<_> = inputs.nearby_data.iter().filter(|dir| !is_moved_aside(dir, data_dir)).collect();
+    let effect = if nearby.iter().any(|dir| inputs.destination.replaces_member_of(dir)) {
+        "start empty, because the restore moves its data away"
+    } else {
+        "not see the restored data"
+    };
+    let named: Vec<_> = nearby.iter().take(MAX_NAMED).map(shell_word).collect();
+    (!named.is_empty()).then(|| {
+        let message = format!(
+            "{REPLACE} finds no member in {}, but there is one in {}. If etcd uses that directory, it will {effect}: \
+             restore with that path as {DATA_DIR}",
+            shell_word(&inputs.options.data_dir),
+            named.join(", ")
+        );
+        Risk::new(risk::DATA_ELSEWHERE, message)
+    })
+}
+
+/// Returns whether `dir` has a name that an operator gives to the old `data_dir`, such as `etcd.bak` or `etcd-0105`.
+fn is_moved_aside(dir: &Path, data_dir: &Path) -> bool {
+    let (dir, data_dir) = (dir.to_string_lossy(), data_dir.to_string_lossy());
+    let suffix = dir.strip_prefix(&*data_dir).and_then(|rest| rest.strip_prefix(['.', '-', '_']));
+    // These endings belong to the usual names of data directories: `default.etcd` and `etcd-data`.
+    suffix.is_some_and(|suffix| !["etcd", "data"].contains(&suffix) && !suffix.contains('/'))
+}
+
+fn check_locks(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>, progress: &dyn Progress) -> Result<Option<Risk>> {
+    let (Some(old), holders) = (&inputs.replaced_member, plan.leased.list_holders()) else { return Ok(None) };
+    let moved = locks::find_replaced(old, plan, &holders, progress)?;
+    let Some(first) = moved.first() else { return Ok(None) };
+    let mut named: Vec<_> = moved.iter().take(MAX_NAMED).map(|key| format!("{key:?}")).collect();
+    named.extend((moved.len() > MAX_NAMED).then(|| format!("and {} more", moved.len() - MAX_NAMED)));
+    let message = format!(
+        "the old data in {} shows that other clients hold these keys now, and the restore would give them back to \
+         their earlier holders: {}. An old leader can take over with old data. Pause these clients first, and leave \
+         their keys out on every member, as with {}",
+        shell_word(&plan.options.data_dir),
+        named.join(", "),
+        EXCLUDE_PREFIX.text(first)
+    );
+    Ok(Some(Risk::new(risk::LOCK_MOVED, message)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tells_a_copy_from_another_data_directory() {
+        let is_copy = |dir: &str| is_moved_aside(Path::new(dir), Path::new("/lib/m1"));
+        assert_eq!(["/lib/m1.bak", "/lib/m1-20270105", "/lib/m1_old"].map(is_copy), [true; 3]);
+        assert_eq!(["/lib/m1.etcd", "/lib/m1-data", "/lib/m10", "/lib/m1/default", "/lib"].map(is_copy), [false; 5]);
+    }
+}
