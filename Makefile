@@ -148,7 +148,7 @@ test-safeguards: $(TOOLS) $(MODULE) etcd-binaries target/kubernetes ## Test the 
 	cargo test --package=bbolt -- --quiet
 	cargo test --test=repository -- --quiet losses:: job:: prune_
 	$(PYTEST) --numprocesses=$(WORKERS) $(ARGS) \
-		tests/kubernetes/check_revert_disks.py \
+		tests/kubernetes/check_restore.py tests/kubernetes/check_revert_disks.py \
 		tests/kubernetes/check_revert_nightly.py tests/kubernetes/check_revert_safeguards.py tests/safeguards
 
 test-long: $(TOOLS) $(MODULE) etcd-binaries ## Run the sweeps of corrupt files and faults, and other slow tests

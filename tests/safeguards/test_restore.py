@@ -9,6 +9,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd import _core
+from safeguards.restores import unchanged
 from support.file_trees import read_tree
 
 SIDE = "recovery-1"
@@ -31,13 +32,6 @@ def in_use(data_dir):
     with (data_dir / "member/snap/db").open() as database:
         fcntl.flock(database, fcntl.LOCK_EX)
         yield
-
-
-@contextmanager
-def unchanged(directory):
-    before = read_tree(directory)
-    yield
-    assert read_tree(directory) == before
 
 
 def hooks(before=lambda: None, after=lambda: None):

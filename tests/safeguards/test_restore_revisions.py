@@ -1,0 +1,149 @@
+"""A restore repeats no revision that clients have seen, and members with different data form no cluster."""
+
+import re
+import subprocess
+
+import pytest
+
+import dcos_etcd
+from dcos_etcd.testing import make_snapshot
+from safeguards.restores import BILLION, THREE, Scene, unchanged
+from support.command_line import call_main
+from support.etcd.gateway import connect
+from support.etcd.releases import each_line
+from support.waiting import wait_for_next_second, wait_until
+
+
+def find_bump(done):
+    assert done.returncode == 2, done.stderr
+    return int(re.search(r"with --bump-revision (\d+)", done.stderr)[1])
+
+
+@each_line
+def test_a_connected_watcher_notices_a_plain_restore(etcd_cluster, tmp_path):
+    scene, log = Scene(etcd_cluster, tmp_path), tmp_path / "watch.log"
+    scene.save()
+    command = [
+        scene.cluster.binaries.etcdctl,
+        f"--endpoints={scene.cluster.endpoints[0]}",
+        "watch",
+        "--prefix",
+        "/app/",
+    ]
+    with log.open("w") as out, subprocess.Popen([*command, "--rev=1"], stdout=out, stderr=out) as watcher:
+        try:
+            for number in range(5):
+                scene.put("/app/owner", f"later-{number}")
+            wait_until(lambda: "later-4" in log.read_text())
+            scene.restore_all()
+            assert scene.read_owner() == "alice"
+
+            assert scene.put("/app/owner", "first-write") == BILLION + 3
+            wait_until(lambda: re.search("first-write|compacted", log.read_text()))
+        finally:
+            watcher.kill()
+
+
+def test_python_and_export_raise_the_revision_too(tmp_path):
+    make_snapshot(tmp_path / "made.db", {"/a": ["1", "2"]})
+
+    restored = dcos_etcd.restore(tmp_path / "made.db", data_dir=tmp_path / "data")
+    exported = dcos_etcd.export(tmp_path / "made.db", tmp_path / "new.db")
+    exact = dcos_etcd.export(tmp_path / "made.db", tmp_path / "exact.db", bump_revision=0)
+
+    assert (restored.bumped_revision, exact.bumped_revision) == (BILLION + 3, None)
+    with dcos_etcd.open(exported) as raised, dcos_etcd.open(exact) as copy:
+        assert (raised.revision, raised.compact_revision) == (BILLION + 3, BILLION + 3)
+        assert (copy.revision, copy.at_revision(2)["/a"].value) == (3, b"1")
+
+
+@pytest.mark.parametrize("flags", [(), ("--dry-run",), ("--discard-old",)])
+def test_a_second_restore_needs_the_value_that_it_names(etcd_cluster, tmp_path, flags):
+    scene = Scene(etcd_cluster, tmp_path)
+    scene.save()
+    scene.restore_all()
+    scene.cluster.start()
+    seen = scene.put("/app/owner", "bob")
+    scene.cluster.stop()
+
+    with unchanged(scene.members[0].data_dir):
+        done = scene.restore(*flags)
+
+    assert f"has revisions up to {seen}" in done.stderr
+    scene.restore_all(f"--bump-revision={find_bump(done)}")
+    assert (scene.read_owner(), connect(scene.cluster).read_revision()) == ("alice", 2 * BILLION + 2)
+
+
+def test_the_kept_data_of_an_earlier_restore_counts(etcd_cluster, tmp_path):
+    scene = Scene(etcd_cluster, tmp_path)
+    scene.save()
+    scene.restore_all(f"--bump-revision={3 * BILLION}")
+    scene.cluster.start()
+    scene.put("/app/owner", "bob")
+    scene.restore_all(f"--bump-revision={4 * BILLION}")
+
+    assert find_bump(scene.restore()) == 4 * BILLION
+
+
+@each_line
+def test_writes_that_are_only_in_the_wal_count(etcd_cluster, tmp_path):
+    scene = Scene(etcd_cluster, tmp_path)
+    scene.save()
+    scene.restore_all("--bump-revision=0")
+    old_database = scene.members[0].db.read_bytes()
+    scene.cluster.start()
+    assert [scene.put("/c", "") for _ in range(5)][-1] == 7
+    scene.cluster.stop()
+    scene.members[0].db.write_bytes(old_database)
+
+    assert "has revisions up to 7," in scene.restore("--bump-revision=5").stderr
+    assert scene.restore("--bump-revision=6").returncode == 0
+
+
+@pytest.mark.parametrize("command", ["restore", "export"])
+def test_the_repository_shows_an_earlier_restore_to_an_empty_disk(etcd_cluster, tmp_path, command):
+    scene = Scene(etcd_cluster, tmp_path)
+    first = scene.save(f"{scene.repository}/")
+    for number in range(5):
+        scene.put("/app/count", str(number))
+    wait_for_next_second()
+    second = scene.save(f"{scene.repository}/")
+    scene.restore_all(path=first)
+    scene.cluster.start()
+    wait_for_next_second()
+    scene.save(f"{scene.repository}/")
+    target = ["--data-dir", tmp_path / "new"] if command == "restore" else [tmp_path / "new"]
+
+    # The second backup would reach a higher revision than the repository has, but the cluster may have gone on.
+    assert [find_bump(call_main(command, path, *target)) for path in (first, second)] == [2 * BILLION] * 2
+    assert not (tmp_path / "new").exists()
+    assert call_main(command, first, *target, "--bump-revision=0").returncode == 0
+
+
+@pytest.mark.parametrize("token", [None, "etcd-cluster-1"])
+def test_only_the_same_data_gives_the_same_cluster_id(tmp_path, token):
+    for name, value in (("monday", "alice"), ("tuesday", "bob")):
+        make_snapshot(tmp_path / name, {"/owner": value, "/other": "1"})
+
+    def plan(file, name="m1", **options):
+        member = {"name": name, "initial_cluster": THREE, "initial_cluster_token": token}
+        return dcos_etcd.restore(tmp_path / file, data_dir=tmp_path / "m", dry_run=True, **member, **options).cluster_id
+
+    others = [plan("tuesday"), plan("monday", prefix="/owner"), plan("monday", bump_revision=0)]
+    assert plan("monday") == plan("monday", "m2") == plan("monday", bump_revision=BILLION, mark_compacted=True)
+    assert len({plan("monday"), *others}) == 4
+
+
+def test_an_exact_copy_does_not_get_the_id_of_a_cluster_with_later_writes(etcd_cluster, tmp_path):
+    scene = Scene(etcd_cluster, tmp_path, 2)
+    scene.save()
+    scene.restore_all("--bump-revision=0")
+    scene.cluster.start()
+    scene.put("/app/owner", "bob")
+    scene.cluster.stop()
+
+    done = scene.restore("--bump-revision=0")
+
+    assert (done.returncode, "would join with its other data" in done.stderr) == (2, True)
+    scene.restore_all("--bump-revision=0", "--initial-cluster-token=second")
+    assert scene.read_owner() == "alice"
