@@ -212,6 +212,15 @@ pub enum Error {
         cause: Box<Error>,
     },
 
+    /// The newest data of a repository is cut short, or follows a reset, so the user must choose the data.
+    #[error("{message}")]
+    NeedsChoice {
+        /// The repository.
+        path: PathBuf,
+        /// The error message. It lists the choices.
+        message: String,
+    },
+
     /// A different process wrote to the database file while it was read.
     #[error(
         "{} changed while it was read (transaction {before} became {now}); stop etcd first, or use a backup",

@@ -317,7 +317,7 @@ fn change_alarms(timeline: &Timeline) -> Vec<Alarm> {
 }
 
 /// Returns a message if the newest changes can't be restored, because a file before them is missing.
-pub(super) fn explain_baseless(timeline: &Timeline) -> Option<String> {
+fn explain_baseless(timeline: &Timeline) -> Option<String> {
     let span = timeline.newest_baseless()?;
     let is_backup_expected = span.start_reason != GapReason::FilesDeleted
         && !timeline.is_foreign()

@@ -27,6 +27,8 @@ pub struct DrillPlan {
     pub is_recorded: bool,
     /// True if the data is another tool's, so that no result is stored.
     pub is_foreign: bool,
+    /// Why the newest data is cut short. The drill then fails without a restore.
+    pub failure: Option<String>,
     /// Warnings about the choice of the backup.
     pub warnings: Vec<String>,
 }
@@ -42,6 +44,7 @@ impl DrillPlan {
             likely_revision: None,
             is_recorded: false,
             is_foreign: false,
+            failure: None,
             warnings: Vec::new(),
         }
     }
@@ -157,6 +160,12 @@ fn choose(timeline: &Timeline, repository: &Location, selection: Selection, rand
         let is_recorded = at.is_none() && timeline.is_recorded(revision);
         return Ok(DrillPlan { at, revision: Some(revision), is_recorded, ..moment });
     }
+    if at.is_none()
+        && random.is_none()
+        && let Some((revision, failure)) = check_newest(timeline, repository)?
+    {
+        return Ok(DrillPlan { revision, failure: Some(failure), ..moment });
+    }
     if let Some(file) = timeline.last_incr().filter(|_| at.is_none()) {
         // The drill fails if a file is missing, and does not test older data instead.
         let newest = timeline.newest_recorded().filter(|(revision, _)| *revision >= file.last_revision);
@@ -166,7 +175,7 @@ fn choose(timeline: &Timeline, repository: &Location, selection: Selection, rand
             Vec::from_iter(timeline.reset_alarm().filter(|_| at.is_some_and(|at| timeline.is_before_reset(at))));
         return Ok(DrillPlan { at, revision: Some(revision), is_recorded: true, warnings, ..moment });
     }
-    if selection.is_latest()
+    if at.is_none()
         && let Some((revision, at)) = timeline.newest_recorded()
     {
         return Ok(DrillPlan { at, revision: Some(revision), is_recorded: true, ..moment });
@@ -189,14 +198,46 @@ fn choose(timeline: &Timeline, repository: &Location, selection: Selection, rand
     // Without a backup, the restore fails with an error that explains why.
     let Some(backup) = timeline.positions().rfind(is_testable) else { return Ok(DrillPlan { at, ..moment }) };
     let stored = timeline.stored(backup);
-    if let Some(error) = timeline.read_error(backup) {
-        let source = std::io::Error::other(format!("it was not tested, and no result was stored: {error}"));
-        return Err(Error::io("testing", &stored.location.to_path())(source));
-    }
-    let plan = Plan { backup, revision: None, changes: None, warnings: Vec::new() };
+    require_readable(timeline, backup)?;
+    let plan = Plan::whole(backup);
     let warnings =
         timeline.warn_about_reset(&plan, "pass").into_iter().chain(timeline.warn_about_sharing(backup)).collect();
     Ok(DrillPlan { backup: Some(stored.name.clone()), warnings, ..DrillPlan::of(&stored.location) })
+}
+
+/// Returns the last known revision and the failure, if the newest data is cut short. An error means that no drill is
+/// possible, so that no result is stored.
+fn check_newest(timeline: &Timeline, repository: &Location) -> Result<Option<(Option<i64>, String)>> {
+    let plan = timeline.plan_latest()?;
+    timeline.require_no_reset(&plan, "pass")?;
+    if let Some(shortfall) = timeline.shortfall(&plan) {
+        let revision = shortfall.revision;
+        return match timeline.refuse_shortfall(shortfall, "pass") {
+            error @ (Error::NeedsChoice { .. } | Error::RevisionNotRestorable { .. }) => {
+                Ok(Some((revision, error.to_string())))
+            }
+            error => Err(error),
+        };
+    }
+    // The backup may still be copied, so it is not marked as bad.
+    if plan.revision.is_none() && timeline.problem(plan.backup) == Some(BackupProblem::Incomplete) {
+        let message = format!(
+            "the newest backup {} was not tested, because its archive or its manifest is incomplete. {}",
+            timeline.stored(plan.backup).name,
+            timeline.advise_instead_of(plan.backup, None)
+        );
+        return Err(Error::NeedsChoice { path: repository.to_path(), message });
+    }
+    require_readable(timeline, plan.backup).map(|()| None)
+}
+
+/// Fails if the store refuses a backup, which may be good.
+fn require_readable(timeline: &Timeline, backup: usize) -> Result<()> {
+    let error = (!timeline.is_good(backup)).then(|| timeline.read_error(backup)).flatten();
+    error.map_or(Ok(()), |error| {
+        let source = std::io::Error::other(format!("it was not tested, and no result was stored: {error}"));
+        Err(Error::io("testing", &timeline.stored(backup).location.to_path())(source))
+    })
 }
 
 /// Returns the revision at a random position in all ranges, and the end of its range.

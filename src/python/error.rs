@@ -68,7 +68,9 @@ fn to_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
         Error::Changed { path, before, now } => {
             ("DatabaseChangedError", dict!(py, path: path.as_os_str(), before: before, now: now))
         }
-        Error::MemberData { path, message: _ } => ("SnapshotError", dict!(py, path: path.as_os_str())),
+        Error::MemberData { path, message: _ } | Error::NeedsChoice { path, message: _ } => {
+            ("SnapshotError", dict!(py, path: path.as_os_str()))
+        }
         Error::Unavailable { tried } => ("NoEndpointAvailableError", dict!(py, tried: PyTuple::new(py, tried)?)),
         Error::Denied { endpoint, message: _ } => ("AccessDeniedError", dict!(py, endpoint: endpoint)),
         Error::Refused { endpoint, message: _ } => ("RequestRefusedError", dict!(py, endpoint: endpoint)),

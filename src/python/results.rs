@@ -134,7 +134,8 @@ into_python!(Check, |py, check| {
     fill_dict(&check.warnings, fields)?
 });
 into_python!(DrillPlan, |py, plan| {
-    let DrillPlan { location, backup, at, revision, likely_revision, is_recorded, is_foreign, warnings } = plan;
+    let DrillPlan { location, backup, at, revision, likely_revision, is_recorded, is_foreign, failure, warnings } =
+        plan;
     let (path, at) = (location.to_path().into_os_string(), at.map(format_rfc3339));
     dict!(
         py,
@@ -145,6 +146,7 @@ into_python!(DrillPlan, |py, plan| {
         likely_revision: likely_revision,
         is_recorded: is_recorded,
         is_foreign: is_foreign,
+        failure: failure,
         warnings: warnings,
     )
 });

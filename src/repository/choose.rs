@@ -1,4 +1,7 @@
 //! The only way from a location, `--at` and `--revision` to the data that a command reads or restores.
+//!
+//! Without them, a repository means its newest data, with the recorded changes. That data is refused if it is cut short,
+//! or if it follows a reset that nobody has accepted.
 
 use std::path::PathBuf;
 
@@ -33,23 +36,32 @@ pub struct Request<'a> {
     pub salvage: Option<&'a SalvageOptions>,
 }
 
-/// The use of the data, which decides about bad backups and about the default moment.
+/// The use of the data, which decides about bad backups and about the advice.
 #[derive(Clone, Copy)]
 pub enum Policy<'a> {
     /// The data is only read, so a bad backup does no harm.
     Read,
-    /// One member is restored. A bad backup is refused, unless it was chosen for a revision. No older one is chosen
+    /// The same as [`Self::Read`], for a command without `--at` and `--revision`.
+    Check,
+    /// One member is restored. A bad backup is refused, unless it was chosen for a given revision or time. No older one is chosen
     /// instead, because the members of a cluster could then get different backups.
     Member {
         /// True if it is worth a warning that the highest revision of the repository is unknown.
         raises_revision: bool,
-        /// Begins the advice about newer data, as in `restore every member with`.
+        /// Begins the advice about other data, as in `restore every member with`.
         verb: &'static str,
         /// `Some` if other members must get the same data.
         peers: Option<Peers<'a>>,
     },
-    /// The data is chosen once for all members. The default is the newest data, and bad backups are skipped for it.
+    /// The data is chosen once for all members. Bad backups are skipped if other files have their data. A reset is
+    /// not refused, but reported as [`Chosen::reset_warning`].
     Cluster,
+}
+
+impl Policy<'_> {
+    fn verb(self) -> &'static str {
+        if let Self::Member { verb, .. } = self { verb } else { "pass" }
+    }
 }
 
 /// What a member needs to get the same data as the others.
@@ -118,11 +130,12 @@ fn search<'a, T>(
 ) -> Result<Chosen<T>> {
     let mut search = begin(&mut request, progress)?;
     let (highest, unlisted) = match request.policy {
-        Policy::Read => (None, None),
+        Policy::Read | Policy::Check => (None, None),
         Policy::Member { raises_revision: false, .. } => (highest_revision(&mut search, request, progress)?.0, None),
         _ => highest_revision(&mut search, request, progress)?,
     };
     let is_member = matches!(request.policy, Policy::Member { .. });
+    let is_restore = is_member || matches!(request.policy, Policy::Cluster);
     loop {
         search.plan()?;
         let (mut warnings, time) = match search.planned() {
@@ -133,11 +146,14 @@ fn search<'a, T>(
         let data_time = planned.and_then(|(survey, plan)| survey.ask(|timeline| timeline.data_time(plan)).ok()?);
         // A slow store must not delay the report of a restore that is finished.
         let looked = is_member.then(|| search.look_for_other_data());
-        match search.open().and_then(|source| consume(source, highest.as_ref())) {
+        let guard = match search.planned().filter(|_| is_restore && request.selection.is_latest()) {
+            Some((survey, plan)) => survey.ask(|timeline| timeline.guard_keys(plan, request.policy.verb()))?,
+            None => None,
+        };
+        match search.open().and_then(|source| consume(source.guard_keys(guard), highest.as_ref())) {
             Ok((revision, value)) => {
                 let looked = looked.unwrap_or_else(|| search.look_for_other_data());
-                let verb = if let Policy::Member { verb, .. } = request.policy { verb } else { "pass" };
-                warnings.extend(search.warnings(&looked, revision, verb).into_iter().chain(unlisted));
+                warnings.extend(search.warnings(&looked, revision, request.policy.verb()).into_iter().chain(unlisted));
                 warnings.extend(request.location.warnings());
                 let is_cluster = matches!(request.policy, Policy::Cluster);
                 let reset_warning = is_cluster.then(|| explain_reset(&mut search, request, progress)).flatten();
@@ -209,16 +225,13 @@ pub fn read(request: Request<'_>, keep_history: bool, progress: &dyn Progress) -
 
 /// Lists the repository, and puts the default moment into the request.
 fn begin<'a>(request: &mut Request<'a>, progress: &'a dyn Progress) -> Result<Search<'a>> {
-    let Request { location, mut selection, identities, policy, .. } = *request;
-    let is_default = selection.at.is_none() && selection.revision.is_none();
-    if is_default && matches!(policy, Policy::Cluster) && Repository::detect(location).is_some() {
-        selection.at = Some(LATEST);
-    }
+    let Request { location, selection, identities, policy, .. } = *request;
     let mut search = Search::new(location, selection, identities, progress)?;
     request.selection = search.selection();
     match (search.survey().map(Survey::timeline_mut), policy) {
         (Some(timeline), Policy::Read) if location.as_local().is_none() => timeline.set_advice_budget(Budget::SMALL),
-        (Some(timeline), Policy::Cluster) if selection.is_latest() => timeline.skip_bad_backups(),
+        (Some(timeline), Policy::Check) => timeline.offer_paths(),
+        (Some(timeline), Policy::Cluster) if request.selection.is_latest() => timeline.skip_bad_backups(),
         _ => {}
     }
     Ok(search)
@@ -262,16 +275,22 @@ fn highest_revision(
 
 /// Checks a plan by the policy. Returns warnings, and [`Chosen::time`].
 fn review(survey: &mut Survey<'_>, plan: &mut Plan, request: Request<'_>) -> Result<(Vec<String>, Option<u64>)> {
-    let selection = request.selection;
+    let (selection, verb) = (request.selection, request.policy.verb());
+    if selection.is_latest() {
+        if !matches!(request.policy, Policy::Cluster) {
+            survey.ask(|timeline| timeline.require_no_reset(plan, verb))??;
+        }
+        survey.ask(|timeline| timeline.require_whole(plan, verb))??;
+    }
     match request.policy {
-        Policy::Read => Ok((Vec::new(), None)),
+        Policy::Read | Policy::Check => Ok((Vec::new(), None)),
         Policy::Member { peers: None, .. } => Ok((Vec::from_iter(review_backup(survey, plan, selection)?), None)),
         Policy::Member { peers: Some(peers), .. } => {
-            if selection.at.is_none() && selection.revision.is_none() {
+            if selection.is_latest() {
                 join_waiting_cluster(survey, plan, peers);
             }
             let mut warnings = Vec::from_iter(review_backup(survey, plan, selection)?);
-            if selection.is_latest() || (peers.is_age && selection.revision.is_none()) {
+            if (selection.is_latest() && plan.changes.is_some()) || (peers.is_age && selection.revision.is_none()) {
                 let fixed = match selection.time() {
                     Some(at) => format!("{REPEAT} {}", AT.text(&format_rfc3339(at))),
                     None => survey.ask(|timeline| timeline.advise_fixed(plan, REPEAT))?,
@@ -300,7 +319,7 @@ fn review_backup(survey: &mut Survey<'_>, plan: &Plan, selection: Selection) -> 
     let failure = survey.ask(|timeline| timeline.objection(plan.backup)).err();
     let failure = failure.as_ref().or(survey.timeline().read_error(plan.backup)).map(Error::to_string);
     Ok(match (survey.timeline().objection(plan.backup), failure) {
-        (Some(objection), _) if plan.revision.is_none() => {
+        (Some(objection), _) if plan.revision.is_none() || selection.is_latest() => {
             let advice = advise_instead_of(survey, plan.backup, selection.time());
             return Err(Error::invalid_argument(format!(
                 "the newest backup is not used, because {objection}. To use it anyway, pass its path {} instead of the \
@@ -332,6 +351,6 @@ fn join_waiting_cluster(survey: &mut Survey<'_>, plan: &mut Plan, peers: Peers<'
             survey.timeline().stored(backup).name,
             survey.timeline().stored(plan.backup).location.quoted()
         ));
-        plan.backup = backup;
+        (plan.backup, plan.revision, plan.changes) = (backup, None, None);
     }
 }

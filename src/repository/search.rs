@@ -4,6 +4,7 @@
 //! next source. It has the same data from other files, or the search ends with an error that says what can be restored.
 
 use std::cell::Cell;
+use std::io;
 use std::path::Path;
 
 use super::catalog::parse_file_name;
@@ -14,7 +15,7 @@ use super::survey::Survey;
 use super::timeline::{Fact, FileState, LATEST, Plan, Timeline};
 use super::{Repository, Source, foreign};
 use crate::base::clock::now_seconds;
-use crate::base::error::{CHANGES_MISSING, Error, OTHER_HISTORY, Result};
+use crate::base::error::{CHANGES_MISSING, Error, OTHER_HISTORY, Result, strip_errno};
 use crate::base::option::{Choice, join};
 use crate::base::progress::Progress;
 use crate::member::open_snapshot;
@@ -24,8 +25,8 @@ use crate::snapshot::verify::VerifiedSnapshot;
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
-/// The data that is wanted from a snapshot file or a repository. The default is the newest backup, together
-/// with the `Incr` files after it if it is Gardener's.
+/// The data that is wanted from a snapshot file or a repository. The default is the newest data, which
+/// includes the recorded changes of a repository.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Selection {
     /// Unix time in seconds, [`LATEST`], or the result of [`HistoryId::to_time`].
@@ -65,8 +66,6 @@ pub(super) struct Search<'a> {
     base: Option<usize>,
     /// The plan of the last source.
     plan: Option<Plan>,
-    /// True if the data must reach Gardener's last `Incr` file, because no flag chooses other data.
-    needs_incrs: bool,
     /// The backup of the plan, if it was verified to learn its revision.
     verified: Cell<Option<VerifiedSnapshot>>,
     /// What [`Self::look_for_other_data`] has found out about a second cluster.
@@ -85,23 +84,13 @@ impl<'a> Search<'a> {
         identities: &'a Identities,
         progress: &'a dyn Progress,
     ) -> Result<Self> {
-        let (survey, base, plan, needs_incrs, verified, sharing_warning) = Default::default();
-        let mut search = Self {
-            location,
-            selection,
-            identities,
-            progress,
-            survey,
-            base,
-            plan,
-            needs_incrs,
-            verified,
-            sharing_warning,
-        };
+        let (survey, base, plan, verified, sharing_warning) = Default::default();
+        let mut search =
+            Self { location, selection, identities, progress, survey, base, plan, verified, sharing_warning };
         let survey = Repository::detect(location).map(|repository| search.list(&repository)).transpose()?;
         if let Some(survey) = survey.filter(|survey| !means_data_dir(survey)) {
-            if selection.at.is_none() && selection.revision.is_none() && survey.timeline().last_incr().is_some() {
-                (search.selection.at, search.needs_incrs) = (Some(LATEST), true);
+            if selection.revision.is_none() {
+                search.selection.at.get_or_insert(LATEST);
             }
             search.survey = Some(survey);
         } else if let Some((name, dir)) = gardener::Name::locate(location).filter(|(name, _)| !name.is_full) {
@@ -119,7 +108,8 @@ impl<'a> Search<'a> {
             )));
         } else if let Some((repository, name)) = search.find_later()? {
             // The user may have the right to read only this file. Then the revision is simply not in it.
-            let survey = search.list(&repository).ok().filter(|survey| survey.timeline().has_changes_before(u64::MAX));
+            let survey = search.list(&repository).and_then(|mut survey| survey.add_changes().map(|()| survey));
+            let survey = survey.ok().filter(|survey| survey.timeline().has_changes_before(u64::MAX));
             search.base = survey.as_ref().and_then(|survey| survey.timeline().find_archive(&name));
             search.survey = survey.filter(|_| search.base.is_some());
             search.survey.iter_mut().for_each(|survey| survey.timeline_mut().name_in_advice());
@@ -133,9 +123,6 @@ impl<'a> Search<'a> {
             survey.reach_back(at)?;
         }
         survey.timeline_mut().set_choice(self.selection.choice);
-        if self.selection.at.is_some() || self.selection.revision.is_some() {
-            survey.add_changes()?;
-        }
         Ok(survey)
     }
 
@@ -171,14 +158,28 @@ impl<'a> Search<'a> {
 
     /// Chooses the best files that were not rejected.
     pub(super) fn plan(&mut self) -> Result<()> {
+        self.add_changes()?;
         self.choose()?;
         if self.selection.is_latest() {
             self.correct_revision()?;
         }
-        match self.survey.as_mut().zip(self.plan.as_ref()).filter(|_| self.needs_incrs) {
-            Some((survey, plan)) => survey.ask(|timeline| timeline.require_incrs(plan))?,
-            None => Ok(()),
-        }
+        Ok(())
+    }
+
+    fn add_changes(&mut self) -> Result<()> {
+        let Some(survey) = &mut self.survey else { return Ok(()) };
+        survey.add_changes().map_err(|error| match (error, survey.timeline().positions().next_back()) {
+            // The user may have rights only for the backups.
+            (Error::Io { action, path, source }, Some(newest)) if source.kind() == io::ErrorKind::PermissionDenied => {
+                let backup = survey.timeline().stored(newest).location.quoted();
+                let message = format!(
+                    "{}. For the newest backup without the recorded changes, pass {backup} instead of the repository",
+                    strip_errno(&source.to_string())
+                );
+                Error::Io { action, path, source: io::Error::new(source.kind(), message) }
+            }
+            (error, _) => error,
+        })
     }
 
     /// Chooses again if Gardener's `Full` file has later data than the plan, which rests on the revision in its name.
@@ -210,7 +211,7 @@ impl<'a> Search<'a> {
         let choose = |timeline: &Timeline| match (selection.history(), selection.revision, selection.at) {
             (Some(history), revision, _) => timeline.plan_history(history, revision),
             (None, Some(revision), _) => timeline.plan_revision(revision, selection.time(), base),
-            (None, None, Some(LATEST)) => timeline.explain_skips(timeline.plan_latest()?),
+            (None, None, Some(LATEST)) => timeline.check_skips(timeline.plan_latest()?),
             (None, None, Some(at)) => timeline.plan_time(at),
             (None, None, None) => timeline.plan_backup(None),
         };
@@ -285,26 +286,18 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Reads what [`Self::warnings`] needs to name the data that the last plan leaves out: later changes, the data
-    /// before a reset, or that of a second cluster.
+    /// Reads what [`Self::warnings`] needs to name the data that the last plan leaves out: the changes of another
+    /// timeline, the data before a reset, or that of a second cluster.
     pub(super) fn look_for_other_data(&mut self) -> Result<()> {
-        let at = self.selection.time();
         let Some((survey, plan)) = self.survey.as_mut().zip(self.plan.as_ref()) else { return Ok(()) };
-        let revision = plan.revision.unwrap_or(survey.timeline().stored(plan.backup).revision);
-        let changes = if Self::can_lack_changes(self.selection, plan) {
-            survey
-                .add_changes()
-                .and_then(|()| survey.ask(|timeline| timeline.warn_about_newer_changes(revision, at, "")))
+        let changes = if self.selection.is_latest() {
+            survey.ask(|timeline| timeline.warn_about_other_changes(timeline.last_revision(plan), ""))
         } else {
             Ok(Vec::new())
         };
         self.sharing_warning = survey.warn_about_sharing(Some(plan.backup));
-        // The backups can show a reset even if the changes can't be listed.
+        // The backups can show a reset even if the changes can't be read.
         changes.and(survey.ask(|timeline| timeline.warn_about_reset(plan, ""))).map(drop)
-    }
-
-    fn can_lack_changes(selection: Selection, plan: &Plan) -> bool {
-        selection.revision.is_none() && (selection.is_latest() || plan.revision.is_none())
     }
 
     /// Returns the warnings about the last source, which ends at `revision`. Reads no file. `looked` is the result of
@@ -323,12 +316,8 @@ impl<'a> Search<'a> {
         };
         let (timeline, revision) = (survey.timeline(), plan.revision.unwrap_or(revision));
         let mut warnings = match looked {
-            Err(error) => vec![format!("the recorded changes after this backup can't be listed: {error}")],
-            Ok(())
-                if Self::can_lack_changes(self.selection, plan) && timeline.is_newest(plan, self.selection.time()) =>
-            {
-                timeline.warn_about_newer_changes(revision, self.selection.time(), verb)
-            }
+            Err(error) => vec![format!("can't check whether the repository has other data: {error}")],
+            Ok(()) if self.selection.is_latest() => timeline.warn_about_other_changes(revision, verb),
             Ok(()) => Vec::new(),
         };
         warnings.extend(timeline.warn_about_reset(plan, verb));
@@ -374,8 +363,6 @@ pub struct Archive {
     pub location: Location,
     /// Warnings about its choice.
     pub warnings: Vec<String>,
-    /// The last revision of Gardener's `Incr` files after the backup of a repository.
-    pub last_incr: Option<i64>,
     /// The advice in case the file is damaged.
     advice: Option<String>,
 }
@@ -396,7 +383,7 @@ pub fn newest_archive(location: &Location, identities: &Identities, progress: &d
         let named = gardener::Name::locate(location).map(|(name, _)| name.last_revision);
         let mut warnings = named.map(|named| search.warn_about_full(named)).unwrap_or_default();
         warnings.extend(location.warnings());
-        return Ok(Archive { location: location.clone(), warnings, last_incr: None, advice: None });
+        return Ok(Archive { location: location.clone(), warnings, advice: None });
     };
     let reset = survey.ask(|timeline| timeline.warn_about_reset(plan, "pass"))?;
     plan.warnings.extend(reset);
@@ -405,7 +392,6 @@ pub fn newest_archive(location: &Location, identities: &Identities, progress: &d
     Ok(Archive {
         location: timeline.stored(plan.backup).location.clone(),
         warnings: plan.warnings.clone(),
-        last_incr: timeline.last_incr().map(|file| file.last_revision),
         advice: timeline.advise_older(plan.backup),
     })
 }

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::PathBuf;
 
 use super::changes::{BackupWithChanges, BuiltDatabaseFacts, COMPARED_REVISIONS, ChangeFileName};
-use super::timeline::{Plan, Timeline};
+use super::timeline::{KeyGuard, Plan, Timeline};
 use super::{Repository, StoredBackup};
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
@@ -52,6 +52,7 @@ pub struct Composite {
     files: Vec<ChangeFileName>,
     identities: Identities,
     doubt: Option<String>,
+    guard: Option<KeyGuard>,
 }
 
 impl Source {
@@ -84,7 +85,8 @@ impl Source {
                     log::debug!("chose the change file {file}");
                 }
                 let (repository, identities, doubt) = (repository.clone(), identities.clone(), changes.doubt.clone());
-                let composite = Composite { stored, backup, revision, repository, files, identities, doubt };
+                let composite =
+                    Composite { stored, backup, revision, repository, files, identities, doubt, guard: None };
                 return Ok(Self::BackupWithChanges(Box::new(composite)));
             }
             if let Some(compact_revision) = backup.contents().meta.compact_revision().filter(|last| *last > revision) {
@@ -94,6 +96,14 @@ impl Source {
         let file = open_snapshot(&stored.location, identities, progress).inspect_err(log_rejection)?;
         expected.check_manifest(file.manifest()).inspect_err(log_rejection)?;
         Ok(Self::Backup { file, stored, revision: plan.revision })
+    }
+
+    /// Lets [`Composite::write`] fail if the changes have deleted nearly all keys of the backup.
+    pub(super) fn guard_keys(mut self, guard: Option<KeyGuard>) -> Self {
+        if let Self::BackupWithChanges(composite) = &mut self {
+            composite.guard = guard;
+        }
+        self
     }
 
     /// Returns the revision at which the file must be read. A database with changes ends at the wanted revision.
@@ -163,7 +173,10 @@ impl Composite {
             revision: *revision,
             keep_history,
         };
-        timed!("adding the changes to the backup", data.write_database(empty_file, progress)).inspect_err(log_rejection)
+        let facts = timed!("adding the changes to the backup", data.write_database(empty_file, progress))
+            .inspect_err(log_rejection)?;
+        self.guard.iter().try_for_each(|guard| guard.check(facts.added_keys))?;
+        Ok(facts)
     }
 
     /// Returns a warning if neither its time nor a hash shows that the backup belongs to the changes.

@@ -17,7 +17,7 @@ from typing import NamedTuple
 import pytest
 
 import dcos_etcd
-from dcos_etcd import Repository
+from dcos_etcd import CorruptSnapshotError, Repository
 from dcos_etcd._cluster.recover.export import export_snapshot
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, run
@@ -158,15 +158,13 @@ def test_never_skips_a_damaged_newest_backup(layout, damage, sample, tmp_path):
     assert Repository(tmp_path).drill(members=1).failure
 
 
-def test_a_recovery_names_the_damaged_backup_that_it_skips(sample, tmp_path):
-    *_, newest = fill(tmp_path, k3s, sample)
+def test_a_recovery_refuses_to_skip_a_damaged_backup(sample, tmp_path):
+    *_, older, newest = fill(tmp_path, k3s, sample)
     newest.write_bytes(newest.read_bytes()[:-40])
 
-    with tempfile.NamedTemporaryFile() as target:
-        export = pack(export_snapshot(tmp_path, target))
-
-    assert export.revision == 5
-    assert any(f"the newer backup {newest.name} is left out" in warning for warning in export.warnings)
+    refusal = f"cut short: .*{newest.name} is corrupt.* pass .*{older.name} instead"
+    with tempfile.NamedTemporaryFile() as target, pytest.raises(CorruptSnapshotError, match=refusal):
+        pack(export_snapshot(tmp_path, target))
 
 
 def test_never_skips_a_newest_backup_that_it_can_not_read(sample, tmp_path):

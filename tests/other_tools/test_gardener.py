@@ -184,7 +184,7 @@ def test_all_commands_use_the_files(store):
     assert restorable.started_at < time_of(11) < time_of(40) <= restorable.ended_at
     assert dcos_etcd.verify(store).incr_revision == 40
     assert "checked up to revision 40" in call_main("verify", store).stdout
-    assert "up to revision 40" in dcos_etcd.status(store).warnings[0]
+    assert dcos_etcd.status(store).revision == 40
     assert dcos_etcd.Repository(store).drill(members=1).revision == 40
     assert "39" in call_main("get", store, "/counter", "--history").stdout
     assert "/late" in call_main("diff", store, store, "--revision-a=13", "--revision-b=14").stdout
@@ -282,16 +282,13 @@ def test_nothing_is_restored_across_a_gap(name, damage, cause, alarm, history, s
 
     with pytest.raises(dcos_etcd.EtcdError, match=f"{cause}.*use revision={last_good} "):
         dcos_etcd.restore(store, data_dir=tmp_path / "new")
-    for moment in ({"revision": 40}, {"at": time_of(last_good + 5)}, {"at": time_of(39)}):
+    for moment in ({"revision": 40}, {"revision": "latest"}, {"at": time_of(last_good + 5)}, {"at": time_of(39)}):
         with pytest.raises(dcos_etcd.EtcdError, match=cause):
             read(store, **moment)
     for command in (["verify"], ["drill", "--members=1"]):
         assert call_main(*command, store).returncode != 0
     assert alarm in list_alarms(store)
     assert read(store, revision=last_good)[0] == history.keys[last_good]
-    keys, [warning] = read(store, revision="latest")
-    assert keys == history.keys[last_good]
-    assert "left out" in warning
 
 
 def test_the_changes_before_a_full_can_be_missing(history, tmp_path):
@@ -498,9 +495,7 @@ def test_changes_of_another_cluster_are_refused(histories, tmp_path):
 
     with pytest.raises(dcos_etcd.EtcdError, match=r"revision 27: an earlier version.*use revision=26"):
         read(tmp_path)
-    keys, [warning] = read(tmp_path, revision="latest")
-    assert keys == histories.first.keys[26]
-    assert "do not continue the backup" in warning
+    assert read(tmp_path, revision=26)[0] == histories.first.keys[26]
 
 
 @pytest.mark.parametrize("ending", [".gz.part", " (1).gz", "-copy.gz", "_2"])

@@ -61,10 +61,10 @@ def test_a_bad_hash_leaves_its_file_unchecked(path, is_missing):
 
 
 @pytest.mark.parametrize("revision", [3, 4])
-def test_warns_about_a_missing_file(path, revision):
+def test_finds_a_missing_file(path, revision):
     [file] = path.glob(f"changes/*-r{revision}.*")
     file.unlink()
 
-    [warning] = dcos_etcd.Repository(path).verify(all_backups=True).warnings
+    [failure] = dcos_etcd.Repository(path).verify(all_backups=True).failures
 
-    assert "are missing" in warning
+    assert "are missing" in failure

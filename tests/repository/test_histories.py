@@ -60,7 +60,7 @@ class Site:
         """Replaces the data of the cluster, which gets a new id. Returns the warnings."""
         self.cluster.remove_data()
         own_flags = [flag for flag in self.cluster.members[0].restore_flags if "-token" not in flag]
-        restored = call_main("restore", *selection.arguments(), *own_flags, *flags)
+        restored = call_main("restore", *selection.arguments(), *own_flags, "--bump-revision=0", *flags)
         assert restored.returncode == 0, restored.stderr
         wait_for_next_second()
         self.cluster.start()
@@ -133,9 +133,9 @@ def test_adds_no_changes_to_a_backup_of_the_restored_cluster(site):
     site.put(b"password", b"/secrets/db")
     with site.record():
         site.put(b"before the backup", count=40)
-        site.back_up()
+        backup = site.back_up()
         last = site.save(b"after the backup")
-    site.restore(site.select(), "--exclude-prefix=/secrets/")
+    site.restore(Selection(backup), "--exclude-prefix=/secrets/")
     site.back_up()
 
     site.restore(site.select(revision=last))
@@ -147,7 +147,7 @@ def test_adds_no_changes_to_a_backup_of_the_restored_cluster(site):
 def test_revision_of_two_histories_has_a_warning_that_leads_to_the_other(site):
     with site.record():
         last = site.save(b"lost")
-    advice = site.restore(site.select())
+    site.restore(Selection(site.repository.list().snapshots[0].path))
     with site.record():
         while site.save(b"new") <= last:
             pass
@@ -158,7 +158,6 @@ def test_revision_of_two_histories_has_a_warning_that_leads_to_the_other(site):
     assert value == b"new"
     assert b"lost" in follow(selection, warning)
     assert b"lost" in follow(selection, site.plan(*selection.arguments()).stderr)
-    assert follow(site.select(), advice) == {b"lost"}
 
 
 def test_time_in_a_missing_first_file_is_not_answered_with_the_backup(site):

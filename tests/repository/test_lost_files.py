@@ -28,14 +28,13 @@ def test_the_newest_change_files_are_missing(repository, tmp_path):
     status = {"saved_until": int(wait_for_next_second().timestamp()), "last_revision": 2}
     (tmp_path / "backups/changes/recording-status.json").write_text(json.dumps(status))
 
-    report = repository.restore(revision="latest", data_dir=tmp_path / "new")
+    with pytest.raises(dcos_etcd.SnapshotError, match=r"cut short: .* up to revision 2"):
+        repository.restore(data_dir=tmp_path / "new")
 
-    assert report.revision == 1
-    assert any("up to revision 2" in warning for warning in report.warnings)
     assert [alarm.id for alarm in repository.check().alarms] == ["changes-missing"]
 
 
-def test_the_newest_archive_is_missing(repository, tmp_path):
+def test_the_recorded_changes_replace_a_missing_archive(repository, tmp_path):
     [manifest] = tmp_path.glob("backups/snapshots/*.json")
     lost = manifest.with_name(f"{wait_for_next_second():%Y%m%dT%H%M%SZ}-r2-4f2a9c.json")
     lost.write_bytes(manifest.read_bytes())

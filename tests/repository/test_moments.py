@@ -11,7 +11,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import Cluster
-from support.command_line import call_main, cluster_flags
+from support.command_line import call_main
 from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect, delete_op
@@ -58,41 +58,29 @@ def list_readers(recording):
         (["get", path, "/a"], ""),
         (["get", path, "/", "--prefix"], ""),
         (["stats", path], ""),
-        (["put-back", path, "--prefix=/", "--dry-run", *cluster_flags(cluster.access)], ""),
         (["restore", path, "--data-dir", path.with_name("restored"), "--dry-run"], ""),
         (["diff", path, cluster.endpoints[0], "--only-keys", *LONG_TIMEOUT_FLAGS], "-a"),
         (["diff", cluster.endpoints[0], path, "--only-keys", *LONG_TIMEOUT_FLAGS], "-b"),
     ]
 
 
-def test_commands_name_the_changes_after_the_backup(recording):
+def test_commands_read_the_changes_after_the_backup(recording):
+    [backup] = dcos_etcd.Repository(recording.path).list().snapshots
     for command, suffix in list_readers(recording):
-        stderr = call_main(*command).stderr
-        assert stderr.count("this backup ends at revision 2, but changes were recorded") == 1, command
-        exact = f"restore every member with --revision {recording.last} "
-        advice = exact if command[0] == "restore" else f"pass --at{suffix} now\n"
-        assert f"Z). These newer writes are left out. To add them, {advice}" in stderr, command
-
-        advised = call_main(*command, f"--revision{suffix}={recording.last}")
-        assert (advised.returncode, advised.stderr) == (0, ""), command
-        for flag in (f"--revision{suffix}=latest", f"--at{suffix}=now"):
-            latest = call_main(*command, flag)
-            assert (latest.returncode, latest.stdout, latest.stderr) == (0, advised.stdout, ""), (command, flag)
+        exact = call_main(*command, f"--revision{suffix}={recording.last}")
+        assert (exact.returncode, exact.stderr) == (0, ""), command
+        for flags in ([], [f"--revision{suffix}=latest"], [f"--at{suffix}=now"]):
+            newest = call_main(*command, *flags)
+            assert (newest.returncode, newest.stdout, newest.stderr) == (0, exact.stdout, ""), (command, flags)
+        named = call_main(*command, f"--at{suffix}={backup.name}")
+        assert (named.stdout != exact.stdout, named.stderr) == (True, ""), command
 
 
-def test_functions_name_the_changes_after_the_backup(recording):
-    path, access = recording.path, recording.cluster.access
-    message = f"recorded up to revision {recording.last}"
-
-    with pytest.warns(dcos_etcd.SnapshotWarning, match=message), dcos_etcd.open(path) as snapshot:
-        assert (snapshot["/a"].value, message in snapshot.warnings[0]) == (b"1", True)
-    with pytest.warns(dcos_etcd.SnapshotWarning, match=message):
-        assert message in dcos_etcd.plan_put_back(path, prefix="/a", **access).warnings[0]
-    with pytest.warns(dcos_etcd.SnapshotWarning, match=message):
-        assert message in dcos_etcd.compare(path, recording.cluster.endpoints, **LONG_TIMEOUTS).warnings[0]
-    for latest in ({"at": "now"}, {"revision": "latest"}):
-        with dcos_etcd.open(path, **latest) as snapshot:
-            assert (snapshot.revision, snapshot["/b"].value) == (recording.last, b"3")
+def test_functions_read_the_changes_after_the_backup(recording):
+    for newest in ({}, {"at": "now"}, {"revision": "latest"}):
+        with dcos_etcd.open(recording.path, **newest) as snapshot:
+            assert (snapshot.revision, snapshot["/b"].value, snapshot.warnings) == (recording.last, b"3", ())
+    assert dcos_etcd.compare(recording.path, recording.cluster.endpoints, **LONG_TIMEOUTS).warnings == ()
 
 
 def test_history_has_recorded_changes_that_the_cluster_has_compacted(recording):
@@ -124,7 +112,7 @@ def test_latest_is_a_backup_that_is_newer_than_the_changes(recording, tmp_path):
         assert call_main("get", source, "/a", "--at=now", "--print-value-only").stdout == "restored"
 
 
-def test_names_recorded_changes_after_a_gap(recording, tmp_path):
+def test_refuses_the_data_before_a_gap(recording, tmp_path):
     path = shutil.copytree(recording.path, tmp_path / "copy")
     for file in path.glob("changes/*.r6-r6.*"):
         file.unlink()
@@ -132,7 +120,7 @@ def test_names_recorded_changes_after_a_gap(recording, tmp_path):
     for flags in ([], ["--revision=latest"]):
         result = call_main("get", path, "/a", "--print-value-only", *flags)
         assert f"the revisions 7 to {recording.last} " in result.stderr
-        assert result.stdout == ("2" if flags else "1")
+        assert (result.returncode, result.stdout) == (1, "")
 
 
 @pytest.fixture

@@ -228,8 +228,6 @@ def run_restore(value: bytes, *flags: str) -> Callable[[Sample, Path], Outcome]:
         shutil.rmtree(data_dir, ignore_errors=True)
         process = sample.call("restore", sample.url, "--data-dir", data_dir, *(flag.format(s=sample) for flag in flags))
         assert data_dir.exists() == (process.returncode == 0)
-        # Without flags, the recorded changes are left out.
-        assert flags or process.returncode or "changes" in process.stderr
         return Outcome(
             process, lambda: bbolt.read_buckets(data_dir / "member/snap/db")[b"key"].popitem()[1].endswith(value)
         )
@@ -240,7 +238,8 @@ def run_restore(value: bytes, *flags: str) -> Callable[[Sample, Path], Outcome]:
 def run_put_back(sample: Sample, _: Path) -> Outcome:
     gateway = connect(sample.cluster)
     gateway.transact([delete_op(b"/a")])
-    process = sample.call("put-back", sample.url, "--prefix=/a", "--yes", *cluster_flags(sample.cluster.access))
+    flags = ["--prefix=/a", "--yes", f"--at={sample.backups[-1].name}"]
+    process = sample.call("put-back", sample.url, *flags, *cluster_flags(sample.cluster.access))
     return Outcome(process, lambda: [entry.value for entry in gateway.range(b"/a")] == [b"backed up"])
 
 
@@ -261,18 +260,20 @@ COMMANDS = {
     "check": run_check,
     "prune": run_prune,
     "verify": run_reader('"valid": ?true', "verify", "{s.url}", "--mark-bad", "-w", "json"),
-    "status": run_reader('"revision": ?5,', "status", "{s.url}", "-w", "json"),
+    "status": run_reader('"revision": ?7,', "status", "{s.url}", "-w", "json"),
     "drill": run_drill(),
     "drill-revision": run_drill("--revision={s.revision}"),
-    "restore": run_restore(b"backed up"),
+    "restore": run_restore(b"last"),
     "restore-revision": run_restore(b"recorded", "--revision={s.revision}"),
     "restore-at": run_restore(b"recorded", "--at={s.at}"),
     "keys": run_reader("^/a\n+/large\n+$", "keys", "{s.url}", "--keys-only"),
-    "get": run_reader("^backed up\n?$", "get", "{s.url}", "/a", "--print-value-only"),
+    "get": run_reader("^last\n?$", "get", "{s.url}", "/a", "--print-value-only"),
     "get-at": run_reader("^recorded\n?$", "get", "{s.url}", "/a", "--print-value-only", "--at={s.at}"),
-    "get-latest": run_reader("^last\n?$", "get", "{s.url}", "/a", "--print-value-only", "--revision=latest"),
+    "get-backup": run_reader(
+        "^backed up\n?$", "get", "{s.url}", "/a", "--print-value-only", "--at={s.backups[2].name}"
+    ),
     "get-history": run_reader("(?s)backed up.*recorded.*last", "get", "{s.url}", "/a", "--history"),
-    "stats": run_reader(r"\b600009\b", "stats", "{s.url}", "-w", "json"),
+    "stats": run_reader(r"\b600004\b", "stats", "{s.url}", "-w", "json"),
     "diff": run_reader('"equal": ?true', "diff", "{s.url}", "{s.url}", "-w", "json"),
     "put-back": run_put_back,
 }

@@ -51,7 +51,7 @@ def test_a_restore_reports_the_time_of_its_data(small_cluster, repository, tmp_p
         recorder.stop()
     [backup] = repository.list().snapshots
 
-    assert data_time(repository) == backup.created_at
-    assert before_change <= data_time(repository, at="now") <= datetime.now(timezone.utc)
+    assert data_time(repository, at=backup.created_at) == backup.created_at
+    assert before_change <= data_time(repository) <= datetime.now(timezone.utc)
     assert data_time(backup.path) == dcos_etcd.verify(backup.path).manifest.created_at
     assert data_time(backup.path, revision=backup.revision - 1) is None

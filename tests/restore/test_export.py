@@ -87,7 +87,7 @@ def test_changes_are_added_to_an_older_backup_if_the_newest_is_damaged(repositor
 
 
 @pytest.mark.parametrize("fault", ["damaged", "truncated", "failed drill"])
-def test_a_bad_newest_backup_is_skipped_with_a_warning(fault, repository):
+def test_a_bad_newest_backup_is_refused_if_no_other_file_has_its_data(fault, repository):
     shutil.rmtree(Path(repository.path, "changes"))
     old, new = get_backups(repository)
     if fault == "damaged":
@@ -97,10 +97,11 @@ def test_a_bad_newest_backup_is_skipped_with_a_warning(fault, repository):
     else:
         add_drill_result(Path(repository.path), timedelta(0), new.name, "it failed")
 
-    result, keys = export(repository.path)
+    with pytest.raises(dcos_etcd.SnapshotError, match=f'cut short: .*{new.name}.* 0 keys., pass at="{old.name}"'):
+        export(repository.path)
 
-    assert (result.revision, result.highest_revision, result.time, keys) == (1, 2, old.created_at, {})
-    assert any(f"{new.name} with revision 2 is left out, because" in warning for warning in result.warnings)
+    result, keys = export(repository.path, at=old.name)
+    assert (result.revision, result.highest_revision, keys) == (1, 2, {})
 
 
 def test_the_damage_of_the_newest_backup_is_raised_if_all_are_damaged(repository):
@@ -112,14 +113,12 @@ def test_the_damage_of_the_newest_backup_is_raised_if_all_are_damaged(repository
         export(repository.path)
 
 
-def test_damaged_changes_are_left_out_with_a_warning(repository):
+def test_damaged_changes_are_refused(repository):
     for file in Path(repository.path).glob("changes/*.zst"):
         damage(file)
 
-    result, keys = export(repository.path)
-
-    assert (result.highest_revision, keys) == (3, {b"key": b"2"})
-    assert any("the revisions from 3 on are left out" in warning for warning in result.warnings)
+    with pytest.raises(dcos_etcd.CorruptSnapshotError, match=r"cut short: .*r3-r3.* revision 2, 1 key\), pass at="):
+        export(repository.path)
 
 
 def test_data_after_a_restore_has_a_warning_with_the_way_back(repository):

@@ -38,7 +38,7 @@ def files(
     ()
 
     Args:
-        path: A backup, or a repository for its newest backup.
+        path: A backup, or a repository for the backup of its newest data.
         extract: A directory to create. Each file is written below it, under its full path and with its permissions.
         at: Use the backup with which `restore` would begin for this time.
         revision: The same for a revision.

@@ -105,13 +105,14 @@ def open(  # noqa: A001 - like `gzip.open`
     is raised.
 
     Args:
-        path: A snapshot in any format that `verify` accepts, or a data directory.
+        path: A snapshot in any format that `verify` accepts, a data directory, or a repository. A repository means its
+            newest data, with the recorded changes.
         at: If `path` is a repository, read the keys as they were at this time. Without recorded changes
-            (`Repository.record`), open the newest backup that started at this time or earlier. `"now"` chooses the
-            newest recorded data. `dcos_etcd.api` lists the other forms. Outside UTC, a time needs a zone. A
+            (`Repository.record`), open the newest backup that started at this time or earlier. The name of a
+            backup chooses it alone. `dcos_etcd.api` lists the other forms. Outside UTC, a time needs a zone. A
             `StoredHistory.name` chooses that history, alone or with `revision`.
         revision: Read the keys at this revision. In a repository, this can be any revision that
-            `Repository.record` has recorded, also between two backups. `"latest"` is the same as `at="now"`.
+            `Repository.record` has recorded, also between two backups.
         keep_history: Keep the versions that the cluster has compacted after the backup to which recorded changes are
             added. `Snapshot.history` then contains all recorded changes, but `hash_kv` differs from the cluster's.
         salvage: As in `restore`. `Snapshot.salvage` says whether the result is exact.
@@ -120,8 +121,11 @@ def open(  # noqa: A001 - like `gzip.open`
 
     Warns:
         SnapshotWarning: The file is the database of a member, one of its two meta pages is corrupt, or it had to be
-            decompressed. Or the recorded changes end before `at`. Or the newest backup of a repository is opened,
-            and changes were recorded after it. `Snapshot.warnings` contains the same texts.
+            decompressed. Or the recorded changes end before `at`. `Snapshot.warnings` contains the same texts.
+
+    Raises:
+        SnapshotError: The newest data of a repository is cut short, or follows a reset that nobody has accepted. The
+            message lists the choices.
     """
     snapshot_path, moment = resolve_path(path), choose_moment(at, revision)
 

@@ -140,13 +140,13 @@ def verify_backups(  # noqa: D417 - the method of `Repository` has no path
     skip_hash_check: bool = False,
     progress: ProgressArgument = None,
 ) -> StartableTask[RepositoryVerification]:
-    """Check the newest backup, or all backups, for corruption. A corrupt backup is reported, and raises no exception.
+    """Check the newest backup and the changes after it. A corrupt file is reported, and raises no exception.
 
     An encrypted backup needs no private key: it is then compared with the hash that `backup` stored. The result says
-    how far each backup was checked. For the recorded changes, use `check` with `read_all`.
+    how far each backup was checked. The check also fails if a restore would refuse the newest data.
 
     Args:
-        all_backups: Check every backup.
+        all_backups: Check every backup and every change file.
         mark_bad: Mark each corrupt backup, so that `check` reports it.
         identity: The file with the private key, or a list of such files.
         skip_hash_check: Accept the backups of another tool that have no SHA-256.
@@ -210,10 +210,13 @@ PLAN_DOCUMENTATION = "Check what `backup` would do, and write nothing. The argum
 DRILL_DOCUMENTATION = "Test a restore. The arguments are those of `dcos_etcd.drill` after the path."
 LOG_DOCUMENTATION = "List what has changed. The arguments are those of `dcos_etcd.log` after the path."
 FILES_DOCUMENTATION = "List or extract the included files. The arguments are those of `dcos_etcd.files` after the path."
-RESTORE_DOCUMENTATION = """Restore the newest backup. The arguments are those of `dcos_etcd.restore` after the path.
+RESTORE_DOCUMENTATION = """Restore the newest data. The arguments are those of `dcos_etcd.restore` after the path.
 
 With the changes that `record` has saved, `at` and `revision` restore the data of any time or revision. If you
-pass neither of them, only the backup is restored. The report has a warning if changes were recorded after it.
+pass neither of them, all recorded changes are restored. For one backup alone, pass its name as `at`.
+
+The newest data is refused if it is cut short, or follows a reset that nobody has accepted. The `SnapshotError` lists
+the choices.
 
 Without recorded changes, `at` selects the newest backup that started at this time or earlier, and `revision` selects
 the oldest backup that has this revision.
@@ -254,7 +257,7 @@ class Repository(RepositoryPath):
     files: Final = as_method(files, FILES_DOCUMENTATION)
     restore: Final = as_method(restore, RESTORE_DOCUMENTATION)
     open: Final = as_method(
-        read.open, "Open the newest backup for reading. The arguments are those of `dcos_etcd.open` after the path."
+        read.open, "Open the newest data for reading. The arguments are those of `dcos_etcd.open` after the path."
     )
     record_in_background: Final = as_method(as_context(record_changes_and_back_up_regularly), BACKGROUND_DOC)
 

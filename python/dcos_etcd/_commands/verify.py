@@ -37,7 +37,7 @@ def verify(
 
     Args:
         path: An archive of this package or of the old DC/OS tool, or a `.db` file, which can be compressed with gzip or
-            zstd.
+            zstd. In a repository, the newest backup and the recorded changes after it are checked.
         skip_hash_check: Accept a snapshot without a SHA-256, such as a `db` file that was copied from a data directory.
         mark_bad: Mark a corrupt backup in its repository, so that `Repository.check` reports it. If this is not
             possible, the exception has a note (`__notes__`) that says so.
@@ -48,6 +48,7 @@ def verify(
     Raises:
         CorruptSnapshotError: The snapshot is corrupt. The attribute `defects` lists all defects.
         MissingHashError: The snapshot has no SHA-256.
+        SnapshotError: The newest data of a repository is cut short, or follows a reset that nobody has accepted.
     """
     core_task = _core.verify_snapshot(
         core_path(path), identities=read_identities(identity), skip_hash_check=skip_hash_check
@@ -73,7 +74,8 @@ def status(
     (5, 4)
 
     Args:
-        path: A snapshot in any format that `verify` accepts. It does not need a SHA-256.
+        path: A snapshot in any format that `verify` accepts. It does not need a SHA-256. A repository means its newest
+            data, with the recorded changes.
         identity: As in `verify`.
         progress: See `dcos_etcd.api`.
 

@@ -137,7 +137,7 @@ def describe_error(error: BaseException) -> tuple[str, str | None] | None:
         if isinstance(error, FileNotFoundError) and prefix == "-: ":
             hint = "- does not stand for standard input here: save the data to a file, and give the name of that file"
         if isinstance(error, FileNotFoundError) and prefix == "latest: ":
-            hint = "without this word, a repository gives its newest backup; --at now adds the recorded changes"
+            hint = "leave this word out: a repository gives its newest data"
         return f"{prefix}{error.strerror}{notes}", getattr(error, "_shell_hint", hint)
     return None
 

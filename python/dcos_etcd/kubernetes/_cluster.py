@@ -168,8 +168,7 @@ class Cluster:
     ) -> ObjectHistory:
         """Return the changes of an object up to this revision, field by field. The object may be deleted by now.
 
-        If the snapshot was opened from a repository, its older backups and recorded changes are read too. To include
-        the changes after the newest backup, open it with `at="now"`.
+        If the snapshot was opened from a repository, its older backups and recorded changes are read too.
 
         Args:
             kind: The type of the object, such as `deployment`.

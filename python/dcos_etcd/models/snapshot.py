@@ -298,8 +298,8 @@ class VerifyReport(ReportDisplay):
         pages_free: The number of free database pages.
         warnings: The warnings. The snapshot has no defects.
         entry: The name of the database in another tool's archive or in a data directory, or `None`.
-        incr_revision: For a directory of Gardener, the revision up to which the `Incr` files after the snapshot were
-            checked too. Otherwise `None`.
+        incr_revision: The revision up to which the recorded changes or Gardener's `Incr` files after the snapshot were
+            checked too. `None` if there are none.
         needs: What a restored cluster needs besides the data.
     """
 
@@ -341,7 +341,7 @@ class VerifyReport(ReportDisplay):
             ("storage", f"version {self.status.version}" if self.status.version else "no version (etcd before 3.6)"),
         ]
         if self.incr_revision:
-            pairs.append(("Incr files", f"checked up to revision {self.incr_revision}"))
+            pairs.append(("changes" if self.manifest else "Incr files", f"checked up to revision {self.incr_revision}"))
         if manifest := self.manifest:
             members = format_count(len(manifest.members), "member")
             pairs += [

@@ -18,7 +18,7 @@ use crate::repository::changes::{
     ARRIVAL_STEP, ChangeFileHeader, ChangeFileId, ChangeFileName, CompressedFile, GapReason,
 };
 use crate::repository::timeline::{Excerpt, Fact, FileState, Timeline, Window};
-use crate::repository::{Repository, Selection, Survey, open_reader};
+use crate::repository::{Repository, Selection, Survey, newest_archive, open_reader};
 use crate::snapshot::read::{KeyRange, RevisionScan, SnapshotReader};
 use crate::snapshot::schema::KeyValue;
 use crate::storage::Location;
@@ -88,7 +88,14 @@ impl<'a> Source<'a> {
                 return Ok(Self::Recorded { survey: Box::new(survey), identities, notes });
             }
         }
-        let (reader, _) = open_reader(location, Selection::default(), false, identities, progress)?;
+        let open = |location: &Location| open_reader(location, Selection::default(), false, identities, progress);
+        let reader = if repository.is_some() {
+            // The log explains a reset, so it reads the backup that other commands refuse.
+            let archive = newest_archive(location, identities, progress)?;
+            open(&archive.location).map_err(|error| archive.explain(error))?.0.with_warnings(archive.warnings.clone())
+        } else {
+            open(location)?.0
+        };
         let periods = Periods::read(location, &reader);
         Ok(Self::Snapshot(Arc::new(reader), periods))
     }

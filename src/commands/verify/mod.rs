@@ -1,4 +1,4 @@
-//! Checks a snapshot file, or the newest backup of a repository.
+//! Checks a snapshot file, or the newest data of a repository.
 
 mod stored;
 
@@ -7,12 +7,13 @@ use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::member::{advise_salvage, open_snapshot, warn_about_start};
-use crate::repository::{Expected, Selection, newest_archive, open_reader};
-use crate::snapshot::verify::{self, StatusReport, VerifyOptions, VerifyReport};
+use crate::repository::{Chosen, Expected, Policy, Repository, Request, Selection, Source, choose, newest_archive};
+use crate::snapshot::file::SnapshotFile;
+use crate::snapshot::verify::{self, StatusReport, VerifyOptions, VerifyReport, with_temp_file};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
-/// Runs all checks of [`verify::verify`]. Gardener's `Incr` files after the backup are added to it, as in a restore.
+/// Runs all checks of [`verify::verify`]. In a repository, the later changes are added to the backup, as in a restore.
 pub fn verify(location: &Location, options: &VerifyOptions, progress: &dyn Progress) -> Result<VerifyReport> {
     let mut report = check(location, options, progress).map_err(|error| advise_salvage(error, location))?;
     if let Some(path) = location.as_local() {
@@ -32,14 +33,35 @@ fn check(location: &Location, options: &VerifyOptions, progress: &dyn Progress) 
         (verified, _) => verified,
     };
     let mut report = verified.map_err(|error| archive.explain(error))?;
-    let mut warnings = archive.warnings;
-    if archive.last_incr.is_some() {
-        let (reader, revision) = open_reader(location, Selection::default(), false, &options.identities, progress)?;
-        report.incr_revision = Some(revision.unwrap_or(reader.current_revision()));
-        warnings = reader.warnings().to_vec();
+    if Repository::detect(location).is_none() || archive.location == *location {
+        report.warnings.extend(archive.warnings);
+        return Ok(report);
     }
-    report.warnings.extend(warnings);
+    let added = read_newest(location, &options.identities, progress, |source| match source {
+        Source::BackupWithChanges(_) => {
+            let reader = source.into_reader(false, progress)?;
+            Ok((reader.current_revision(), Some((reader.current_revision(), reader.warnings().to_vec()))))
+        }
+        _ => Ok((report.status.revision, None)),
+    })?;
+    if let Some((revision, warnings)) = added.value {
+        report.incr_revision = Some(revision);
+        report.warnings.extend(warnings);
+    }
+    report.warnings.extend(added.warnings);
     Ok(report)
+}
+
+/// Passes the newest data to `consume`, see [`choose`].
+fn read_newest<T>(
+    location: &Location,
+    identities: &Identities,
+    progress: &dyn Progress,
+    consume: impl Fn(Source) -> Result<(i64, T)>,
+) -> Result<Chosen<T>> {
+    let request =
+        Request { location, selection: Selection::default(), identities, policy: Policy::Check, salvage: None };
+    choose(request, progress, |source, _| consume(source))
 }
 
 /// Runs all checks on one file, and compares it with what its repository says.
@@ -61,14 +83,21 @@ fn verify_file(
 
 /// Returns the values that `etcdutl snapshot status` prints, see [`verify::snapshot_status`].
 pub fn status(location: &Location, identities: &Identities, progress: &dyn Progress) -> Result<StatusReport> {
-    let archive = newest_archive(location, identities, progress)?;
-    let path = &archive.location;
-    let mut report = open_snapshot(path, identities, progress)
-        .and_then(|file| timed!(format_args!("reading {path}"), verify::file_status(&file, progress)))
-        .map_err(|error| archive.explain(error))?;
-    report.warnings.extend(archive.warnings);
-    report.warnings.extend(archive.last_incr.map(|last| {
-        format!("these values are those of {path}. A restore adds the Incr files after it, up to revision {last}")
-    }));
+    let chosen = read_newest(location, identities, progress, |source| {
+        let report = match source {
+            Source::File { file, .. } | Source::Backup { file, .. } => {
+                timed!(format_args!("reading {location}"), verify::file_status(&file, progress))?
+            }
+            Source::BackupWithChanges(composite) => with_temp_file(composite.backup.path(), |file, _| {
+                let facts = composite.write(file, false, progress)?;
+                let built = SnapshotFile::from_file(file, composite.backup.path(), &Identities::default())?;
+                let warnings = Vec::from_iter(composite.unproven_warning(&facts));
+                Ok(StatusReport { warnings, ..verify::file_status(&built, progress)? })
+            })?,
+        };
+        Ok((report.status.revision, report))
+    })?;
+    let mut report = chosen.value;
+    report.warnings.extend(chosen.warnings);
     Ok(report)
 }

@@ -7,8 +7,7 @@ use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::option::{IDENTITY, SKIP_HASH_CHECK};
 use crate::base::progress::{Progress, ProgressStage};
-use crate::commands::check::explain_baseless;
-use crate::repository::timeline::BackupProblem;
+use crate::repository::timeline::{BackupProblem, Fact};
 use crate::repository::{Budget, Checked, Repository, StoredBackup, Survey, is_refusal};
 use crate::snapshot::verify::VerifyOptions;
 
@@ -17,7 +16,7 @@ use crate::snapshot::verify::VerifyOptions;
 pub struct StoredOptions {
     /// The private keys, and whether a SHA-256 is required.
     pub file: VerifyOptions,
-    /// False if only the backup is checked that a restore takes.
+    /// False if only the backup and the change files are checked that a restore of the newest data takes.
     pub all: bool,
     /// True if corrupt backups are marked in the repository.
     pub mark_bad: bool,
@@ -41,7 +40,7 @@ pub struct VerifiedBackup {
 pub struct Verification {
     /// The oldest backup is the first.
     pub backups: Vec<VerifiedBackup>,
-    /// Missing archives, corrupt change files, and private keys that fit nothing.
+    /// Missing archives, corrupt change files, newest data that a restore would refuse, and private keys that fit nothing.
     pub failures: Vec<String>,
     /// What could not be checked or marked.
     pub warnings: Vec<String>,
@@ -58,7 +57,8 @@ pub fn verify_stored(
 ) -> Result<Verification> {
     let (identities, now) = (&options.file.identities, now_seconds());
     let mut survey = Survey::of_backups(repository, identities, now, progress)?;
-    if options.all && !survey.timeline().stale().is_empty() {
+    let has_stale = options.all && !survey.timeline().stale().is_empty();
+    if has_stale {
         survey = Survey::of_catalog(repository, identities, now, progress)?;
     }
     let mut backups: Vec<_> = survey.timeline().positions().collect();
@@ -85,6 +85,13 @@ pub fn verify_stored(
     if options.all && !survey.timeline().is_foreign() {
         verify_changes(&mut survey, &mut report)?;
     }
+    if report.failures.is_empty() && report.backups.iter().all(|result| result.failure.is_none()) {
+        // The survey of all backups has the stale ones too, so it must not choose among them.
+        if has_stale {
+            survey = Survey::of_backups(repository, identities, now, progress)?;
+        }
+        verify_newest(&mut survey, &mut report)?;
+    }
     // A job with a wrong key must not pass until the day on which a restore needs that key.
     let passed = report.backups.iter().filter(|result| result.backup.encrypted && result.failure.is_none());
     let is_locked = passed.map(|result| result.checked != Checked::Content).reduce(|a, b| a && b) == Some(true);
@@ -94,18 +101,32 @@ pub fn verify_stored(
     Ok(report)
 }
 
+/// Reads the change files of the newest data, and fails if a restore would refuse that data.
+fn verify_newest(survey: &mut Survey<'_>, report: &mut Verification) -> Result<()> {
+    survey.use_hashes();
+    let verdict = survey.add_changes().and_then(|()| {
+        survey.ask(|timeline| {
+            let plan = timeline.plan_latest()?;
+            timeline.want_changes(&plan);
+            timeline.require_no_reset(&plan, "restore with")?;
+            timeline.require_whole(&plan, "restore with")
+        })
+    });
+    match verdict {
+        Err(error) if !is_refusal(&error) => return Err(error),
+        Err(error) => report.failures.push(format!("no change file was checked: {error}")),
+        Ok(verdict) => report.failures.extend(verdict.err().map(|error| error.to_string())),
+    }
+    Ok(())
+}
+
 /// Reads all change files that a restore can need.
 fn verify_changes(survey: &mut Survey<'_>, report: &mut Verification) -> Result<()> {
     survey.use_hashes();
     match survey.add_changes().and_then(|()| survey.check_changes(Budget::ALL)) {
-        // The user may have rights only for the backups.
-        Err(error) if is_refusal(&error) => report.warnings.push(format!("no change file was checked: {error}")),
-        Err(error) => return Err(error),
-        // These are no failures, because a copy that was made during the recording can lack the newest files.
-        Ok(()) => {
-            let missing = survey.ask(|timeline| [explain_baseless(timeline), timeline.lost_end()])?;
-            report.warnings.extend(missing.into_iter().flatten());
-        }
+        // `verify_newest` reports a refusal.
+        Err(error) if !is_refusal(&error) => return Err(error),
+        _ => {}
     }
     for file in survey.timeline().damaged_files() {
         let messages = if file.is_damage && !file.has_copy { &mut report.failures } else { &mut report.warnings };
@@ -156,6 +177,11 @@ fn verify_backup(
             Err(Error::MissingHash { .. }) if !is_own => {
                 warnings.push(format!("{name} was not checked, because it has no SHA-256: pass {SKIP_HASH_CHECK}"));
                 return Ok(Some(VerifiedBackup { backup, checked: Checked::Nothing, failure: None, corrupt: false }));
+            }
+            // Gardener's `Full` can have later data than its name, and then needs fewer `Incr` files.
+            Ok(verified) if !is_own && verified.status.revision > backup.revision => {
+                survey.learn([Fact::Reached(position, verified.status.revision)]);
+                (Checked::Content, Ok(()))
             }
             verified => (Checked::Content, verified.map(drop)),
         };

@@ -21,7 +21,7 @@ use crate::base::progress::{Progress, ProgressStage};
 use crate::base::version::EtcdVersion;
 use crate::snapshot::extend::{Changes, Entry, EntryVisitor, Extension, read_bucket};
 use crate::snapshot::read::{HashKvVariant, SnapshotReader};
-use crate::snapshot::schema::{Lease, UNKNOWN_LEASE_TTL, buckets};
+use crate::snapshot::schema::{KeyValue, Lease, UNKNOWN_LEASE_TTL, buckets};
 use crate::snapshot::verify::{PERMANENT, VerifiedSnapshot};
 use crate::storage::encryption::Identities;
 
@@ -55,6 +55,8 @@ pub struct BuiltDatabaseFacts {
     pub auth_change: Option<AuthChange>,
     /// True if the changes come from Gardener's `Incr` files.
     pub is_incr: bool,
+    /// Number of keys that the changes have created, minus the number of those that they have deleted.
+    pub added_keys: i64,
 }
 
 /// A change of authentication between a backup and a later revision.
@@ -134,6 +136,8 @@ struct HeaderSummary {
     hashes: Vec<MemberHash>,
     /// The last recorded state of authentication in a file that ends after the backup.
     auth: Option<AuthStatus>,
+    /// See [`BuiltDatabaseFacts::added_keys`].
+    added_keys: i64,
 }
 
 /// Reads the change files while a database is written, and collects what their headers say.
@@ -184,7 +188,13 @@ impl BackupWithChanges<'_> {
         let is_incr = self.change_files.iter().any(ChangeFileName::is_incr);
         let auth_change = auth_change.or((is_incr && backup_auth.enabled).then_some(AuthChange::Unknown));
         let hashed_revision = hash.map(|hash| hash.revision);
-        Ok(BuiltDatabaseFacts { hashed_revision, leases_without_ttl, auth_change, is_incr })
+        Ok(BuiltDatabaseFacts {
+            hashed_revision,
+            leases_without_ttl,
+            auth_change,
+            is_incr,
+            added_keys: headers.added_keys,
+        })
     }
 
     fn backup_auth(&self) -> Result<AuthStatus> {
@@ -273,6 +283,8 @@ impl BackupWithChanges<'_> {
                     let blame = |defect| self.corrupt_error(Some(name), defect);
                     for (at, stored_value) in recorded.entries() {
                         visit(&Entry { at, stored_value, blame: Some(&blame) })?;
+                        let is_new = KeyValue::parse_message(stored_value).is_ok_and(|kv| kv.version == 1);
+                        headers.added_keys += if at.tombstone { -1 } else { i64::from(is_new) };
                     }
                 } else if !comparison.compare(recorded).map_err(|error| self.read_error(error))? {
                     return Err(other_history("the backup has another change with this revision"));

@@ -10,7 +10,7 @@ use crate::snapshot::file::Manifest;
 use crate::snapshot::verify::HashedEntry;
 
 /// If less than one in this many keys is left, the cluster can count as emptied.
-const EMPTIED_RATIO: u64 = 50;
+pub const EMPTIED_RATIO: u64 = 50;
 
 /// If one in this many long-lived keys is lost, and at least [`FEW_KEYS`], the earlier backup is kept.
 const THINNED_RATIO: u64 = 10;

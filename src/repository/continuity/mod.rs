@@ -20,9 +20,10 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use self::census::Census;
 pub use self::files::FileHold;
-pub use self::judge::{NewBackup, Observation};
+pub use self::judge::{EMPTIED_RATIO, NewBackup, Observation};
 pub use self::past::Past;
 pub use self::review::Review;
+pub use self::sample::FEW_KEYS;
 use self::sample::KeySample;
 use super::history::HistoryId;
 

@@ -27,7 +27,7 @@ const SPREAD: usize = 32;
 const MIN_SUMMED: usize = 16;
 
 /// A number of keys from which no conclusion can be drawn.
-pub(super) const FEW_KEYS: u64 = 10;
+pub const FEW_KEYS: u64 = 10;
 
 /// The hashes of the keys that the API server, k3s and RKE2 write for themselves. They stay when all data is deleted.
 static BOOKKEEPING: LazyLock<[u64; 5]> = LazyLock::new(|| {

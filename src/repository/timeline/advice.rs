@@ -308,7 +308,7 @@ impl Timeline {
     }
 
     /// Names the change file whose loss keeps a revision from being restored.
-    fn describe_missing_file(&self, revision: i64) -> Option<String> {
+    pub(super) fn describe_missing_file(&self, revision: i64) -> Option<String> {
         let is_cut = |recording: &&Recording| {
             recording.reason == GapReason::FilesDeleted
                 && revision <= recording.last.last_revision
@@ -464,11 +464,12 @@ impl Timeline {
         let begun = self.recordings.iter().rfind(|one| at.is_none_or(|at| one.first.first_arrival < at));
         let newer =
             begun.filter(|one| one.last.last_revision > self.stored(good).revision && self.first_base(one).is_some());
+        let facts = format!("An older backup is good ({})", self.describe_backup(good));
         match newer.and_then(|one| self.suggest(one.last.last_revision, Some(one.last.last_arrival))) {
             Some((flags, _)) => {
-                format!("To restore all recorded changes, pass {flags}. The newest good backup is {path}")
+                format!("{facts}. To restore all recorded changes, pass {flags}. The newest good backup is {path}")
             }
-            None => format!("Pass the path of the newest good backup instead: {path}"),
+            None => format!("{facts}. Pass the path of the newest good backup instead: {path}"),
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::repository::changes::gardener::{Name, Order};
 use crate::repository::foreign::{Contents, Found, TimeSource};
 use crate::storage::Location;
 
-const DAY: u64 = 24 * 3600;
+pub(super) const DAY: u64 = 24 * 3600;
 
 impl Timeline {
     /// Creates the timeline of a directory that has only the backups of other tools, or none.

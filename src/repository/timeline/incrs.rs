@@ -1,6 +1,4 @@
 //! Answers what is special about Gardener's `Incr` files: they are a part of the newest backup.
-//!
-//! So without flags, a command gets the newest `Full` with all `Incr` files after it, or an error.
 
 use super::recording::Recording;
 use super::revision::{Claim, Query};
@@ -31,7 +29,7 @@ impl Timeline {
     /// # Errors
     /// [`Error::RevisionNotRestorable`](crate::Error::RevisionNotRestorable) with the cause, and with the last revision
     /// that can be restored.
-    pub fn require_incrs(&self, plan: &Plan) -> Result<()> {
+    pub(super) fn require_incrs(&self, plan: &Plan) -> Result<()> {
         match self.last_incr().filter(|file| file.last_revision > self.last_revision(plan)) {
             Some(file) => Err(self.refuse_revision(Query::new(file.last_revision, None), &[])),
             None => Ok(()),

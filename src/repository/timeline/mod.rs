@@ -14,6 +14,7 @@
 //! | `guess` | The same question, for files without a stored history |
 //! | `bases` | To which backups can these changes be added? |
 //! | `revision`, `time`, `latest` | Which files give the data of a revision, of a time, or the newest data? |
+//! | `refusals` | Is the newest data cut short, or does it follow a reset? What can be chosen instead? |
 //! | `skipping` | Which bad backups are skipped, if the data is chosen once for all members? |
 //! | `ranges` | Which revisions and times can be restored? |
 //! | `advice` | Which flags choose this data? What can be restored instead? |
@@ -55,6 +56,7 @@ mod quorum;
 mod ranges;
 mod recorder;
 mod recording;
+mod refusals;
 mod reset_guesses;
 mod resets;
 mod revision;
@@ -79,6 +81,7 @@ pub use self::ranges::{DamagedFile, Gap, Range, Span};
 pub use self::recorder::{Base, OpenRecording, Presence};
 pub use self::recording::FileFacts;
 use self::recording::Recording;
+pub use self::refusals::KeyGuard;
 pub use self::resets::Reset;
 pub use self::sharing::is_takeover_warning;
 pub use self::states::State;
@@ -94,7 +97,7 @@ use crate::base::error::{Error, Result};
 use crate::base::option::Choice;
 use crate::storage::Location;
 
-/// The time that chooses the newest data that can be restored: that of `--at now` and `--revision latest`.
+/// The time that chooses the newest data that can be restored: the default, `--at now` and `--revision latest`.
 pub const LATEST: u64 = u64::MAX;
 
 /// Seconds by which the clocks of two machines can differ without an alarm.
@@ -145,6 +148,8 @@ pub struct Timeline {
     mismatches: BTreeMap<(usize, ChangeFileId), Error>,
     /// The options that advice names.
     choice: Choice,
+    /// False if the command lacks these options, so that a refusal must name paths.
+    choice_has_flags: bool,
     /// True if advice must name the repository, because the user has passed the path of a backup.
     names_repository: bool,
     /// True if the newest data is searched only among the backups without an objection.
@@ -262,6 +267,13 @@ pub struct Plan {
     pub warnings: Vec<String>,
 }
 
+impl Plan {
+    /// Plans all data of a backup, without changes.
+    pub fn whole(backup: usize) -> Self {
+        Self { backup, revision: None, changes: None, warnings: Vec::new() }
+    }
+}
+
 /// The part of a recording that a [`Plan`] needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlannedChanges {
@@ -302,6 +314,7 @@ impl Timeline {
             tails: BTreeMap::new(),
             mismatches: BTreeMap::new(),
             choice: Choice::ONLY,
+            choice_has_flags: true,
             names_repository: false,
             skips_bad: false,
             advice_budget: Budget::USUAL,
@@ -323,6 +336,11 @@ impl Timeline {
     /// Lets advice name the flags of one side of `diff`, such as `--revision-a`.
     pub fn set_choice(&mut self, choice: Choice) {
         self.choice = choice;
+    }
+
+    /// Lets refusals name the paths of backups, for a command without `--at` and `--revision`.
+    pub fn offer_paths(&mut self) {
+        self.choice_has_flags = false;
     }
 
     /// Lets advice name the repository together with its flags.

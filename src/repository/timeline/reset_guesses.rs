@@ -7,6 +7,7 @@
 //! A cluster with few writes can pass its old revision before the next backup. Then only its new history shows the reset.
 
 use super::bases::Fit;
+use super::foreign::DAY;
 use super::histories::Same;
 use super::recording::Recording;
 use super::{MAX_CLOCK_DIFFERENCE, Reset, Timeline, differ};
@@ -168,7 +169,11 @@ impl Timeline {
         };
         let with_previous = |after: usize| {
             let is_same_job = |other: &usize| self.stored(*other).series == self.stored(after).series;
-            Some(((0..after).rev().filter(is_dated).find(is_same_job)?, after))
+            let before = (0..after).rev().filter(is_dated).find(is_same_job)?;
+            // A name with only a day can be the later one of that day.
+            let is_ordered =
+                self.stored(before).time_source != TimeSource::Day || self.time(before) + DAY <= self.time(after);
+            is_ordered.then_some((before, after))
         };
         let pairs: Vec<_> = self.positions().filter(is_dated).filter_map(with_previous).collect();
         if let Some((before, after)) =

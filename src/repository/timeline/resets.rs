@@ -116,13 +116,25 @@ impl Timeline {
         before.zip(after).is_some_and(|(before, after)| before.name == after.name && before.revision < after.revision)
     }
 
-    /// Describes the worst reset that a backup follows, and the newest one.
-    pub fn explain_resets(&self, backup: usize, verb: &str) -> Option<String> {
+    /// Returns the worst of the unrepaired resets that a backup follows, and all of them, oldest first.
+    pub(super) fn resets_before(&self, backup: usize) -> Option<(Reset, Vec<Reset>)> {
         let mut resets = self.resets();
         resets.retain(|reset| reset.after <= backup && !self.is_repaired(*reset, backup));
         // After the first stored loss, the cluster has had only what was left, however high its revision is.
         let first = resets.first().filter(|reset| reset.loss.is_some());
-        let reset = *first.or(resets.iter().max_by_key(|reset| reset.revision))?;
+        Some((*first.or(resets.iter().max_by_key(|reset| reset.revision))?, resets))
+    }
+
+    /// Plans the last data before a reset. `last` is the last good backup before it.
+    pub(super) fn plan_before(&self, reset: Reset, last: usize) -> Plan {
+        // The changes after that backup include the deletion, unless the cluster has begun a new timeline.
+        let has_deletion = reset.loss.is_some() && !self.are_apart(last, reset.after);
+        if has_deletion { Plan::whole(last) } else { self.plan_end(last) }
+    }
+
+    /// Describes the worst reset that a backup follows, and the newest one.
+    pub fn explain_resets(&self, backup: usize, verb: &str) -> Option<String> {
+        let (reset, resets) = self.resets_before(backup)?;
         let last = self.last_good(reset.before);
         let newest = resets.last().and_then(|newest| self.advise_newest(*newest, last, verb)).unwrap_or_default();
         Some(self.describe_reset(reset, resets.len(), &(self.advise_reset(reset, last, verb) + &newest)))
@@ -144,10 +156,7 @@ impl Timeline {
     /// Says how to get the data from before a reset. `last` is the last good backup before it.
     pub(super) fn advise_reset(&self, reset: Reset, last: Option<usize>, verb: &str) -> String {
         let Some(last) = last else { return "There is no good backup from before that".to_owned() };
-        // The changes after that backup include the deletion, unless the cluster has begun a new timeline.
-        let has_deletion = reset.loss.is_some() && !self.are_apart(last, reset.after);
-        let whole = Plan { backup: last, revision: None, changes: None, warnings: Vec::new() };
-        let plan = if has_deletion { whole } else { self.plan_end(last) };
+        let plan = self.plan_before(reset, last);
         let (name, advice) = (&self.stored(last).name, self.advise_fixed(&plan, verb));
         if self.is_bypassed(reset) {
             return format!(
@@ -155,7 +164,7 @@ impl Timeline {
                  of a copy of the cluster, or of a restore that was undone. Only if you need its data, {advice}"
             );
         }
-        if has_deletion && self.plan_end(last).revision.is_some() {
+        if plan.revision.is_none() && self.plan_end(last).revision.is_some() {
             return format!(
                 "The last backup before that is {name}, but later writes were recorded. To get them back too, find \
                  the deletion with: dcos-etcdctl log {}. For only the data of that backup, {advice}",

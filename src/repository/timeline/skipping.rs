@@ -1,13 +1,10 @@
 //! Skips bad backups in the search for the newest data.
 //!
 //! A restore of one member never does this, because the next member could get another backup. It is safe if the data is
-//! chosen once for all members.
+//! chosen once for all members. If the other files lack the data of a skipped backup, `refusals` refuses them.
 
 use super::{Plan, Timeline};
-use crate::base::error::Result;
-
-/// Number of skipped backups that get a warning.
-const MAX_NAMED: usize = 8;
+use crate::base::error::{Error, Result};
 
 impl Timeline {
     /// Lets all later plans avoid the backups with an [objection](Self::objection), as long as there is another one.
@@ -36,35 +33,16 @@ impl Timeline {
         is_newer && self.is_skipped(backup) && (stored.revision > revision || is_other())
     }
 
-    /// Adds a warning to a plan for each skipped backup with newer data.
+    /// Checks that no skipped backup may be good after all.
     ///
     /// # Errors
     /// The flaw of the planned backup, if all backups are bad. The flaw of a skipped backup that may be good, for
     /// example because only its private key is missing.
-    pub fn explain_skips(&self, mut plan: Plan) -> Result<Plan> {
-        if let Some(flaw) = self.backups[plan.backup].flaw.as_ref().filter(|_| self.skips_bad) {
-            return Err(flaw.duplicate());
-        }
-        let skipped: Vec<_> = self.positions().rev().filter(|backup| self.is_left_out(*backup, &plan)).collect();
-        let mut flaws = skipped.iter().filter_map(|backup| self.backups[*backup].flaw.as_ref());
-        if let Some(flaw) = flaws.find(|flaw| !flaw.is_damage()) {
-            return Err(flaw.duplicate());
-        }
-        for &backup in skipped.iter().take(MAX_NAMED) {
-            let stored = self.stored(backup);
-            let reason = match (&self.backups[backup].flaw, self.objection(backup)) {
-                (Some(flaw), _) => flaw.to_string(),
-                (None, objection) => {
-                    format!("{}. To use it anyway, pass {}", objection.unwrap_or_default(), stored.location)
-                }
-            };
-            let revision =
-                if self.has_revision(backup) { format!(" with revision {}", stored.revision) } else { String::new() };
-            plan.warnings.push(format!("the newer backup {}{revision} is left out, because {reason}", stored.name));
-        }
-        if let Some(more @ 1..) = skipped.len().checked_sub(MAX_NAMED) {
-            plan.warnings.push(format!("{more} more backups are left out; see 'dcos-etcdctl list'"));
-        }
-        Ok(plan)
+    pub fn check_skips(&self, plan: Plan) -> Result<Plan> {
+        let own = self.backups[plan.backup].flaw.as_ref().filter(|_| self.skips_bad);
+        let skipped = self.positions().rev().filter(|backup| self.is_left_out(*backup, &plan));
+        let mut flaws = skipped.filter_map(|backup| self.backups[backup].flaw.as_ref());
+        let flaw = own.or_else(|| flaws.find(|flaw| !flaw.is_damage())).map(Error::duplicate);
+        flaw.map_or(Ok(plan), Err)
     }
 }

@@ -50,7 +50,7 @@ pub struct VerifyReport {
     pub pages: u64,
     /// Number of free pages in the database.
     pub pages_free: u64,
-    /// The revision up to which Gardener's `Incr` files after the snapshot were checked too.
+    /// The revision up to which the recorded changes after the snapshot were checked too.
     pub incr_revision: Option<i64>,
     /// What a restored cluster needs besides the data.
     pub needs: Needs,

@@ -51,8 +51,6 @@ def drill(
     No result is stored for the backups of another tool, because nothing is written into its directory. If a repository
     is read-only, the result has a warning.
 
-    With `at` or `revision`, the recorded data is tested instead, as it was at this moment.
-
     Each live value that Kubernetes has encrypted at rest is decrypted with the encryption configurations that the
     backup includes. If they do not open a value, the test fails, but the result is not stored, because the backup is
     intact. Without a configuration, or without the KMS, the test passes, and `DrillResult.unproven` says so.
@@ -61,11 +59,11 @@ def drill(
     test itself was not possible. Then no result is stored.
 
     Args:
-        path: A repository, whose newest complete backup is tested, or a snapshot.
+        path: A repository, whose newest data is tested with the recorded changes, or a snapshot.
         members: The number of servers.
         at: Test the data as it was at this time. `"random"` chooses a random revision that was recorded after a backup.
-            If there is none, the newest backup is tested. `"now"` chooses the newest recorded data.
-        revision: Test the data as it was at this revision. `"latest"` is the same as `at="now"`.
+            If there is none, the newest backup is tested. The name of a backup chooses that backup alone.
+        revision: Test the data as it was at this revision.
         identity: The file with the private key, if the backup is encrypted.
         skip_hash_check: Accept a snapshot without a SHA-256, such as a data directory or an archive of one.
         encryption_config: The API server's `--encryption-provider-config`, to use instead of the included ones.
@@ -74,6 +72,7 @@ def drill(
     Raises:
         EtcdError: There is no etcd program, the servers were not ready in time, etcd does not even start without data,
             or the machine lacks memory or a working disk.
+        SnapshotError: The newest data follows a reset that nobody has accepted. The message lists the choices.
         OSError: The repository can't be read, or storing the result has failed. Then a note has the verdict.
         NoDiskSpaceError: The directory for temporary files has too little free space.
     """

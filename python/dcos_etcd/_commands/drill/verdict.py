@@ -33,6 +33,8 @@ _SERVER_ATTEMPTS = 2
 
 async def judge(drill: Drill, source: Source) -> tuple[int | None, str | None]:
     """Test the data. Return the tested revision if it is known, and the reason if the data can't be restored."""
+    if source.failure:
+        return source.revision, source.failure
     try:
         await _check_source(drill, source)
         return await _run_attempts(drill, source), None

@@ -12,7 +12,7 @@ from dcos_etcd.cli._report import print_report
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("path", metavar="PATH", help="repository, whose newest backup is tested, or a snapshot")
+    parser.add_argument("path", metavar="PATH", help="repository, whose newest data is tested, or a snapshot")
     parser.add_argument(
         "--members",
         metavar="N",

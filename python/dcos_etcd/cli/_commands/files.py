@@ -10,7 +10,9 @@ from dcos_etcd.cli._report import print_result
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("path", metavar="PATH", help="backup to read, or a repository to read its newest backup")
+    parser.add_argument(
+        "path", metavar="PATH", help="backup to read, or a repository for the backup of its newest data"
+    )
     parser.add_argument(
         "--extract", metavar="DIR", help="create DIR, and write each file below it, under its full path"
     )

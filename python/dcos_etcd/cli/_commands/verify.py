@@ -37,9 +37,14 @@ _CAUSES = ("free-list", "transfer", "zip")
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("paths", metavar="PATH", nargs="+", help="snapshots to read")
     parser.add_argument(
-        "--all", dest="all_backups", action="store_true", help="check every backup of a repository, not only the newest"
+        "paths", metavar="PATH", nargs="+", help="snapshots, or repositories to check their newest data"
+    )
+    parser.add_argument(
+        "--all",
+        dest="all_backups",
+        action="store_true",
+        help="check all files of a repository, not only its newest data",
     )
     shared.add_hash_flag(parser)
     parser.add_argument(

@@ -72,11 +72,10 @@ def argument_hint(argument: str, known_flags: Collection[str]) -> str | None:
     flag = "--endpoints" if argument.startswith(_ENDPOINT_SCHEMES) else "--at" if is_moment else None
     if flag not in known_flags:
         return None
-    guess = f"did you mean {flag} {quote(argument)}?"
     # In restic, `latest` is the newest backup. The changes after it can contain the mistake that is to be undone.
     if is_newest(argument):
-        return f"{guess} That adds all recorded changes. For the newest backup alone, leave the word out"
-    return guess
+        return f"leave the word out for the newest data, with all recorded changes. For one backup, pass {flag} NAME"
+    return f"did you mean {flag} {quote(argument)}?"
 
 
 def _is_time(text: str) -> bool:
