@@ -71,8 +71,8 @@ pub struct Peers<'a> {
     pub is_age: bool,
     /// The peer URLs of this member.
     pub own_urls: &'a [String],
-    /// Returns the id that the cluster gets from the database with this SHA-256, if the id depends on the data.
-    pub cluster_id: &'a dyn Fn(&str) -> Option<String>,
+    /// Returns the id that the cluster gets from this data.
+    pub cluster_id: &'a dyn Fn(&Source) -> Result<String>,
 }
 
 /// The highest revision in a data directory or a repository.
@@ -338,19 +338,26 @@ fn review_backup(survey: &mut Survey<'_>, plan: &Plan, selection: Selection) -> 
     })
 }
 
-/// Changes the plan of the newest backup, if that backup is of a cluster that the same command has created on the other
-/// members, and that still waits for this one. This member can join it only with the backup that they have restored.
+/// Changes the plan of the newest data, if that data is of a cluster that the same command has created on the other
+/// members, and that still waits for this one. This member can join it only with the data that they have restored.
 fn join_waiting_cluster(survey: &mut Survey<'_>, plan: &mut Plan, peers: Peers<'_>) {
     // A manifest that can't be read gives a warning later.
     let Ok(Some(origin)) = survey.ask(|timeline| timeline.waiting_origin(peers.own_urls)) else { return };
-    let Origin { backup, sha256, cluster_id } = origin;
-    if (peers.cluster_id)(&sha256).as_ref() == Some(&cluster_id) {
+    let Origin { backup, cluster_id } = origin;
+    let recorded = survey.ask(|timeline| timeline.plan_end(backup)).ok().filter(|end| end.changes.is_some());
+    let (timeline, repository) = (survey.timeline(), survey.repository());
+    let is_origin = |candidate: &Plan| {
+        let source = Source::open(candidate, timeline, None, repository, survey.identities, survey.progress);
+        source.and_then(|source| (peers.cluster_id)(&source)).is_ok_and(|id| id == cluster_id)
+    };
+    if let Some(found) = recorded.into_iter().chain([Plan::whole(backup)]).find(is_origin) {
         plan.warnings.push(format!(
-            "the other members were restored from {}, and their cluster {cluster_id} waits for this one. So the same \
-             backup is used, and not the newest. For a new cluster from the newest, restore every member from {}",
-            survey.timeline().stored(backup).name,
-            survey.timeline().stored(plan.backup).location.quoted()
+            "the other members were restored from {}{}, and their cluster {cluster_id} waits for this one. So the same \
+             data is used, and not the newest. For a new cluster from the newest backup, restore every member from {}",
+            timeline.stored(backup).name,
+            if found.changes.is_some() { " with its recorded changes" } else { "" },
+            timeline.stored(plan.backup).location.quoted()
         ));
-        (plan.backup, plan.revision, plan.changes) = (backup, None, None);
+        (plan.backup, plan.revision, plan.changes) = (found.backup, found.revision, found.changes);
     }
 }

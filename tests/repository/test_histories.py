@@ -296,7 +296,7 @@ def test_prune_keeps_the_newest_data_of_a_recorder_whose_clock_is_behind(site):
     assert call_main("prune", site.path, "--keep-last=1", "--yes").returncode == 0
 
     assert read(site.select(revision=last))[0] == b"last"
-    assert b"last" in follow(site.select(), site.plan(site.path).stderr)
+    assert read(site.select())[0] == b"last"
 
 
 def test_lists_only_seconds_that_can_be_restored(site):

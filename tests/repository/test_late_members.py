@@ -15,12 +15,16 @@ def without_token(member):
     return {**member.restore_arguments, "initial_cluster_token": None}
 
 
-def test_the_last_member_skips_the_backups_of_the_cluster_that_waits_for_it(scratch):
+@pytest.mark.parametrize("is_recorded", [False, True])
+def test_the_last_member_skips_the_backups_of_the_cluster_that_waits_for_it(is_recorded, scratch):
     repository = dcos_etcd.Repository(scratch / "backups")
     with Cluster(3, directory=scratch / "cluster", extra_args=QUICK_START) as cluster:
         first, second, last = cluster.members
         cluster.etcdctl("put", "key", "old")
         repository.backup(**cluster.access)
+        if is_recorded:
+            with repository.record_in_background(**cluster.access):
+                cluster.etcdctl("put", "key", "recorded")
         cluster.remove_data()
         [cluster_id] = {repository.restore(**without_token(member)).cluster_id for member in (first, second)}
         first.start(wait=False)
@@ -31,7 +35,7 @@ def test_the_last_member_skips_the_backups_of_the_cluster_that_waits_for_it(scra
 
         report = repository.restore(**without_token(last))
 
-        assert report.cluster_id == cluster_id
+        assert (report.cluster_id, report.has_recorded_changes) == (cluster_id, is_recorded)
         assert any(str(newest.path) in warning for warning in report.warnings)
         other_flags = {**without_token(last), "data_dir": scratch / "other", "drop_leases": True}
         assert repository.restore(**other_flags).path == newest.path

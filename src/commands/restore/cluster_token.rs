@@ -25,11 +25,6 @@ pub(super) fn new_token(source: &Source, options: &RestoreOptions, snapshot: &Ve
     }
 }
 
-/// Returns the token for all data of a backup with this SHA-256.
-pub(super) fn token_of_backup(options: &RestoreOptions, sha256: &str) -> String {
-    format!("{}{}", options.bootstrap.initial_cluster_token, token_suffix(options, sha256, 0))
-}
-
 /// Returns the suffix of the cluster token: `-SHA256`, or `-SHA256-DIGEST` if `options` change the content of the
 /// snapshot.
 ///

@@ -1,6 +1,7 @@
 //! Restores a member from a snapshot file or a repository.
 
-use super::cluster_token::token_of_backup;
+use super::cluster_token::new_token;
+use super::database::Database;
 use super::inputs::RestoreDestination;
 use super::missing_keys;
 use super::options::RestoreOptions;
@@ -30,10 +31,11 @@ pub fn restore(
     let destination = check_destination(location, options)?;
     let selection = Selection { at: options.at, revision: options.rewrite.revision, ..Selection::default() };
     let peer_urls: Vec<_> = options.bootstrap.initial_advertise_peer_urls.split(',').map(str::to_owned).collect();
-    let cluster_id = |sha256: &str| {
-        let initial_cluster_token = token_of_backup(options, sha256);
+    let cluster_id = |source: &Source| {
+        let options = &options_for(source, options);
+        let initial_cluster_token = new_token(source, options, &Database::open(source, options, progress)?.snapshot);
         let membership = derive_membership(&BootstrapConfig { initial_cluster_token, ..options.bootstrap.clone() });
-        Some(hex_id(membership.ok()?.cluster_id))
+        Ok(hex_id(membership?.cluster_id))
     };
     let peers = Peers { is_age: options.is_age, own_urls: &peer_urls, cluster_id: &cluster_id };
     let policy = Policy::Member {

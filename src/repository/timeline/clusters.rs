@@ -56,8 +56,6 @@ impl Rivals {
 pub struct Origin {
     /// Position of the backup.
     pub backup: usize,
-    /// SHA-256 of its database in hex.
-    pub sha256: String,
     /// Id of the new cluster.
     pub cluster_id: String,
 }
@@ -74,11 +72,7 @@ impl Timeline {
         let is_recent = |backup: &usize| self.stored(*backup + 1).created_at + MAX_WAIT >= self.now;
         let mut earlier = (0..newest).rev().take(COMPARED_BACKUPS).take_while(is_recent);
         let backup = earlier.find(|backup| self.backup_cluster(*backup) != self.backup_cluster(newest))?;
-        Some(Origin {
-            backup,
-            sha256: self.manifest_file(backup)?.sha256.clone(),
-            cluster_id: manifest.cluster_id.clone(),
-        })
+        Some(Origin { backup, cluster_id: manifest.cluster_id.clone() })
     }
 
     /// Returns a warning if the data of a plan is of another cluster than the backups shortly before it. The user may
@@ -99,7 +93,7 @@ impl Timeline {
     }
 
     /// Plans a backup together with the last recording to which it fits.
-    pub(super) fn plan_end(&self, backup: usize) -> Plan {
+    pub fn plan_end(&self, backup: usize) -> Plan {
         let revision = self.stored(backup).revision;
         let mut recordings = self.recordings.iter().filter(|one| one.last.last_revision > revision);
         match recordings.rfind(|recording| self.fit(backup, recording) >= Fit::Equal) {

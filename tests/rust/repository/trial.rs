@@ -316,25 +316,24 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Checks the newest backup, and the newest recorded data.
+    /// Checks the newest data, which is the default.
     fn check_newest(&mut self) {
         let world = self.world;
         let backups = world.scene.files.good_backups().filter(|it| it.file.history == world.current);
         let reach = backups.map(|backup| world.reach(backup)).max();
         for query in [Query::default(), Query::at(Query::NOW)] {
             let result = self.ask(&query);
-            let warns = |answer: &Answer| answer.warnings.iter().any(|it| it.contains("may have lost its data"));
-            let is_noticed = world.backups_before_loss().is_empty() || result.as_ref().map_or(true, warns);
-            self.judge(is_noticed, "the data after a start without data has a warning", &query, &result);
+            let is_noticed = world.backups_before_loss().is_empty() || result.is_err();
+            self.judge(is_noticed, "the data after a start without data is refused", &query, &result);
             let Some(reach) = reach.filter(|_| world.has_right_clocks() && world.foreign.is_none()) else { continue };
             let is_newest = |answer: &Answer| {
                 answer.revision >= reach && world.history(world.current).has(answer.revision, &answer.data)
             };
             let holds = match &result {
-                Ok(answer) => is_newest(answer) || (query.at.is_none() && !answer.warnings.is_empty()),
+                Ok(answer) => is_newest(answer),
                 Err(_) => !world.is_unharmed(),
             };
-            self.judge(holds, "newer data is taken, or named in a warning", &query, &result);
+            self.judge(holds, "the newest data is taken, unless the repository is harmed", &query, &result);
         }
     }
 
