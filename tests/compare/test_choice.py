@@ -6,9 +6,11 @@ import shlex
 import pytest
 
 import dcos_etcd
-from dcos_etcd import RiskError
+from dcos_etcd import InvalidArgumentError, RiskError
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main, cluster_flags
+from support.etcd.gateway import connect
+from support.waiting import wait_until
 
 pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
 
@@ -51,3 +53,24 @@ def test_diff_stops_at_each_prefix_without_a_key_on_either_side(etcd_state, back
     # The status 1 would mean that differences were found.
     assert call_main("diff", backup, backup, "--prefix=app/").returncode == 2
     assert call_main("diff", backup, backup, "--prefix=app/", "--accept=prefix-unmatched").returncode == 0
+
+
+def test_put_back_needs_a_time_once_changes_are_recorded(etcd_state, tmp_path):
+    etcd_state.reset({"/password": "first"})
+    repository, choice = dcos_etcd.Repository(tmp_path / "repository"), {"prefix": "/", **etcd_state.access}
+    with repository.record_in_background(max_delay=0.05, **etcd_state.access):
+        wait_until(lambda: repository.list().snapshots)
+    assert dcos_etcd.put_back(repository, **choice).ok
+    with repository.record_in_background(max_delay=0.05, **etcd_state.access):
+        rotated = connect(etcd_state).put(b"/password", b"rotated")
+        last = connect(etcd_state).put(b"/password", b"mistake")
+        wait_until(lambda: any(span.last_revision >= last for span in repository.list().spans))
+
+    with pytest.raises(InvalidArgumentError, match=r"dcos-etcdctl log \S+repository") as refused:
+        dcos_etcd.put_back(repository, **choice)
+
+    assert etcd_state.get("/password") == "mistake"
+    name, now = re.findall(r'at="(.+?)"', str(refused.value))
+    for moment, value in (({"at": name}, "first"), ({"at": now}, "mistake"), ({"revision": rotated}, "rotated")):
+        dcos_etcd.put_back(repository, **moment, **choice)
+        assert etcd_state.get("/password") == value
