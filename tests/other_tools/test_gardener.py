@@ -189,7 +189,7 @@ def test_all_commands_use_the_files(store):
     assert "39" in call_main("get", store, "/counter", "--history").stdout
     assert "/late" in call_main("diff", store, store, "--revision-a=13", "--revision-b=14").stdout
     with Cluster(1, extra_args=QUICK_START) as cluster:
-        put = call_main("put-back", store, "--prefix=/\udcff", "--yes", *cluster_flags(cluster.access))
+        put = call_main("put-back", store, "--at=now", "--prefix=/\udcff", "--yes", *cluster_flags(cluster.access))
         assert connect(cluster).read_keys().keys() == {b"/\xff"}, put.stderr
 
 
