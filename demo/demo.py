@@ -26,7 +26,7 @@ import dcos_etcd
 from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
 SAFE_RELEASES = ">=3.4,!=3.5.0,!=3.5.1,!=3.5.2"
 """The supported releases, without those that can lose data."""
@@ -35,6 +35,9 @@ ROOT = Path(__file__).resolve().parents[1]
 DOWNLOADER = ROOT / "tools" / "etcd_binaries.py"
 
 KEYS = {f"/calico/host-{n}": f"10.0.0.{n}" for n in (1, 2, 3)}
+
+PATIENCE = 120
+"""The seconds for which the demo waits for a command in the background."""
 
 
 class Shell:
@@ -77,7 +80,7 @@ class Shell:
                 self.run(f"kill {process.pid}")
                 self._wait(process)
             finally:
-                process.kill()
+                process.terminate()
 
     def _start(self, command: str) -> subprocess.Popen[bytes]:
         # With `exec`, signals reach the command itself. `kill` is built into the shell.
@@ -147,11 +150,31 @@ def write_keys(shell: Shell) -> None:
 
 
 def show_restore(shell: Shell, cluster: Cluster) -> None:
-    """Back up the cluster, destroy its data, and restore every member."""
+    """Back up the cluster, destroy its data and restore every member, while a client watches the keys."""
     shell.step("Back up the cluster, and verify the backup")
     shell.run("dcos-etcdctl backup etcd.tar.zst")
     shell.run("dcos-etcdctl verify etcd.tar.zst")
 
+    shell.step("Write a key that the backup lacks, and start a watcher that keeps running during the restore")
+    shell.run("etcdctl put /calico/after-backup lost")
+    shutil.copy(ROOT / "demo/watch.sh", shell.directory)
+    shell.run("cat watch.sh")
+    log = shell.directory / "watch.log"
+    log.touch()
+    with shell.background("sh watch.sh > watch.log 2>&1") as watcher:
+        wait_until(watcher, lambda: "loaded" in log.read_text())
+
+        destroy_and_restore(shell, cluster)
+
+        shell.step("The restore has ended the old watch, so the watcher reloads its keys, and gets the first new write")
+        wait_until(watcher, lambda: log.read_text().count("loaded") > 1)
+        shell.run("etcdctl put /calico/after-restore seen")
+        wait_until(watcher, lambda: "/calico/after-restore\nseen\n" in log.read_text())
+        shell.run("cat watch.log")
+
+
+def destroy_and_restore(shell: Shell, cluster: Cluster) -> None:
+    """Delete the data of all members, restore it from the backup, and start them."""
     shell.step("Simulate a disaster: stop all members, and delete their data")
     cluster.stop()
     directories = {member.name: os.path.relpath(member.data_dir, shell.directory) for member in cluster.members}
@@ -160,10 +183,7 @@ def show_restore(shell: Shell, cluster: Cluster) -> None:
     shell.step("Restore each member")
     shell.export(PEERS=",".join(f"{name}={url}" for name, url in cluster.initial_cluster.items()))
     for name, directory in directories.items():
-        shell.run(
-            f"dcos-etcdctl restore etcd.tar.zst --name {name} --data-dir {directory} \\\n"
-            '    --initial-cluster "$PEERS" --bump-revision 1000000000 --mark-compacted'
-        )
+        shell.run(f'dcos-etcdctl restore etcd.tar.zst --name {name} --data-dir {directory} --initial-cluster "$PEERS"')
 
     shell.step("Start the members again, and check the cluster")
     cluster.start()
@@ -179,8 +199,7 @@ def show_recording(shell: Shell, cluster: Cluster) -> None:
     cluster.remove_data()
     cluster.start()
     with shell.background("dcos-etcdctl record backups/ 2> record.log") as recorder:
-        while recorder.poll() is None and not any(repository.glob("snapshots/*.json")):
-            time.sleep(0.1)
+        wait_until(recorder, lambda: any(repository.glob("snapshots/*.json")))
         write_keys(shell)
         revision = cluster.etcdctl_json("get", key)["header"]["revision"]
         wait_until_saved(recorder, repository, revision)
@@ -198,18 +217,22 @@ def show_recording(shell: Shell, cluster: Cluster) -> None:
     shell.step("Or use point-in-time recovery: read or restore the data from just before the mistake")
     shell.run("dcos-etcdctl list backups/")
     shell.run(f"dcos-etcdctl get backups/ {key} --at {before}")
-    shell.run(
-        f"dcos-etcdctl restore backups/ --at {before} --name m1 --data-dir before \\\n"
-        '    --initial-cluster "$PEERS" --bump-revision 1000000000 --mark-compacted'
-    )
+    shell.run(f'dcos-etcdctl restore backups/ --at {before} --name m1 --data-dir before --initial-cluster "$PEERS"')
 
 
-def wait_until_saved(recorder: subprocess.Popen[bytes], repository: Path, revision: int) -> None:
-    """Wait until the recorder has saved a revision."""
-    while not any(span.last_revision >= revision for span in dcos_etcd.Repository(repository).list().spans):
-        if recorder.poll() is not None:
-            raise SystemExit("The demo stops, because 'record' has ended.")
+def wait_until(process: subprocess.Popen[bytes], check: Callable[[], bool]) -> None:
+    """Repeat a check of what a background command does, until it is true. End the demo if that can't happen."""
+    deadline = time.monotonic() + PATIENCE
+    while not check():
+        if process.poll() is not None or time.monotonic() > deadline:
+            raise SystemExit("The demo stops, because the command in the background has ended or makes no progress.")
         time.sleep(0.1)
+
+
+def wait_until_saved(recorder: subprocess.Popen[bytes], path: Path, revision: int) -> None:
+    """Wait until the recorder has saved a revision."""
+    repository = dcos_etcd.Repository(path)
+    wait_until(recorder, lambda: any(span.last_revision >= revision for span in repository.list().spans))
 
 
 def check_keys(cluster: Cluster, expected: dict[str, str]) -> None:

@@ -29,6 +29,13 @@ def test_runs_to_its_end_whatever_variables_the_user_has(demo, monkeypatch, capf
     output = capfd.readouterr().out
     assert {"backup", "restore", "diagnostic", "revert"} <= set(re.findall(r"(?m)^\$ dcos-etcdctl (\w+)", output))
     assert "result: 3 restored and read back from the cluster\n" in output
+    assert "--bump-revision" not in output
+    watched = output.partition("$ cat watch.log\n")[2]
+    assert re.match(
+        r"loaded 4 keys at revision 5\n.*required revision has been compacted.*\n"
+        r"loaded 3 keys at revision 1000000004\nPUT\n/calico/after-restore\nseen\n",
+        watched,
+    )
     assert "may be left" not in output
     assert "could not be checked" not in output
     assert "\n10.0.0.3\n" in output.partition("$ dcos-etcdctl get backups/")[2]
