@@ -274,7 +274,7 @@ restore() {
     wal=$(flag $etcd wal-dir)
     [ -z "$wal" ] || set -- --wal-dir "$(host_path $etcd "$wal")" "$@"
     mkdir -p "$(dirname "$data")"
-    read_backup restore --data-dir "$data" --replace --bump-revision 1000000000 --mark-compacted \
+    read_backup restore --data-dir "$data" --replace \
         --name "$NEW_NAME" --initial-cluster "$(flag $etcd initial-cluster)" "$@"
 }
 
