@@ -112,7 +112,6 @@ def test_the_bucket_and_the_private_key_bring_the_control_plane_back(tmp_path):
         assert "disabled" not in settings
         assert new.run(f"readlink /etc/kubernetes/pki; ls {DATA}").split() == [CERTIFICATES, "member"]
         assert new.run("kubectl get nodes -o name").split() == ["node/cp4", "node/worker"]
-        restored = list_jobs(new)
         new.run("kubectl scale deployment app-worker --replicas 1")
         repeat_until(worker.list_workloads, lambda workloads: SECRET in workloads)
         repeat_until(new.list_workloads, lambda workloads: f"vip-{new.ip}" in workloads)
@@ -123,5 +122,8 @@ def test_the_bucket_and_the_private_key_bring_the_control_plane_back(tmp_path):
             f"--kubeconfig /dev/null --server https://{API}:6443 --certificate-authority /etc/kubernetes/pki/ca.crt"
         )
         assert "system:serviceaccount:default:app" in worker.run(f"kubectl {server} --token {token} auth whoami")
-        wait_for_backup(new, restored)
+        paste(new, control_plane.TAKE_OVER.text)
+        # The repository has refused the scheduled runs until now.
+        new.run("kubectl -n kube-system delete jobs --all --cascade=foreground")
+        wait_for_backup(new, list_jobs(new))
         assert "cp4" in paste(new, "dcos-etcdctl objects --env-file rescue.env --at now nodes")

@@ -12,7 +12,7 @@ MANIFESTS = "/etc/kubernetes/manifests"
 API_SERVER = f"{MANIFESTS}/kube-apiserver.yaml"
 FOLDER = "/etc/kubernetes/enc"
 SECRET = "only-in-the-secret"
-CONFIGURE, IMPORT, FILES, RESTORE, START, PROVE = steps.RUNBOOK["kubeadm"]
+CONFIGURE, IMPORT, FILES, RESTORE, START, PROVE, TAKE_OVER = steps.RUNBOOK["kubeadm"]
 
 # A test machine has no registry or default route, is slow, and fails kubeadm's checks of the kernel.
 REGISTRATION = """\
