@@ -6,7 +6,6 @@ import os
 import re
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -111,19 +110,11 @@ def needs_second_run(block: CodeBlock) -> bool:
     return any({"--ask", "--help"}.isdisjoint(words) for words in calls)
 
 
-def lacks_point_in_time(block: CodeBlock) -> bool:
-    """Returns whether the block restores from a repository without choosing its data."""
-    # This script refuses to run without RESTORE_AT.
-    block = replace(block, text=block.text.replace("rebuild-kubeadm.sh restore", ""))
-    for _, *arguments in find_calls(block, "restore", "recover"):
-        if {"--at", "--revision", "--from-member", "--resume", "--undo", "--help"} & set(arguments):
-            continue
-        # Without a path, the repository comes from a variable or from an environment file.
-        if not any(
-            re.search(r"\.(db|gz|zst|age|zip|tar)$|/db$|^--(skip-hash-check|salvage)$", word) for word in arguments
-        ):
-            return True
-    return False
+def repeats_a_default(block: CodeBlock) -> bool:
+    """Returns whether the block has a flag that changes nothing, and so suggests that the shorter command is unsafe."""
+    calls = find_calls(block, "restore", "recover", "export", "drill", "get", "keys", "objects")
+    defaults = r" (--at now|--bump-revision 1000000000|--mark-compacted)\b"
+    return any(re.search(defaults, " ".join(words)) for words in calls)
 
 
 def test_no_block_has_a_preview_and_its_yes() -> None:
@@ -134,8 +125,8 @@ def test_each_repair_asks() -> None:
     assert [block.location for page in PAGES for block in read_code_blocks(page) if needs_second_run(block)] == []
 
 
-def test_each_restore_from_a_repository_chooses_its_point_in_time() -> None:
-    assert [block.location for page in PAGES for block in read_code_blocks(page) if lacks_point_in_time(block)] == []
+def test_no_block_repeats_a_default() -> None:
+    assert [block.location for page in PAGES for block in read_code_blocks(page) if repeats_a_default(block)] == []
 
 
 @pytest.mark.parametrize(
@@ -143,15 +134,15 @@ def test_each_restore_from_a_repository_chooses_its_point_in_time() -> None:
     [
         ("sh", "dcos-etcdctl defrag\ndcos-etcdctl defrag \\\n  --yes\n", (True, False)),
         ("console", "$ dcos-etcdctl defrag\nrun: dcos-etcdctl defrag --yes\n", (False, False)),
-        ("sh", "podman run tool restore /backups/ --replace && echo --at\n", (False, True)),
-        ("sh", "dcos-etcdctl recover --env-file backup.env  # no --at\n", (False, True)),
-        ("sh", "dcos-etcdctl recover backups/ --at=now\ndcos-etcdctl restore etcd.db\n", (False, False)),
+        ("sh", "podman run tool restore /backups/ \\\n  --mark-compacted\n", (False, True)),
+        ("sh", "dcos-etcdctl recover backups/ --at=now\n", (False, True)),
+        ("sh", "dcos-etcdctl restore etcd.db --bump-revision 0  # no --at now\n", (False, False)),
     ],
 )
 def test_unsafe_blocks_are_recognized(language: str, text: str, faults: tuple[bool, bool]) -> None:
     block = CodeBlock(ROOT / "README.md", 1, language, text)
 
-    assert (skips_its_plan(block), lacks_point_in_time(block)) == faults
+    assert (skips_its_plan(block), repeats_a_default(block)) == faults
 
 
 # Completeness

@@ -30,7 +30,7 @@ def read_emergency_step(heading: str) -> str:
     blocks = group_code_blocks(GUIDE.with_name("emergency.md"))[heading]
     text = "".join(block.text for block in blocks if block.is_remote)
     text = text.replace("dcos-etcdctl", f"{DCOS_SHELL} dcos-etcdctl")
-    return text.replace("m1", "172.16.0.11").replace("/var/backups/etcd/ --at now", ARCHIVE)
+    return text.replace("m1", "172.16.0.11").replace("/var/backups/etcd/", ARCHIVE)
 
 
 def prepare_installation(master: Master) -> None:
