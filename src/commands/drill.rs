@@ -27,7 +27,7 @@ pub struct DrillPlan {
     pub is_recorded: bool,
     /// True if the data is another tool's, so that no result is stored.
     pub is_foreign: bool,
-    /// Why the newest data is cut short. The drill then fails without a restore.
+    /// The corruption that cuts the newest data short. The drill then fails without a restore.
     pub failure: Option<String>,
     /// Warnings about the choice of the backup.
     pub warnings: Vec<String>,
@@ -205,17 +205,16 @@ fn choose(timeline: &Timeline, repository: &Location, selection: Selection, rand
     Ok(DrillPlan { backup: Some(stored.name.clone()), warnings, ..DrillPlan::of(&stored.location) })
 }
 
-/// Returns the last known revision and the failure, if the newest data is cut short. An error means that no drill is
-/// possible, so that no result is stored.
+/// Returns the last known revision and the failure, if a corrupt file cuts the newest data short. An error means
+/// that no drill is possible, so that no result is stored.
 fn check_newest(timeline: &Timeline, repository: &Location) -> Result<Option<(Option<i64>, String)>> {
     let plan = timeline.plan_latest()?;
     timeline.require_no_reset(&plan, "pass")?;
     if let Some(shortfall) = timeline.shortfall(&plan) {
         let revision = shortfall.revision;
         return match timeline.refuse_shortfall(shortfall, "pass") {
-            error @ (Error::NeedsChoice { .. } | Error::RevisionNotRestorable { .. }) => {
-                Ok(Some((revision, error.to_string())))
-            }
+            error if error.is_damage() => Ok(Some((revision, error.to_string()))),
+            // A missing file may still be written or copied, and the alert of a stored failure would outlast that.
             error => Err(error),
         };
     }

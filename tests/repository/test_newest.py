@@ -129,7 +129,9 @@ def test_changes_that_are_cut_short_are_refused(harm, revision, cause, path):
         done = call_main(command, path)
         assert (done.returncode, cause in done.stderr, "--at" in done.stderr) == (1, True, False), done
     assert [repository.verify(all_backups=is_all).ok for is_all in (False, True)] == [False, False]
-    assert cause in repository.drill(members=1).failure
+    done = call_main("drill", path, "--members=1")
+    assert (done.returncode, cause in done.stdout + done.stderr) == (1, True)
+    assert [drill.revision for drill in repository.list().drills] == ([RECORDED] if harm is corrupt else [])
 
 
 def test_a_missing_archive_with_newer_data_is_refused(path):

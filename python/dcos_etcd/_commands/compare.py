@@ -108,7 +108,7 @@ def compare(
         b: The second side. Without it, B is the cluster of `endpoints`, `containers` or `statefulset`.
         prefix: Compare only keys that begin with this prefix, or with one of a list of prefixes.
         revision_a: The revision of A. `None` uses the newest one of the snapshot or cluster, or that of the view. For a
-            repository, `None` uses its newest backup, and `"latest"` adds the recorded changes.
+            repository, `None` uses its newest data, with the recorded changes.
         revision_b: The same for B.
         at_a: If A is the path of a repository, read it as it was at this time. See `open`.
         at_b: The same for B.

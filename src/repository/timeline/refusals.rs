@@ -16,7 +16,7 @@ use crate::repository::continuity::{EMPTIED_RATIO, FEW_KEYS};
 /// Data that the repository is known to have had, and that a plan lacks.
 #[derive(Debug)]
 pub struct Shortfall {
-    /// The last revision of that data, if it is known.
+    /// The last revision of that data, if a flaw keeps it from being restored.
     pub revision: Option<i64>,
     reason: String,
     /// The error of the file that can't be used.
@@ -24,6 +24,10 @@ pub struct Shortfall {
 }
 
 impl Shortfall {
+    fn new(reason: String) -> Self {
+        Self { revision: None, reason, flaw: None }
+    }
+
     fn of_flaw(revision: Option<i64>, flaw: &Error) -> Self {
         Self { revision, reason: flaw.to_string(), flaw: Some(flaw.duplicate()) }
     }
@@ -112,7 +116,7 @@ impl Timeline {
             self.objection(backup)?,
             self.address_backup(backup).advice()
         );
-        Some(Shortfall { revision, reason, flaw: None })
+        Some(Shortfall::new(reason))
     }
 
     fn lacking_changes(&self, plan: &Plan) -> Option<Shortfall> {
@@ -149,15 +153,14 @@ impl Timeline {
                 format_rfc3339(last.last_arrival),
                 self.describe_missing_file(last.last_revision).unwrap_or_default()
             );
-            return Some(Shortfall { revision, reason, flaw: None });
+            return Some(Shortfall::new(reason));
         }
         let mut gone = self.files.iter().filter(|(_, entry)| matches!(entry.state, Some(FileState::Gone)));
         if let Some((file, _)) = gone.rfind(|(file, _)| is_lacking(file)) {
             let reason = format!("the change file {file} was deleted while this command ran, so run it again");
-            return Some(Shortfall { revision: Some(file.last_revision), reason, flaw: None });
+            return Some(Shortfall::new(reason));
         }
-        let revision = self.status.map(|status| status.last_revision);
-        Some(Shortfall { revision, reason: self.lost_end()?, flaw: None })
+        self.lost_end().map(Shortfall::new)
     }
 
     /// Finds a newest backup that has only its manifest, unless other files have its data.
@@ -166,7 +169,7 @@ impl Timeline {
         let reached = self.last_revision(plan);
         // A later backup with a lower revision is of a restored cluster.
         let is_lacking = revision > reached || (revision < reached && created_at > self.fixed_time(plan));
-        Some(Shortfall { revision: Some(revision), reason: self.lost_backup()?, flaw: None }).filter(|_| is_lacking)
+        self.lost_backup().filter(|_| is_lacking).map(Shortfall::new)
     }
 
     /// Returns the error for a shortfall, with the newest data that is left.

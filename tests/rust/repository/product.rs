@@ -143,7 +143,7 @@ impl Product {
     pub(crate) fn read(&self, query: &Query) -> Result<Answer, String> {
         let identities = if query.without_key { Identities::default() } else { self.identities.clone() };
         let input = Input::Stored { location: self.location(query), at: query.at, keep_history: false, identities };
-        let Opened { reader, revision, warnings } = text(input.open(query.revision, Choice::ONLY, &NoProgress))?;
+        let Opened { reader, revision, warnings, .. } = text(input.open(query.revision, Choice::ONLY, &NoProgress))?;
         let revision = text(reader.resolve_revision(revision))?;
         text(reader.ensure_index(&NoProgress))?;
         let mut data = Data::new();

@@ -72,7 +72,7 @@ def drill(
     Raises:
         EtcdError: There is no etcd program, the servers were not ready in time, etcd does not even start without data,
             or the machine lacks memory or a working disk.
-        SnapshotError: The newest data follows a reset that nobody has accepted. The message lists the choices.
+        SnapshotError: A file of the newest data is missing, or that data follows a reset that nobody has accepted.
         OSError: The repository can't be read, or storing the result has failed. Then a note has the verdict.
         NoDiskSpaceError: The directory for temporary files has too little free space.
     """

@@ -37,7 +37,7 @@ class Source:
         is_recorded: True if the revision was recorded. Then the test fails if the restore does not find the revision.
         likely_revision: The revision that is named if the data of `at` can't be restored.
         is_foreign: True if another tool has written the data. Nothing is written into its directory.
-        failure: Why the newest data is cut short. The test then fails without a restore.
+        failure: The corruption that cuts the newest data short. The test then fails without a restore.
         warnings: Warnings about the choice of the backup.
     """
 
