@@ -64,7 +64,7 @@ class Outage:
 
     def measure(self, title: str, way: Callable[[], None]) -> None:
         """Stop the cluster, record the time until all members serve again, and check their data."""
-        if title in (RECOVER, ASK):
+        if title in (BY_HAND, RECOVER, ASK):
             self.cluster.back_up()
         self.cluster.mark()
         self.cluster.stop()

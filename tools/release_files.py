@@ -140,7 +140,7 @@ def record_histories(release: Release, repository: str) -> None:
     time.sleep(2)
     restored_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     flags = [flag for flag in release.cluster.members[0].restore_flags if "-token" not in flag]
-    release.run("restore", repository, "--revision=2", *flags)
+    release.run("restore", repository, "--revision=2", "--bump-revision=0", *flags)
     release.cluster.start()
     with recording(release, repository) as change:
         change("put", "/app/key", "new")
@@ -197,7 +197,7 @@ def write_holds(release: Release, repository: str) -> None:
     thinned = back_up()
     release.cluster.remove_data()
     flags = [flag for flag in release.cluster.members[0].restore_flags if "-token" not in flag]
-    release.run("restore", thinned, f"--revision={revision}", "--bump-revision=1000000000", "--mark-compacted", *flags)
+    release.run("restore", thinned, f"--revision={revision}", *flags)
     release.cluster.start()
     back_up()
     release.etcdctl("del", "/", "--prefix")

@@ -25,10 +25,10 @@ CASES = {
         "omit --at-b",
     ),
     "bump": (
-        lambda: dcos_etcd.restore("a.db", data_dir="new", bump_revision=5),
-        "mark_compacted=True required if `bump_revision` is given",
-        "restore a.db --data-dir new --bump-revision 5",
-        "--mark-compacted",
+        lambda: dcos_etcd.restore("a.db", data_dir="new", bump_revision=(1 << 63) - 1),
+        "`bump_revision`",
+        f"restore a.db --data-dir new --bump-revision {(1 << 63) - 1}",
+        "--bump-revision",
     ),
     "prefix": (
         lambda: dcos_etcd.restore("a.db", data_dir="new", prefixes=["/none"]),

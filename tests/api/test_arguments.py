@@ -35,7 +35,7 @@ def test_accepts_only_file_urls_with_a_local_path(tmp_path: Path) -> None:
 @pytest.mark.parametrize("value", ["five", -1, 1.5, True, 1 << 64])
 def test_rejects_invalid_numbers(tmp_path: Path, value: Any) -> None:
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="bump_revision"):
-        dcos_etcd.restore("etcd.tar.gz", data_dir=tmp_path / "m.etcd", bump_revision=value, mark_compacted=True)
+        dcos_etcd.restore("etcd.tar.gz", data_dir=tmp_path / "m.etcd", bump_revision=value)
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="max_rate"):
         dcos_etcd.backup(tmp_path / "etcd.tar.gz", endpoints=ENDPOINT, max_rate=value)
 

@@ -34,7 +34,7 @@ def test_backup_verify_restore_and_diagnose(tmp_path: Path) -> None:
         assert (plan.returncode, plan.stderr) == (0, AUTH_WARNING)
         assert "plan, nothing was written:" in plan.stdout
         assert not member.data_dir.exists()
-        restored = run("restore", archive, *flags, "--bump-revision=1000", "--mark-compacted", "-w", "json")
+        restored = run("restore", archive, *flags, "--bump-revision=1000", "-w", "json")
         assert (restored.returncode, restored.stderr) == (0, AUTH_WARNING)
         report = json.loads(restored.stdout)
         assert report["bumped_revision"] == report["revision"] + 1000

@@ -22,7 +22,7 @@ def test_restore_passes_its_defaults(restore: FakeApiFunction) -> None:
         "existing": "refuse",
         "owner": None,
         "bump_revision": None,
-        "mark_compacted": False,
+        "accept": [],
         "revision": None,
         "prefixes": [],
         "exclude_prefixes": [],
@@ -47,7 +47,7 @@ def test_restore_passes_all_flags(restore: FakeApiFunction) -> None:
         "restore x --data-dir d --wal-dir w --name m --initial-cluster m=http://a:1 --initial-cluster-token t "
         "--initial-advertise-peer-urls http://a:1 --bump-revision 7 --mark-compacted --skip-hash-check=true --dry-run "
         "--replace --owner 7:8 --revision 40 --prefix /a --prefix=\udcff --exclude-prefix /a/x --compact "
-        "--disable-auth --drop-leases --identity key.txt"
+        "--disable-auth --drop-leases --identity key.txt --accept lock-moved"
     )
 
     assert cli.main(command.split()) == 0
@@ -62,7 +62,7 @@ def test_restore_passes_all_flags(restore: FakeApiFunction) -> None:
         "existing": "keep",
         "owner": (7, 8),
         "bump_revision": 7,
-        "mark_compacted": True,
+        "accept": ["lock-moved"],
         "revision": 40,
         "prefixes": [b"/a", b"\xff"],
         "exclude_prefixes": [b"/a/x"],

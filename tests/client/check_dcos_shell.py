@@ -1,13 +1,12 @@
 """Restores the masters from the Python 3.6 of `dcos-shell`, with the bundle installed as the guide says."""
 
-import dataclasses
 from functools import partial
 
 import pytest
 
 from client.places import BUNDLE, PYTHON_36
 from dcos.machines.guide import ARCHIVE, prepare_installation, read_steps
-from dcos.machines.procedures import check_cluster, create_saved_cluster, run_command
+from dcos.machines.procedures import check_cluster, create_saved_cluster, raise_revision, run_command
 from support.machines import hosts
 from support.machines.bed import BACKUPS, DCOS_SHELL
 from support.waiting import repeat_until
@@ -48,11 +47,11 @@ def test_the_whole_procedure(bed):
     bed.copy_to_all(ARCHIVE)
     bed.leader.etcdctl("del", "", "--prefix")
     bed.stop()
-    restore = f"dcos.restore({ARCHIVE!r}, bump_revision=1000, mark_compacted=True).ok"
+    restore = f"dcos.restore({ARCHIVE!r}).ok"
     assert bed.run_on_each(partial(call, restore)) == ["True\n"] * 3
     bed.start()
 
-    check_cluster(bed, dataclasses.replace(state, revision=state.revision + 1000))
+    check_cluster(bed, raise_revision(state))
     repeat_until(partial(call, "dcos.diagnostic().ok", bed.leader), "True\n".__eq__)
     assert run_command(example, bed.leader).endswith("\netcd is healthy\n")
     run_command(uninstall, bed.leader)

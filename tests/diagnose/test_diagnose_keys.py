@@ -38,7 +38,7 @@ def restore_with_bump(cluster: Cluster, directory: Path, *keys_of_members: dict[
     for member, keys in zip(cluster.members, keys_of_members, strict=True):
         snapshot = directory / f"{member.name}.db"
         make_snapshot(snapshot, keys)
-        dcos_etcd.restore(snapshot, **member.restore_arguments, bump_revision=1_000_000_000, mark_compacted=True)
+        dcos_etcd.restore(snapshot, **member.restore_arguments | {"bump_revision": None})
 
 
 @pytest.mark.damages

@@ -144,7 +144,7 @@ def test_the_history_ends_at_a_restore(recorded: Path, tmp_path: Path) -> None:
     repository = dcos_etcd.Repository(shutil.copytree(recorded, tmp_path / "repository"))
     cluster = Cluster(members=1)
     arguments = cluster.members[0].restore_arguments
-    repository.restore(revision=5, bump_revision=1000, mark_compacted=True, **arguments)
+    repository.restore(revision=5, **arguments | {"bump_revision": 1000})
     with cluster:
         put(connect(cluster), "a", 7)
         wait_for_next_second()

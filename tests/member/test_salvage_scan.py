@@ -92,7 +92,9 @@ def test_etcd_starts_with_a_scan_and_the_later_writes_of_the_wal(etcd_cluster, t
     data_dir = history.write(tmp_path / "etcd", erase_entry(database, entry), wal)
     before, cluster = read_files(data_dir), etcd_cluster(1, extra_args=QUICK_START)
 
-    done = call_main("restore", data_dir, "--salvage", *cluster.members[0].restore_flags, "-w", "json")
+    done = call_main(
+        "restore", data_dir, "--salvage", "--accept=salvage-inexact", *cluster.members[0].restore_flags, "-w", "json"
+    )
 
     report = json.loads(done.stdout)["salvage"]
     assert (done.returncode, report["way"], report["is_exact"], report["wal_writes"] > 0) == (0, "scan", False, True)

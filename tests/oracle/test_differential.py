@@ -65,8 +65,7 @@ def test_restore_writes_the_same_files_as_etcdutl(
         name=name,
         initial_cluster=cluster,
         initial_cluster_token=token,
-        bump_revision=BUMP if bumped else None,
-        mark_compacted=bumped,
+        bump_revision=BUMP if bumped else 0,
     )
     etcdutl.run_etcdutl(
         "snapshot",
@@ -76,7 +75,7 @@ def test_restore_writes_the_same_files_as_etcdutl(
         f"--name={name}",
         f"--initial-cluster={','.join(f'{n}={url}' for n, url in cluster.items())}",
         f"--initial-advertise-peer-urls={cluster[name]}",
-        f"--initial-cluster-token={token}",
+        f"--initial-cluster-token={report.initial_cluster_token}",
         *([f"--bump-revision={BUMP}", "--mark-compacted"] if bumped else []),
     )
     assert list_files(ours) == list_files(theirs)

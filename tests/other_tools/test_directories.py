@@ -139,9 +139,9 @@ def test_finds_a_revision_without_inventing_one(sample, tmp_path):
     assert [get(tmp_path, "--revision", revision)[0] for revision in "246"] == list("246")
     assert re.search(r"no backup has it; use --revision 7\b", fail("get", tmp_path, "/key", "--revision", "9"))
     assert "--revision 0" not in fail("get", tmp_path, "/key", "--revision", "1")
-    flags = ["--revision", "3", "--bump-revision", "1", "--mark-compacted"]
+    flags = ["--revision", "3", "--bump-revision", "1"]
     restored = call_main("restore", tmp_path, "--data-dir", tmp_path / "new", *flags)
-    assert re.search(r"from 3 to 4, but .*\b7\b", restored.stderr)
+    assert (restored.returncode, "up to 7, so raising the revision from 3 to 4" in restored.stderr) == (2, True)
 
 
 @pytest.mark.parametrize("damage", [lambda data: data[:8192], lambda _: b"Error: context deadline exceeded\n"])

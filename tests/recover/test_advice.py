@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 
     from recover.sites import Member, Site
 
-BUMP_FLAGS = ("--bump-revision=1000000000", "--mark-compacted")
 
 SET_BACK = "rm -r member; cp -a /var/old member"
 
@@ -131,10 +130,10 @@ def test_advice_for_a_member_that_a_restore_has_skipped(own_site: Site) -> None:
     site = own_site
     *restored, skipped = site.members
     if site.kind == "dcos":
-        restore_by_hand(site, restored, *BUMP_FLAGS)
+        restore_by_hand(site, restored)
     else:
         peers = ",".join(f"{one.name}=https://{one.ip}:2380" for one in site.members)
-        restore_by_hand(site, restored, "--name={name}", f"--initial-cluster={peers}", *BUMP_FLAGS)
+        restore_by_hand(site, restored, "--name={name}", f"--initial-cluster={peers}")
     restored[0].connect().put(b"after the restore", b"")
     site.read(restored)
 

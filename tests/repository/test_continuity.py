@@ -79,7 +79,7 @@ def site(tmp_path):
         yield Site(cluster, tmp_path)
 
 
-BUMP = {"bump_revision": 10**9, "mark_compacted": True}
+BUMP = {"bump_revision": 10**9}
 LOSSES = {
     "wiped": lambda site: site.wipe(),
     "wiped and compacted": lambda site: site.wipe(new_keys=60, compact=True),

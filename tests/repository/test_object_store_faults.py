@@ -188,7 +188,7 @@ def test_a_restore_creates_one_client(
 
     with FaultyHttpProxy(object_store.endpoint, spoil_environment) as proxy:
         monkeypatch.setenv("AWS_ENDPOINT_URL", proxy.url)
-        report = dcos_etcd.restore(repository.path, data_dir=tmp_path / "m1", bump_revision=10, mark_compacted=True)
+        report = dcos_etcd.restore(repository.path, data_dir=tmp_path / "m1")
         with pytest.raises(dcos_etcd.InvalidArgumentError, match="AWS_MAX_ATTEMPTS"):
             repository.list()
 

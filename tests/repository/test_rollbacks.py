@@ -14,7 +14,7 @@ from support.waiting import wait_for_next_second
 
 def restore(cluster, path):
     cluster.remove_data()
-    dcos_etcd.restore(path, **cluster.members[0].restore_arguments, bump_revision=10**9, mark_compacted=True)
+    dcos_etcd.restore(path, **cluster.members[0].restore_arguments | {"bump_revision": None})
     cluster.start()
 
 

@@ -241,7 +241,7 @@ def test_a_bump_that_ends_at_a_revision_of_the_old_history_is_no_copy_of_it(stor
     story.back_up()
     story.cluster.stop()
     shutil.rmtree(story.member.data_dir)
-    bump = {"bump_revision": 50, "mark_compacted": True}
+    bump = {"bump_revision": 50}
     dcos_etcd.restore(story.directory / "saved.db", **story.member.restore_arguments | bump)
     story.cluster.start()
     story.back_up()

@@ -153,9 +153,9 @@ def test_the_options_of_the_members_are_tried(tmp_path):
     result, keys = export(path, revision=3, changes=Rewrite((b"/a/2", b"/b")))
 
     assert (result.revision, result.cut_revision, result.highest_revision) == (3, 3, 4)
-    assert (result.time, result.warnings, len(keys)) == (None, ('`prefix` "/b" matches no key',), 2)
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match="matches no live key"):
-        export(path, changes=Rewrite((b"/c",)))
+    assert (result.time, result.warnings, len(keys)) == (None, (), 2)
+    [risk] = result.risks
+    assert (risk.code, risk.message.startswith('`prefix` "/b" matches no live key')) == ("prefix-unmatched", True)
     with pytest.raises(dcos_etcd.FutureRevisionError):
         export(path, revision=5)
 

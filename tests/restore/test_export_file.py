@@ -26,7 +26,7 @@ from support.waiting import wait_for_time_between_changes
 
 pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
 
-BUMP = {"bump_revision": 1000, "mark_compacted": True}
+EXACT = {"bump_revision": 0}
 
 
 @pytest.fixture(scope="module")
@@ -73,16 +73,18 @@ def restore_with_etcd(path):
 
 
 def restore_with_ours(source, **options):
-    return lambda cluster: dcos_etcd.restore(source, **options, **cluster.members[0].restore_arguments)
+    return lambda cluster: dcos_etcd.restore(
+        source, **cluster.members[0].restore_arguments | {"bump_revision": None} | options
+    )
 
 
 CASES = [
+    ("last.tar.zst", EXACT),
     ("last.tar.zst", {}),
-    ("last.tar.zst", BUMP),
-    ("last.tar.zst", {"revision": 4}),
-    ("last.tar.zst", {"prefix": "/app/"}),
+    ("last.tar.zst", {"revision": 4, **EXACT}),
+    ("last.tar.zst", {"prefix": "/app/", **EXACT}),
     ("last.tar.zst", {"exclude_prefix": "/app/"}),
-    ("last.tar.zst", {"compact": True, **BUMP}),
+    ("last.tar.zst", {"compact": True, "bump_revision": 1000}),
     ("last.tar.zst", {"drop_leases": True, "disable_auth": True}),
     ("repo", {"at": "now"}),
     ("repo", {"at": None}),
@@ -150,7 +152,9 @@ def test_each_form_has_the_same_snapshot(name, unpack, past, tmp_path):
 def test_an_archive_has_the_time_of_its_data(past, tmp_path):
     directory, time = past
 
-    manifest = dcos_etcd.verify(dcos_etcd.export(directory / "repo", tmp_path / "a.tar", at=time).path).manifest
+    manifest = dcos_etcd.verify(
+        dcos_etcd.export(directory / "repo", tmp_path / "a.tar", at=time, **EXACT).path
+    ).manifest
 
     assert (manifest.created_at, manifest.revision, len(manifest.members)) == (time, 4, 1)
     assert time < datetime.now(timezone.utc)
@@ -176,7 +180,7 @@ def test_bad_input_leaves_all_files_as_they_are(flags, past, tmp_path):
         "No such file": (source, tmp_path / "missing/a.db"),
         "would not be encrypted": (source, tmp_path / "a.db.age"),
         "matches no live key": (source, tmp_path / "a.zip", "--prefix=/typo"),
-        "--mark-compacted required": (source, tmp_path / "a.db", "--bump-revision=5"),
+        "is not enough": (source, tmp_path / "a.db", "--revision=4", "--bump-revision=1"),
         "not an etcd snapshot": (taken, tmp_path / "a.db"),
     }
 
@@ -196,11 +200,10 @@ def test_a_full_disk_is_named_and_keeps_no_part(flags, tmp_path):
         assert (error["id"], str(disk) in error["message"], list(disk.iterdir())) == ("no-disk-space", True, [])
 
 
-def test_newer_changes_and_a_lower_revision_are_named(past, tmp_path):
-    done = call_main("export", past[0] / "repo", tmp_path / "a.db")
+def test_a_repository_gives_its_newest_data_at_a_higher_revision(past, tmp_path):
+    report = dcos_etcd.export(past[0] / "repo", tmp_path / "a.db")
 
-    assert "are left out. To add them, pass --at now\n" in done.stderr
-    assert "export again with --bump-revision 1000000000 --mark-compacted" in done.stderr
+    assert (report.revision, report.bumped_revision) == (6, 1_000_000_006)
 
 
 @pytest.mark.filterwarnings("error")

@@ -38,7 +38,7 @@ def test_a_lock_of_an_earlier_revision_expires(compact, cluster, tmp_path):
         assert {one.id: one.ttl for one in restored.leases} == {ended: 60, living: 600}
 
 
-def test_a_lower_revision_and_the_leased_keys_are_named(cluster, tmp_path):
+def test_the_new_revision_and_the_leased_keys_are_named(cluster, tmp_path):
     gateway, [member] = connect(cluster), cluster.members
     gateway.put(b"/service/demo/leader", b"pg1", gateway.grant_lease(600))
     backup = dcos_etcd.backup(tmp_path / "a.db", **cluster.access).path
@@ -47,10 +47,6 @@ def test_a_lower_revision_and_the_leased_keys_are_named(cluster, tmp_path):
 
     done = call_main("restore", backup, "--replace", *member.restore_flags)
 
-    assert (done.returncode, "goes back from 3 to 2" in done.stderr, "--bump-revision" in done.stderr) == (
-        0,
-        True,
-        True,
-    )
+    assert (done.returncode, "2, raised to 1000000002" in done.stdout) == (0, True)
     assert "1 key below /service/demo/" in done.stdout
     assert "clients that cache this data" in done.stdout.splitlines()[-3]

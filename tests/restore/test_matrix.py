@@ -78,9 +78,7 @@ def test_restore_with_a_higher_revision_compacts_older_ones(
     snapshot = source(release_line)
     cluster = make_cluster(1, release_line, scratch)
     [member] = cluster.members
-    report = dcos_etcd.restore(
-        snapshot.archive, **member.restore_arguments, bump_revision=REVISION_BUMP, mark_compacted=True
-    )
+    report = dcos_etcd.restore(snapshot.archive, **member.restore_arguments | {"bump_revision": REVISION_BUMP})
     assert report.bumped_revision == snapshot.state.revision + REVISION_BUMP
     with cluster:
         gateway = connect(cluster)

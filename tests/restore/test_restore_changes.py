@@ -96,7 +96,7 @@ def restore_cluster(etcd_cluster: ClusterFactory) -> RestoreCluster:
     ) -> tuple[Cluster, dcos_etcd.RestoreReport]:
         flags = QUICK_START if members == 1 else []
         cluster = etcd_cluster(members, binaries=find_etcd(release_line), token="new", names="n", extra_args=flags)
-        reports = [dcos_etcd.restore(snapshot, **member.restore_arguments, **options) for member in cluster.members]
+        reports = [dcos_etcd.restore(snapshot, **member.restore_arguments | options) for member in cluster.members]
         assert len({report.rewritten for report in reports}) == 1
         if start:
             cluster.start()
@@ -218,9 +218,7 @@ def test_bump_starts_at_the_restored_revision(
     history_of_etcd_3_5: ClusterHistory, restore_cluster: RestoreCluster
 ) -> None:
     old = history_of_etcd_3_5
-    cluster, report = restore_cluster(
-        "3.5", old.archive, revision=old.deleted_at, bump_revision=BUMP, mark_compacted=True, prefixes="/app/"
-    )
+    cluster, report = restore_cluster("3.5", old.archive, revision=old.deleted_at, bump_revision=BUMP, prefixes="/app/")
 
     assert report.bumped_revision == connect(cluster).read_revision() == old.deleted_at + BUMP
     expected = {key: value for key, value in old.keys[old.deleted_at].items() if key.startswith(b"/app/")}
@@ -288,9 +286,8 @@ def test_restores_a_revision_without_changes(
         {"revision": 1 << 63},
         {"prefixes": [""]},
         {"exclude_prefixes": b""},
-        {"bump_revision": 5},
-        {"mark_compacted": True},
-        {"bump_revision": (1 << 63) - 1, "mark_compacted": True},
+        {"bump_revision": -1},
+        {"bump_revision": (1 << 63) - 1},
     ],
     ids=str,
 )
@@ -334,7 +331,7 @@ def test_archive_and_database_file_give_the_same_result(history_of_etcd_3_5: Clu
         dcos_etcd.restore(
             path,
             data_dir=target,
-            initial_cluster_token="same",
+            bump_revision=0,
             revision=history_of_etcd_3_5.leased_at,
             drop_leases=True,
         )

@@ -50,9 +50,10 @@ def test_prefixes_are_bytes_or_strings_or_lists_of_them(
 
 
 def test_token_contains_the_hash_of_the_snapshot(plan_restore: Callable[..., dcos_etcd.RestoreReport]) -> None:
-    report = plan_restore()
+    report = plan_restore(bump_revision=0)
 
     assert report.initial_cluster_token == f"etcd-cluster-{report.sha256}"
+    assert plan_restore().initial_cluster_token.startswith(f"{report.initial_cluster_token}-")
 
 
 # Reports and warnings
@@ -60,7 +61,7 @@ def test_token_contains_the_hash_of_the_snapshot(plan_restore: Callable[..., dco
 
 def test_all_report_formats_list_the_changes(snapshot: Path, tmp_path: Path) -> None:
     options = (f"--data-dir={tmp_path / 'm'}", "--revision=6", "--prefix=/a/", "--prefix=/c")
-    done = call_main("restore", snapshot, *options, "--drop-leases", "--bump-revision=9", "--mark-compacted")
+    done = call_main("restore", snapshot, *options, "--drop-leases", "--bump-revision=9")
 
     assert done.returncode == 0, done.stderr
     changes = [
@@ -72,7 +73,9 @@ def test_all_report_formats_list_the_changes(snapshot: Path, tmp_path: Path) -> 
         "drop all leases (leases: 0, versions with a lease: 0)",
         "raise the revision to 15, and mark everything up to it as compacted",
     ]
-    report = dcos_etcd.restore(snapshot, data_dir=tmp_path / "n", revision=6, prefixes=["/a/", "/c"], disable_auth=True)
+    report = dcos_etcd.restore(
+        snapshot, data_dir=tmp_path / "n", revision=6, prefixes=["/a/", "/c"], disable_auth=True, bump_revision=0
+    )
     assert report.changes == (*changes[:2], "disable authentication (it was not enabled)")
     assert set(report.changes) < set(report.steps)
     shown = html.unescape(report._repr_html_())
@@ -80,41 +83,34 @@ def test_all_report_formats_list_the_changes(snapshot: Path, tmp_path: Path) -> 
     assert report.steps[0] not in shown
 
 
-@pytest.mark.parametrize(("by", "enough"), [(1, False), (2, False), (3, True)])
-def test_warns_if_the_bump_is_too_small(
-    by: int, plan_restore: Callable[..., dcos_etcd.RestoreReport], *, enough: bool
-) -> None:
-    report = plan_restore(revision=5, bump_revision=by, mark_compacted=True)
+def test_rejects_a_bump_that_is_too_small(plan_restore: Callable[..., dcos_etcd.RestoreReport]) -> None:
+    for by in (1, 2):
+        message = f"up to 7, so raising the revision from 5 to {5 + by} is not enough.* bump_revision=1000000000$"
+        with pytest.raises(dcos_etcd.InvalidArgumentError, match=message):
+            plan_restore(revision=5, bump_revision=by)
 
-    assert (report.bumped_revision, report.revision) == (5 + by, 7)
-    warning = (
-        f"`bump_revision` raises the revision from 5 to {5 + by}, but clients have seen revision 7: they won't notice "
-        "that the data is older. Use a value above 2, such as 1000000000"
-    )
-    assert report.warnings == (() if enough else (warning,))
-    assert plan_restore(bump_revision=by, mark_compacted=True).warnings == ()
+    report = plan_restore(revision=5, bump_revision=3)
+
+    assert (report.bumped_revision, report.revision, report.warnings) == (8, 7, ())
+    assert plan_restore(bump_revision=1).warnings == ()
 
 
-def test_warns_about_a_prefix_with_only_deleted_keys(
-    plan_restore: Callable[..., dcos_etcd.RestoreReport],
-) -> None:
-    report = plan_restore(revision=5, prefixes=["/a/", "/b/", "/none"])
+def test_a_prefix_with_only_deleted_keys_is_a_risk(plan_restore: Callable[..., dcos_etcd.RestoreReport]) -> None:
+    with pytest.raises(dcos_etcd.RiskError) as caught:
+        plan_restore(revision=5, prefixes=["/a/", "/b/", "/none"], bump_revision=0)
 
-    deleted, unknown, _ = report.warnings
-    assert deleted == (
-        '`prefix` "/b/" matches only keys that are deleted at revision 5: their 2 old versions are restored'
-    )
-    assert unknown == '`prefix` "/none" matches no key'
-    [lower] = plan_restore(revision=4, prefixes=["/a/", "/b/"]).warnings
-    assert lower.startswith("the revision goes back from 7 to 4")
+    deleted, unknown = caught.value.risks
+    assert deleted.message.startswith('`prefix` "/b/" matches only deleted keys of ')
+    assert unknown.message.startswith('`prefix` "/none" matches no live key of ')
+    assert plan_restore(revision=4, prefixes=["/a/", "/b/"]).warnings == ()
 
 
 def test_warns_if_no_live_key_is_restored(plan_restore: Callable[..., dcos_etcd.RestoreReport]) -> None:
-    report = plan_restore(revision=5, exclude_prefixes="/a/")
+    report = plan_restore(revision=5, exclude_prefixes="/a/", bump_revision=0)
 
     assert report.rewritten is not None
     assert (report.rewritten.keys, report.rewritten.versions) == (0, 2)
-    assert report.warnings[:-1] == ("no live key is restored: the options match none at revision 5",)
+    assert report.warnings == ("no live key is restored: the options match none at revision 5",)
 
 
 @pytest.mark.parametrize("dry_run", [True, False])
@@ -122,13 +118,10 @@ def test_warns_if_no_live_key_is_restored(plan_restore: Callable[..., dcos_etcd.
     ("options", "message"),
     [
         ({"prefixes": "zzz"}, r'`prefix` "zzz" matches no live key of .*made\.db at revision 7'),
-        ({"prefixes": ["/x", "/b/"]}, r'`prefix` "/x" or "/b/" matches no live key'),
+        ({"prefixes": ["/b/", "/x"]}, r'(?s)`prefix` "/b/" matches .*`prefix` "/x" matches no live key'),
         ({"prefixes": "/c", "revision": 5}, r'`prefix` "/c" matches no live key of .* at revision 5'),
-        (
-            {"prefixes": "/c", "exclude_prefixes": "/c"},
-            r'`prefix` "/c" and `exclude_prefix` "/c" matches no live key',
-        ),
-        ({"prefixes": "z", "bump_revision": 9, "mark_compacted": True}, r'`prefix` "z" matches no live key'),
+        ({"prefixes": "/c", "exclude_prefixes": "/c"}, r'`prefix` "/c" matches no live key'),
+        ({"prefixes": "z", "bump_revision": 0}, r'`prefix` "z" matches no live key'),
     ],
     ids=lambda value: str(value) if isinstance(value, dict) else "",
 )
@@ -139,7 +132,7 @@ def test_rejects_prefixes_without_live_keys(
     (data_dir / "member" / "snap").mkdir(parents=True)
     (data_dir / "precious").write_text("old")
 
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match=message):
+    with pytest.raises(dcos_etcd.RiskError, match=message):
         dcos_etcd.restore(snapshot, data_dir=data_dir, existing="discard", dry_run=dry_run, **options)
 
     assert sorted(path.name for path in tmp_path.iterdir()) == ["m", "made.db"]
@@ -147,14 +140,15 @@ def test_rejects_prefixes_without_live_keys(
 
 
 @pytest.mark.parametrize("keys", [{}, {"/a": ["1", None]}], ids=["none", "deleted"])
-def test_accepts_a_prefix_of_an_empty_snapshot(tmp_path: Path, keys: dict[str, Any]) -> None:
+def test_a_prefix_of_an_empty_snapshot_can_be_accepted(tmp_path: Path, keys: dict[str, Any]) -> None:
     make_snapshot(tmp_path / "empty.db", keys)
 
-    report = dcos_etcd.restore(tmp_path / "empty.db", data_dir=tmp_path / "m", prefixes="/b")
+    report = dcos_etcd.restore(tmp_path / "empty.db", data_dir=tmp_path / "m", prefixes="/b", accept="prefix-unmatched")
 
     assert report.rewritten is not None
     assert report.rewritten.keys == 0
-    assert report.warnings == (*dcos_etcd.verify(report.path).warnings, '`prefix` "/b" matches no key')
+    [accepted] = {*report.warnings} ^ {*dcos_etcd.verify(report.path).warnings}
+    assert '`prefix` "/b" matches no live key' in accepted
 
 
 # Free space

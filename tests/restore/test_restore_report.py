@@ -17,7 +17,7 @@ from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 from support.waiting import wait_for_next_second, wait_until
 
-BUMP = ["--bump-revision", "1000", "--mark-compacted"]
+BUMP = ["--bump-revision", "1000"]
 
 
 def read_fields(output: str) -> dict[str, str]:
@@ -39,8 +39,12 @@ def paste_next_step(output: str, flags: list[str]) -> dict[str, str]:
     ("flags", "revision", "keys"),
     [
         (["--revision", "4", "--drop-leases", "--disable-auth", *BUMP], "4, raised to 1004", "3 (3 versions)"),
-        (["--prefix", "/a $(x)", "--prefix=-\n\udcff", "--skip-hash-check"], "6", "2 (2 versions)"),
-        (["--exclude-prefix", "/a", "--compact", *BUMP], "6, raised to 1006", "2 (2 versions)"),
+        (
+            ["--prefix", "/a $(x)", "--prefix=-\n\udcff", "--skip-hash-check", "--bump-revision=0"],
+            "6",
+            "2 (2 versions)",
+        ),
+        (["--exclude-prefix", "/a", "--compact"], "6, raised to 1000000006", "2 (2 versions)"),
     ],
     ids=["revision", "prefixes", "compact"],
 )
@@ -77,12 +81,12 @@ def test_next_step_names_the_same_data_in_a_growing_repository(etcd_cluster: Clu
         wait_for_next_second()
     moments = ([], [f"--revision={revision}"], ["--at=now"], [f"--at={datetime.now(timezone.utc):%FT%TZ}"])
     outputs = [call_main("restore", *flags, *moment).stdout for moment in moments]
-    plan = repository.restore(data_dir=tmp_path / "data", bump_revision=1, mark_compacted=True, dry_run=True)
-    assert f"has revisions up to {revision}:" in plan.warnings[0]
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match=f"has revisions up to {revision},"):
+        repository.restore(data_dir=tmp_path / "data", revision=revision - 1, bump_revision=1, dry_run=True)
     source.put("key", "3")
     repository.backup(**source.access)
 
-    assert ["backup sha256" in read_fields(output) for output in outputs] == [False, True, True, True]
+    assert ["backup sha256" in read_fields(output) for output in outputs] == [True] * 4
     for output in outputs:
         other = paste_next_step(output, [*list_member_flags(new, 1), "--replace"])
         assert other["cluster"] == read_fields(output)["cluster"]

@@ -22,18 +22,12 @@ THREE = "m1=http://127.0.0.1:1380,m2=http://127.0.0.1:2380,m3=http://127.0.0.1:3
 
 
 def restore(path: Path, data_dir: Path, bump: int | None = None, **options: Any) -> dcos_etcd.RestoreReport:
-    options = {"existing": "keep", "bump_revision": bump, "mark_compacted": bump is not None, **options}
-    return dcos_etcd.restore(path, data_dir=data_dir, **options)
+    return dcos_etcd.restore(path, data_dir=data_dir, bump_revision=bump, **{"existing": "keep", **options})
 
 
 def restore_member(path: Path, cluster: Cluster, bump: int | None = None, **options: Any) -> dcos_etcd.RestoreReport:
     [member] = cluster.members
     return restore(path, member.data_dir, bump, name=member.name, initial_cluster=cluster.initial_cluster, **options)
-
-
-def find_advised_bump(report: dcos_etcd.RestoreReport) -> int | None:
-    found = re.search(r"bump_revision=(\d+)", "\n".join(report.warnings))
-    return int(found[1]) if found else None
 
 
 @pytest.fixture
@@ -43,39 +37,20 @@ def snapshot(tmp_path: Path) -> Path:
     return tmp_path / "made.db"
 
 
-@pytest.mark.parametrize("existing", ["keep", "discard"])
-def test_names_a_bump_above_the_replaced_directory(snapshot: Path, tmp_path: Path, existing: str) -> None:
-    data_dir = tmp_path / "data"
-    assert restore(snapshot, data_dir, 3 * BILLION).warnings == ()
-
-    assert find_advised_bump(restore(snapshot, data_dir, 3 * BILLION, dry_run=True)) == 4 * BILLION
-    assert restore(snapshot, data_dir, 3 * BILLION + 1, dry_run=True).warnings == ()
-    plan = restore(snapshot, data_dir, BILLION, existing=existing, dry_run=True)
-    report = restore(snapshot, data_dir, BILLION, existing=existing)
-
-    assert plan.warnings == report.warnings
-    assert "from 3 to 1000000003, but" in report.warnings[0]
-    assert "has revisions up to 3000000003" in report.warnings[0]
-    assert find_advised_bump(report) == 4 * BILLION
-    if existing == "keep":
-        assert find_advised_bump(restore(snapshot, data_dir, 2 * BILLION)) == 4 * BILLION
-    assert restore(snapshot, data_dir, 4 * BILLION).warnings == ()
-
-
 def test_says_if_the_replaced_revision_is_unreadable(snapshot: Path, tmp_path: Path) -> None:
     restore(snapshot, tmp_path / "data")
     (tmp_path / "data/member/snap/db").write_bytes(b"damaged")
 
-    [warning] = restore(snapshot, tmp_path / "data", BILLION).warnings
+    [warning] = restore(snapshot, tmp_path / "data").warnings
 
     assert "can't be read, so it was not compared" in warning
 
 
 @each_line
-def test_counts_writes_that_are_only_in_the_wal(snapshot: Path, etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
+def test_warns_about_writes_only_in_the_wal(snapshot: Path, etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
     cluster = etcd_cluster(1, extra_args=QUICK_START)
     [member] = cluster.members
-    restore_member(snapshot, cluster)
+    restore_member(snapshot, cluster, 0)
     old_database = member.db.read_bytes()
     cluster.start()
     assert [connect(cluster).put(b"/c", b"") for _ in range(5)][-1] == 8
@@ -83,29 +58,24 @@ def test_counts_writes_that_are_only_in_the_wal(snapshot: Path, etcd_cluster: Cl
     assert "its WAL has no later writes" in dcos_etcd.verify(member.db, skip_hash_check=True).warnings[0]
     member.db.write_bytes(old_database)
 
-    assert "has revisions up to 8:" in restore_member(snapshot, cluster, 5, dry_run=True).warnings[0]
-    assert restore_member(snapshot, cluster, 6, dry_run=True).warnings == ()
     report = restore(member.db, tmp_path / "copy", skip_hash_check=True)
     assert "lacks committed writes that are in its WAL (5)" in report.warnings[0]
 
 
 def test_names_a_bump_above_the_repository(snapshot: Path, etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
     cluster, repository = etcd_cluster(1, extra_args=QUICK_START), tmp_path / "repository"
-    restore_member(snapshot, cluster)
+    restore_member(snapshot, cluster, 0)
     cluster.start()
     backup = dcos_etcd.backup(f"{repository}/", **cluster.access).path
     for file in list(backup.parent.iterdir()):
         shutil.copy(file, file.with_name(re.sub(r".*-r3-", "20200101T000000Z-r2000000007-", file.name)))
 
-    for path in (repository, backup):
-        report = restore(path, tmp_path / "data", BILLION, dry_run=True)
-        assert "has revisions up to 2000000007" in report.warnings[0]
-        assert find_advised_bump(report) == 3 * BILLION
-        others = restore(path, tmp_path / "data", 3 * BILLION, dry_run=True).warnings
-        assert ["gone back from revision 2000000007 to 3" in text for text in others] == [True] * (path == repository)
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match=r"up to 2000000007, .* bump_revision=3000000000$"):
+        restore(backup, tmp_path / "data", dry_run=True)
+    assert restore(backup, tmp_path / "data", 3 * BILLION, dry_run=True).warnings == ()
 
     two_urls = {"name": "m", "initial_cluster": "m=http://127.0.0.1:1380,m=http://127.0.0.1:2380"}
-    assert restore(repository, tmp_path / "data", initial_cluster_token="t", **two_urls).initial_cluster_token == "t"
+    assert [len(one.peer_urls) for one in restore(backup, tmp_path / "data", 0, **two_urls).members] == [2]
 
 
 def test_warns_about_the_directory_of_another_member(snapshot: Path, tmp_path: Path) -> None:
@@ -113,10 +83,12 @@ def test_warns_about_the_directory_of_another_member(snapshot: Path, tmp_path: P
     restore(snapshot, data_dir, name="m2", initial_cluster=THREE)
 
     def plan(name: str, members: str) -> tuple[str, ...]:
-        return restore(snapshot, data_dir, 1, name=name, initial_cluster=members, dry_run=True).warnings
+        return restore(snapshot, data_dir, name=name, initial_cluster=members, dry_run=True).warnings
 
     assert plan("m2", THREE) == ()
-    for name, members in (("m1", THREE), ("x", THREE.replace("m2", "x")), ("m2", THREE.replace("2380", "2381"))):
+    with pytest.raises(dcos_etcd.RiskError, match="would be restored as its peer m1"):
+        plan("m1", THREE)
+    for name, members in (("x", THREE.replace("m2", "x")), ("m2", THREE.replace("2380", "2381"))):
         [warning] = plan(name, members)
         assert f"belongs to the member m2 (http://127.0.0.1:2380), but the restored member is {name} " in warning
 
@@ -135,17 +107,6 @@ def test_warns_about_members_that_contradict_the_snapshot(etcd_cluster: ClusterF
     assert first.peer_url in warning
     assert restore(path, data_dir, name=first.name, initial_cluster=cluster.initial_cluster).warnings == ()
     assert dcos_etcd.restore(path, **first.restore_arguments | {"data_dir": tmp_path / "other"}).warnings == ()
-
-
-def test_warns_if_other_data_can_join(snapshot: Path, tmp_path: Path) -> None:
-    member: dict[str, Any] = {"name": "m1", "initial_cluster": THREE}
-    [warning] = restore(snapshot, tmp_path / "other/given", initial_cluster_token="t", **member).warnings
-    assert warning.startswith("`initial_cluster_token` switches off a protection")
-
-    first, second = (restore(snapshot, tmp_path / "data", **member) for _ in range(2))
-    assert first.warnings == ()
-    assert f"belongs to the same cluster {first.cluster_id}" in second.warnings[0]
-    assert restore(snapshot, tmp_path / "data", BILLION, **member).warnings == ()
 
 
 @pytest.mark.parametrize(
@@ -170,14 +131,12 @@ def test_warns_about_variables_of_etcd_that_disagree(
 
 
 @each_line
-def test_advice_cures_a_quota_that_old_versions_fill(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
+def test_compact_cures_a_quota_that_old_versions_fill(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
     path, values = tmp_path / "full.db", [random.Random(number).randbytes(5000).hex() for number in range(250)]
     make_snapshot(path, {"/hot": values, "/gone": [values[0], None], "/kept": "1"})
     cluster = etcd_cluster(1, extra_args=[*QUICK_START, "--quota-backend-bytes=2000000"])
 
-    [warning] = restore_member(path, cluster, compact=True, dry_run=True).warnings
-    assert re.match(r"old versions of keys still use 2.\d MB .* bump_revision=1000000000, mark_compacted", warning)
-    report = restore_member(path, cluster, BILLION, compact=True)
+    report = restore_member(path, cluster, compact=True)
 
     assert report.warnings == ()
     assert report.rewritten is not None
@@ -200,21 +159,10 @@ def test_alarm_advises_the_flags_that_get_space(etcd_cluster: ClusterFactory, tm
     dcos_etcd.backup(path, **cluster.access)
 
     [warning] = restore(path, tmp_path / "data", dry_run=True).warnings
-    assert "restore with compact=True, bump_revision=1000000000, mark_compacted=True" in warning
-    [warning] = restore(path, tmp_path / "data", BILLION, compact=True).warnings
+    assert "restore with compact=True" in warning
+    [warning] = restore(path, tmp_path / "data", compact=True).warnings
     assert "NOSPACE" in warning
     assert "compact=" not in warning
-
-
-@pytest.mark.parametrize("keys", [{"/registry/pods/default/web": "{}"}, {"/custom/pods/web": "k8s\0pod"}])
-def test_kubernetes_needs_a_bump(tmp_path: Path, keys: dict[str, str]) -> None:
-    path, data_dir = tmp_path / "etcd.db", tmp_path / "data"
-    make_snapshot(path, {**keys, "/other": "1"})
-
-    assert find_advised_bump(restore(path, data_dir, dry_run=True)) == BILLION
-    assert restore(path, data_dir, prefixes="/other", dry_run=True).warnings == ()
-    assert restore(path, data_dir, BILLION).warnings == ()
-    assert find_advised_bump(restore(path, data_dir)) == 2 * BILLION
 
 
 def test_warns_about_a_snapshot_without_keys(tmp_path: Path) -> None:
@@ -224,7 +172,7 @@ def test_warns_about_a_snapshot_without_keys(tmp_path: Path) -> None:
     [warning] = dcos_etcd.verify(path).warnings
     assert warning.startswith("the snapshot has no keys")
     assert warning not in restore(path, data_dir, revision=2, dry_run=True).warnings
-    assert restore(path, data_dir, BILLION).warnings == (warning,)
+    assert restore(path, data_dir).warnings == (warning,)
     assert warning in dcos_etcd.verify(data_dir / "member/snap/db", skip_hash_check=True).warnings
 
 

@@ -44,14 +44,14 @@ def test_restores_an_empty_cluster(etcd_cluster: ClusterFactory, tmp_path: Path)
         dcos_etcd.backup(archive, **source.access)
     assert dcos_etcd.verify(archive).status.total_key == 0
 
-    for bump in (None, BUMP):
+    for bump in (0, BUMP):
         restored = etcd_cluster(1)
         arguments = restored.members[0].restore_arguments
-        report = dcos_etcd.restore(archive, **arguments, bump_revision=bump, mark_compacted=bump is not None)
+        report = dcos_etcd.restore(archive, **arguments | {"bump_revision": bump})
 
         assert report.revision == 1
         with restored:
-            assert connect(restored).put(b"key", b"value") == 1 + (bump or 0) + 1
+            assert connect(restored).put(b"key", b"value") == 1 + bump + 1
 
 
 @each_line
@@ -67,10 +67,7 @@ def test_bumps_the_revision_of_a_fully_compacted_database(etcd_cluster: ClusterF
     for number in range(2):
         bumped = etcd_cluster(1)
         report = dcos_etcd.restore(
-            tmp_path / f"{number}.tar.gz",
-            **bumped.members[0].restore_arguments,
-            bump_revision=BUMP,
-            mark_compacted=True,
+            tmp_path / f"{number}.tar.gz", **bumped.members[0].restore_arguments | {"bump_revision": BUMP}
         )
         bumped_to = current + BUMP
         assert (report.revision, report.bumped_revision) == (current, bumped_to)

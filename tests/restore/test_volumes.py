@@ -23,7 +23,6 @@ from support.faults.small_disk import mount_tmpfs, mount_volume, unmount
 from support.file_trees import read_tree
 
 NOBODY = (65534, 65534)
-BUMP = {"bump_revision": 1_000_000_000, "mark_compacted": True}
 
 
 @pytest.fixture
@@ -143,7 +142,7 @@ def test_new_files_get_the_owner_of_the_old_member(archive, volume):
 @pytest.mark.parametrize("moment", ["before", "after"])
 def test_a_failed_restore_changes_nothing(archive, volume, has_member, moment):
     if has_member:
-        dcos_etcd.restore(archive, data_dir=volume, **BUMP)
+        dcos_etcd.restore(archive, data_dir=volume, bump_revision=0)
     before = read_tree(volume)
 
     with pytest.raises(HookError):
@@ -156,7 +155,7 @@ def test_a_killed_restore_leaves_a_complete_member_and_the_old_data(archive, vol
     command = TracedCommand(
         volume, [sys.executable, "-m", "dcos_etcd", "restore", archive, f"--data-dir={volume}", "--replace"]
     )
-    old_id = dcos_etcd.restore(archive, data_dir=volume, **BUMP).cluster_id
+    old_id = dcos_etcd.restore(archive, data_dir=volume, bump_revision=0).cluster_id
     running_ids = set()
 
     for points in command.kill_at_chosen_points():
@@ -212,34 +211,48 @@ def test_a_mount_point_in_the_old_member_is_refused(archive, volume):
         dcos_etcd.restore(archive, data_dir=volume, existing="keep")
 
 
-def test_the_bump_is_compared_with_the_data_that_a_volume_has_kept(archive, volume):
-    dcos_etcd.restore(archive, data_dir=volume, bump_revision=3_000_000_000, mark_compacted=True)
-    kept = dcos_etcd.restore(archive, data_dir=volume, existing="keep").replaced
+@pytest.fixture
+def served(archive, etcd_cluster):
+    """The directory `member` of an etcd that has run at revision 3000000002."""
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
+    dcos_etcd.restore(archive, **cluster.members[0].restore_arguments | {"bump_revision": 3_000_000_000})
+    cluster.start()
+    cluster.stop()
+    return cluster.members[0].data_dir / "member"
 
-    [warning] = dcos_etcd.restore(archive, data_dir=volume, existing="keep", dry_run=True, **BUMP).warnings
 
-    assert f"{kept} has revisions up to 3000000002" in warning
+def check_refusal(archive, evidence, **options):
+    with pytest.raises(dcos_etcd.InvalidArgumentError) as caught:
+        dcos_etcd.restore(archive, **options)
+    assert f"{evidence} has revisions up to 3000000002" in str(caught.value)
+
+
+def test_the_bump_is_compared_with_the_data_that_a_volume_has_kept(archive, volume, served):
+    shutil.copytree(served, volume / "member")
+    kept = dcos_etcd.restore(archive, data_dir=volume, existing="keep", bump_revision=0).replaced
+
+    check_refusal(archive, kept, data_dir=volume, existing="keep", dry_run=True)
 
 
 @pytest.mark.parametrize("existing", ["keep", "discard"])
 @pytest.mark.parametrize("is_volume", [True, False])
-def test_data_of_a_recovery_is_kept_and_counts_for_the_bump(archive, volume, existing, is_volume):
+def test_data_of_a_recovery_is_kept_and_counts_for_the_bump(archive, volume, served, existing, is_volume):
     data_dir = volume if is_volume else volume / "plain"
-    dcos_etcd.restore(archive, data_dir=data_dir, bump_revision=3_000_000_000, mark_compacted=True)
+    shutil.copytree(served, data_dir / "member")
     side = data_dir / "recovery-1"
     dcos_etcd.restore(archive, data_dir=side)
     _core.place_member(str(data_dir), side.name, _core.member_inode(str(side)))
     before = read_tree(side)
 
     for dry_run in (True, False):
-        report = dcos_etcd.restore(archive, data_dir=data_dir, existing=existing, dry_run=dry_run, **BUMP)
-        assert f"{side} has revisions up to 3000000002" in report.warnings[0]
-        assert ("it also contains recovery-1" in report.warnings[-1]) != is_volume
+        options = {"data_dir": data_dir, "existing": existing, "dry_run": dry_run}
+        check_refusal(archive, side, **options)
+        report = dcos_etcd.restore(archive, bump_revision=4_000_000_000, **options)
+        assert any("it also contains recovery-1" in warning for warning in report.warnings) != is_volume
 
     side = side if is_volume else report.replaced / side.name
     assert read_tree(side) == before
-    again = dcos_etcd.restore(archive, data_dir=data_dir, existing="keep", dry_run=True, **BUMP)
-    assert f"{side} has revisions up to 3000000002" in again.warnings[0]
+    check_refusal(archive, side, data_dir=data_dir, existing="keep", dry_run=True)
 
 
 def test_the_removal_note_of_bitnami_does_not_outlive_a_restore_or_an_exchange(archive, tmp_path):

@@ -44,7 +44,7 @@ def mutated_databases(tmp_path_factory: pytest.TempPathFactory) -> list[MutatedD
         saved = directory / "saved.db"
         cluster.etcdctl("snapshot", "save", str(saved))
     # A rewritten database has the same bytes in each test run, so the mutated databases are also the same.
-    dcos_etcd.restore(saved, data_dir=directory / "rewritten", compact=True, initial_cluster_token="test")
+    dcos_etcd.restore(saved, data_dir=directory / "rewritten", compact=True, bump_revision=0)
     original = (directory / "rewritten" / "member" / "snap" / "db").read_bytes()
     return [mutate_database(original, directory / f"mutated{seed}.db", random.Random(seed)) for seed in range(FILES)]
 

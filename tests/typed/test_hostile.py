@@ -93,7 +93,7 @@ def test_flags_and_arguments(command, cluster, repository, closed, capfd):
         if not action.dest.startswith("unused_")
     }
     base = {name: valid[name] for name in names if name in valid}
-    partners = {"--user": ["--password=a"], "--password": ["--user=a"], "--bump-revision": ["--mark-compacted"]}
+    partners = {"--user": ["--password=a"], "--password": ["--user=a"]}
 
     for name, action in names.items():
         more = NUMBERS + UNITS if action.type not in (None, str) else () if name in ADDRESSES else NUMBERS[:2]

@@ -76,7 +76,7 @@ def restore_member() -> Path:
         initial_cluster="m1=https://10.0.0.1:2380",
         initial_advertise_peer_urls=["https://10.0.0.1:2380"],
         bump_revision=1_000_000_000,
-        mark_compacted=True,
+        accept=["prefix-unmatched"],
     )
     return report.wal_dir
 

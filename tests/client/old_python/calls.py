@@ -140,6 +140,18 @@ def test_a_repository_records_during_a_block(cluster, access, tmp_path):
     assert os.fspath(repository) == repository.path
 
 
+def test_a_risk_is_raised_until_it_is_accepted(archive, tmp_path):
+    options = {"data_dir": tmp_path / "data", "exclude_prefix": "/none/"}
+    with pytest.raises(dcos_etcd.RiskError) as raised:
+        dcos_etcd.restore(archive, **options)
+
+    [risk] = raised.value.risks
+    assert isinstance(raised.value, ValueError)
+    assert (type(risk), risk.code, (tmp_path / "data").exists()) == (dcos_etcd.Risk, "prefix-unmatched", False)
+    report = dcos_etcd.restore(archive, accept=[risk.code], **options)
+    assert report.bumped_revision == report.revision + 1000000000
+
+
 def test_errors_have_their_classes_and_attributes(access, archive):
     with pytest.raises(dcos_etcd.ArchiveExistsError) as exists:
         backup(archive, **access)

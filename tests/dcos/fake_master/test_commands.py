@@ -65,6 +65,7 @@ def test_restore_and_diagnostic_need_only_the_root_flag(machine: FakeMaster, arc
     assert changed == [
         'keep keys that begin with "key" (dropped versions: 0)',
         "disable authentication (it was not enabled)",
+        "raise the revision to 1000000002, and mark everything up to it as compacted",
     ]
     report = json.loads(
         call_main("restore", archive, "--root", machine.root, "--masters", "127.93.0.1", "-w", "json").stdout

@@ -217,7 +217,7 @@ def test_diagnostic_reads_the_data_dir_if_etcd_is_down(
     assert "systemctl start dcos-etcd" in " ".join(finding.advice for finding in found.findings)
     assert found.local is not None
     assert (found.local.cluster_id, found.local.member_id) == (report.cluster_id, report.member_id)
-    assert (found.local.name, found.local.revision) == ("etcd-127.93.0.1", report.revision)
+    assert (found.local.name, found.local.revision) == ("etcd-127.93.0.1", report.bumped_revision)
     assert found.local.defects == ()
 
 

@@ -50,6 +50,7 @@ def test_restore_does_not_change_or_leak_files_of_root(archive: Path, tmp_path: 
     elif state == "empty":
         data_dir.mkdir()
     options = {"data_dir": str(data_dir), "existing": "keep", "copy_entries": ["fixtures"], "owner": OWNER}
+    options["accept"] = ["data-elsewhere"]  # the trap looks like a member, and the restore must get past it
 
     attack_restore(home, trap, f"dcos_etcd.restore({str(archive)!r}, **{options})")
 

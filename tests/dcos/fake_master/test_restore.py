@@ -14,8 +14,9 @@ import dcos_etcd
 from dcos.fake_master.master import MASTERS, OWNER, FakeMaster, FakeMesosDns, needs_root, restore_on_master
 from dcos_etcd._machine import lock
 from dcos_etcd._machine.dcos import liveness
-from dcos_etcd.testing import Cluster
+from dcos_etcd.testing import Cluster, ClusterFactory
 from support.command_line import call_main
+from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 from support.faults.small_disk import mount_volume
 from support.file_trees import read_tree
@@ -36,7 +37,8 @@ def test_restore_writes_data_and_start_files(machine: FakeMaster, archive: Path)
         ("etcd-10.93.0.1", ("https://10.93.0.1:2380",))
     ]
     assert {member.name for member in report.members} == {f"etcd-{ip}" for ip in MASTERS}
-    assert report.initial_cluster_token == f"etcd-cluster-{dcos_etcd.verify(archive).sha256}"
+    assert report.initial_cluster_token.startswith(f"etcd-cluster-{dcos_etcd.verify(archive).sha256}-")
+    assert report.bumped_revision == report.revision + 1_000_000_000
     assert report.replaced is not None
     [old_data_dir] = machine.list_old_data_dirs()
     assert report.replaced == machine.state_dir / old_data_dir
@@ -76,16 +78,28 @@ def test_all_masters_get_the_same_cluster_id(tmp_path: Path, archive: Path) -> N
     assert len({report.member_id for report in reports}) == 3
     given = restore_on_master(FakeMaster(tmp_path / "given", MASTERS[0]), archive, initial_cluster_token="etcd-dcos")
     assert given.cluster_id != reports[0].cluster_id
-    assert given.initial_cluster_token == "etcd-dcos"
+    assert given.initial_cluster_token == reports[0].initial_cluster_token.replace("etcd-cluster", "etcd-dcos")
 
 
-def test_warns_if_the_same_archive_is_restored_again(machine: FakeMaster, archive: Path) -> None:
+def test_the_same_archive_can_be_restored_again_before_the_start(machine: FakeMaster, archive: Path) -> None:
     first = restore_on_master(machine, archive, discard_old=True)
     second = restore_on_master(machine, archive, discard_old=True)
 
-    assert not any("same cluster" in warning for warning in first.warnings)
-    assert any("the old data belongs to the same cluster" in warning for warning in second.warnings)
+    assert (second.cluster_id, second.warnings) == (first.cluster_id, first.warnings)
     assert machine.list_old_data_dirs() == []
+
+
+@pytest.mark.parametrize("name", ["default.etcd.bak", "broken"])
+def test_old_data_that_was_moved_aside_is_no_risk(machine: FakeMaster, archive: Path, name: str) -> None:
+    restore_on_master(machine, archive)
+    moved = machine.data_dir.rename(machine.state_dir / name)
+    old = read_tree(moved)
+
+    done = call_main("restore", archive, "--root", machine.root)
+
+    assert (done.returncode, "risk" in done.stderr) == (0, False), done.stderr
+    assert (machine.data_dir / "member/snap/db").exists()
+    assert read_tree(moved) == old
 
 
 def test_says_how_dockers_network_comes_back_if_calico_is_enabled(machine: FakeMaster, archive: Path) -> None:
@@ -98,12 +112,18 @@ def test_says_how_dockers_network_comes_back_if_calico_is_enabled(machine: FakeM
     assert ["docker network create" in " ".join(report.warnings) for report in reports] == [False, True]
 
 
-def test_warns_if_the_revision_goes_back(machine: FakeMaster, archive: Path) -> None:
-    restore_on_master(machine, archive, bump_revision=3_000_000_000, mark_compacted=True)
+def test_fails_if_the_revision_would_go_back(machine: FakeMaster, archive: Path, etcd_cluster: ClusterFactory) -> None:
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
+    dcos_etcd.restore(archive, **cluster.members[0].restore_arguments | {"bump_revision": 3_000_000_000})
+    cluster.start()
+    cluster.stop()
+    shutil.copytree(cluster.members[0].data_dir, machine.data_dir)
+    before = machine.read_state_dir()
 
-    report = restore_on_master(machine, archive, bump_revision=1_000_000_000, mark_compacted=True, discard_old=True)
-
-    assert any("bump_revision=4000000000" in warning for warning in report.warnings)
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="every member with bump_revision=4000000000"):
+        restore_on_master(machine, archive, discard_old=True)
+    assert machine.read_state_dir() == before
+    assert restore_on_master(machine, archive, bump_revision=4_000_000_000).replaced is not None
 
 
 @pytest.mark.parametrize("state", ["active", "activating", "deactivating", "reloading"])

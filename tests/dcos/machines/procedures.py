@@ -6,7 +6,7 @@ import json
 import re
 import shutil
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -85,6 +85,11 @@ def create_saved_cluster(directory: Path, variant: Variant) -> SavedCluster:
 def restore_all(bed: DcosTestBed, archive: str = ARCHIVE, masters: Iterable[Master] | None = None) -> None:
     """Run `dcos-etcdctl restore` on all masters."""
     bed.run_on_each(lambda master: master.run_cli_checked("restore", archive), masters)
+
+
+def raise_revision(state: ClusterState) -> ClusterState:
+    """Return the state that a restore of this one gives."""
+    return replace(state, revision=state.revision + 1_000_000_000)
 
 
 def check_cluster(bed: DcosTestBed, state: ClusterState) -> None:

@@ -12,6 +12,7 @@ from dcos.machines.procedures import (
     check_members,
     check_owners,
     list_old_data_dirs,
+    raise_revision,
     restore_all,
     wait_until_healthy,
 )
@@ -40,7 +41,7 @@ def test_restores_exactly_the_state_of_the_backup(bed: DcosTestBed, saved: Saved
     assert intact.path(f"{DATA_DIR}/fixtures/peer/key.pem").exists()
     bed.enable_discovery()
     bed.start()
-    check_cluster(bed, saved.state)
+    check_cluster(bed, raise_revision(saved.state))
     assert {m["ID"] for m in saved.members}.isdisjoint(m["ID"] for m in bed.leader.member_list())
 
     # A new master joins the restored cluster. It has no data, and the fixed token of the start script.
@@ -65,5 +66,5 @@ def test_five_masters(saved: SavedCluster, tmp_path: Path) -> None:
         restore_all(bed)
         bed.start()
 
-        check_cluster(bed, saved.state)
+        check_cluster(bed, raise_revision(saved.state))
         assert wait_until_healthy(bed.masters[4])["masters"] == bed.ips

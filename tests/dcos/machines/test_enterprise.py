@@ -13,6 +13,7 @@ from dcos.machines.procedures import (
     check_owners,
     follow_advice,
     repeat_diagnosis,
+    raise_revision,
     restore_all,
     run_command,
     wait_for_finding,
@@ -122,7 +123,7 @@ def test_restores_keys_users_and_roles(bed: DcosTestBed, saved: SavedCluster) ->
     bed.run_on_each(check_owners)
     bed.start()
 
-    check_cluster(bed, saved.state)
+    check_cluster(bed, raise_revision(saved.state))
     # Authentication is still enabled: alice can log in, but may read only the keys of her role.
     flags = [f"--endpoints={bed.leader.client_url}", f"--cacert={CA}", f"--cert={CLIENT_CERT}", f"--key={CLIENT_KEY}"]
     read_as_alice = ["etcdctl", *flags, "--user=alice:wonderland", "get", "a"]

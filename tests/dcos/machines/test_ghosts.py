@@ -6,6 +6,7 @@ from dcos.machines.procedures import (
     SavedCluster,
     check_members,
     follow_advice,
+    raise_revision,
     restore_all,
     wait_for_finding,
     wait_until_healthy,
@@ -19,7 +20,7 @@ def test_master_that_was_not_restored_stays_out_of_the_cluster(bed: DcosTestBed,
     bed.run_on_each(Master.start)
     bed.wait(restored)
 
-    assert bed.run_on_each(Master.read_state, restored) == [saved.state] * 2
+    assert bed.run_on_each(Master.read_state, restored) == [raise_revision(saved.state)] * 2
     bed.leader.connect().put(b"new", b"life")
     findings = bed.run_on_each(lambda master: wait_for_finding(master, "master-not-restored"), [bed.leader, skipped])
     for finding in findings:

@@ -8,7 +8,7 @@ import sys
 from functools import partial
 
 from dcos.machines.guide import ARCHIVE, MASTERS_BY_COMMENT, prepare_installation, read_emergency_step, read_steps
-from dcos.machines.procedures import SavedCluster, check_cluster, list_old_data_dirs, run_command
+from dcos.machines.procedures import SavedCluster, check_cluster, list_old_data_dirs, raise_revision, run_command
 from support.machines.bed import DCOS_SHELL, OWN_TOOL_OUTPUT, DcosTestBed, Master
 from support.machines.hosts import BUNDLE
 from support.waiting import repeat_until
@@ -16,8 +16,7 @@ from support.waiting import repeat_until
 
 def test_steps_of_the_guide_restore_the_backup(bed: DcosTestBed) -> None:
     bed.start()
-    state = bed.leader.read_state()
-    state = dataclasses.replace(state, revision=state.revision + 1_000_000_000)
+    state = raise_revision(bed.leader.read_state())
     bed.run_on_each(prepare_installation)
     # No Python starts with the libraries of this shell. Our command must not use them.
     assert bed.leader.machine.run(DCOS_SHELL, sys.executable, "-c", "").returncode != 0
@@ -29,7 +28,9 @@ def test_steps_of_the_guide_restore_the_backup(bed: DcosTestBed) -> None:
         is_alternative = "--masters" in text  # the guide shows this as another way to restore the stopped masters
         if is_alternative:
             bed.stop()
-        bed.run_on_each(partial(run_command, text), MASTERS_BY_COMMENT[where](bed))
+        # The restored cluster has taken writes, so a second restore needs a higher revision.
+        command = text.replace("--masters", "--bump-revision 2000000000 --masters")
+        bed.run_on_each(partial(run_command, command), MASTERS_BY_COMMENT[where](bed))
         if is_alternative:
             bed.start()
         if "tar -xf" in text:
@@ -46,7 +47,7 @@ def test_steps_of_the_guide_restore_the_backup(bed: DcosTestBed) -> None:
     assert bed.run_on_each(lambda master: master.run_cli_checked()) == [OWN_TOOL_OUTPUT] * 3
     assert not bed.leader.path(BUNDLE).exists()
     assert "No module named" in bed.leader.machine.run(DCOS_SHELL, "python", "-Sc", "import dcos_etcd").stderr
-    check_cluster(bed, state)
+    check_cluster(bed, raise_revision(state))
     assert [2, 2, 2] == [len(list_old_data_dirs(master)) for master in bed.masters]
 
 

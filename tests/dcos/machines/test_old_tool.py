@@ -5,7 +5,7 @@ from __future__ import annotations
 import tarfile
 
 from dcos.machines import old_tool
-from dcos.machines.procedures import ARCHIVE, OLD_ARCHIVE, SavedCluster, check_cluster, restore_all
+from dcos.machines.procedures import ARCHIVE, OLD_ARCHIVE, SavedCluster, check_cluster, raise_revision, restore_all
 from support.machines.bed import DATA_DIR, DcosTestBed
 
 
@@ -17,7 +17,7 @@ def test_both_tools_restore_archives_of_the_other(bed: DcosTestBed, saved: Saved
 
     restore_all(bed, OLD_ARCHIVE)
     bed.start()
-    check_cluster(bed, saved.state)
+    check_cluster(bed, raise_revision(saved.state))
     bed.stop()
     bed.run_on_each(lambda master: old_tool.restore(master, ARCHIVE))
     assert all(not master.path(f"{DATA_DIR}/fixtures").exists() for master in bed.masters)

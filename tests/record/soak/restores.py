@@ -18,7 +18,7 @@ from support.etcd.gateway import hash_members, wait_until_writes_are_applied
 from support.stores.selections import Selection
 from support.waiting import wait_for_next_second
 
-BUMP = ("--bump-revision=100000", "--mark-compacted")
+EXACT = "--bump-revision=0"
 DROP_LEASES = "--drop-leases"
 
 
@@ -32,11 +32,12 @@ def restore_cluster(system: FaultySystem, *, is_stopped: bool = False) -> str:
     if not is_fixed or dice.random() < 0.5:
         system.close()
     excluded = dice.choice((None, None, "/1", "/constant"))
-    flags = [*(BUMP if dice.random() < 0.3 else ()), *([DROP_LEASES] if dice.random() < 0.3 else ())]
-    flags += [f"--exclude-prefix={excluded}"] if excluded else []
+    # Each history gets revisions above those of all earlier ones, or a restore would refuse.
+    bump = f"--bump-revision={100_000 + max(one.revision for one in audit.histories)}"
+    flags = [bump if dice.random() < 0.3 else EXACT, *([DROP_LEASES] if dice.random() < 0.3 else ())]
+    flags += [f"--exclude-prefix={excluded}", "--accept=prefix-unmatched"] if excluded else []
     if selection.path != audit.repository:
-        # With the old token, the cluster keeps its first id.
-        flags, excluded = [f"--initial-cluster-token={cluster.token}"], None
+        flags, excluded = [EXACT], None
     answer = audit.ask(selection)
     assert isinstance(answer, Answer), answer
     with selection.open() as snapshot:
@@ -57,14 +58,12 @@ def restore_cluster(system: FaultySystem, *, is_stopped: bool = False) -> str:
         history.observe_past(system.gateway)
     system.wait_until_recorded(repair=False)
 
-    # The newest backup and the latest revision are now those of the new cluster, so the first report names the data.
-    if selection.revision == "latest":
-        [warning] = [one for one in report["warnings"] if "for the other members" in one]
-        # If the latest revision is that of a backup, the advice is only its path.
+    # The newest data is now that of the new cluster, so the first report names the data.
+    if selection.path == audit.repository and not is_fixed:
+        warning = "".join(one for one in report["warnings"] if "for the other members" in one)
+        # If the latest revision is that of a backup, the report has its path.
         [selection] = selection.find_advice(warning) or [Selection(Path(report["path"]))]
-        assert selection.revision or str(selection.path) in warning, warning
-    elif not is_fixed:
-        selection = Selection(Path(report["path"]))
+        assert selection.revision or not report["has_recorded_changes"], warning
     late_report = restore_member(late, selection, flags)
     assert late_report["cluster_id"] == report["cluster_id"], f"{selection} {flags}:\n{report}\n{late_report}"
     system.repair()
