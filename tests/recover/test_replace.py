@@ -243,7 +243,7 @@ def test_says_how_to_find_writes_that_could_not_be_compared(site):
     warnings = "\n".join(report["warnings"])
     assert "it is unknown whether m3 has writes" in warnings
     [advice] = re.findall('run there: "([^"]+)"', warnings)
-    assert f"restore {report['kept']} --salvage" in advice
+    assert f"restore {report['kept']} --salvage --accept salvage-inexact" in advice
     assert key.decode() in broken.run(advice)
     assert key not in site.read().keys
     put_back = advice.split(" && ")[-1]

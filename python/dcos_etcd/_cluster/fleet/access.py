@@ -131,7 +131,9 @@ def advise_put_back(host: str, kept: Path, access: Access, setup: MemberSetup, *
         # These commands need the files and the network. Next to a container, no settings of a member can be found.
         flags, program = to_flags(setup, access.login), [*access.runtime.launcher(host)]
         user, place = [], ""
-    save = [Command(*program, "restore", str(kept), "--salvage", "--data-dir", source)] if is_damaged else []
+    # The copy is only read by a dry run, and an inexact salvage may still have the lost keys.
+    salvage = ("--salvage", "--accept", "salvage-inexact")
+    save = [Command(*program, "restore", str(kept), *salvage, "--data-dir", source)] if is_damaged else []
     put_back = Command(*program, "put-back", source, "--prefix", "", "--missing", *user, Need.CLUSTER, "--dry-run")
     with using(flags):
         commands = " && ".join(map(str, [*save, put_back]))
