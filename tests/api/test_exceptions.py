@@ -38,6 +38,7 @@ ONE_OF_EACH: list[tuple[EtcdError, type[Exception]]] = [
     (exceptions.IncompleteManifestsError("shop was being deleted", revision=7), ValueError),
     (exceptions.NoKubernetesDataError("no objects"), LookupError),
     (exceptions.ObjectDecodeError("k is encrypted", key=b"k", reason="no-key"), ValueError),
+    (exceptions.RiskError("a risk", risks=(exceptions.Risk(code="lock-moved", message="a risk"),)), ValueError),
     (exceptions.InitialClusterError("no such name"), ValueError),
     (exceptions.InvalidArgumentError("0 s is not a valid timeout"), ValueError),
     (exceptions.MissingDependencyError("needs x", package="x", extra="notebook"), ImportError),

@@ -102,7 +102,7 @@ def test_the_source_is_called_path():
         (
             _options.RestoreOptions,
             "restore",
-            "path data_dir name initial_cluster existing copy_entries owner move_hooks dry_run",
+            "path data_dir name initial_cluster existing copy_entries owner move_hooks accept dry_run",
         ),
     ],
 )
@@ -318,12 +318,10 @@ FLAWS = {
     "ChangeLog": {"damaged": ((), [1])},
     "DataDirInspection": {"exists": (True, False), "defects": ((), [1])},
     "DefragReport": {"alarm": ("cleared", "active")},
-    "ExportReport": {"salvage": (None, INEXACT)},
     "PutBackPlan": {"_refusals": ((), [1]), "counts": (SimpleNamespace(held=0), SimpleNamespace(held=1))},
     "RecoveryPlan": {"risks": ((), [1]), "salvage": (None, INEXACT)},
     "ReplacementPlan": {"risks": ((), [1])},
     "ReplacementReport": {"not_compared": ((), [1])},
-    "RestoreReport": {"salvage": (None, INEXACT)},
     "RevertPlan": {"steps": ([SimpleNamespace(action="create")], [SimpleNamespace(action="conflict")])},
     "kubernetes.ObjectHistory": {"errors": ((), [1])},
 }

@@ -95,7 +95,9 @@ def test_a_salvage_reads_the_kept_file(cluster, tmp_path, name):
         dcos_etcd.backup(path, recipients=KEYS[0].public, **cluster.access | {"endpoints": cluster.endpoints[0]})
     restored = Cluster(1)
 
-    report = dcos_etcd.restore(path, salvage=True, identity=identity, **restored.members[0].restore_arguments)
+    report = dcos_etcd.restore(
+        path, salvage=True, accept="salvage-inexact", identity=identity, **restored.members[0].restore_arguments
+    )
 
     with restored:
         assert [restored.get(key) for key in ("/app/000", "/app/017", "/app/199")] == [

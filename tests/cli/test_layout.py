@@ -144,7 +144,7 @@ def test_three_full_members_fit_30_lines() -> None:
 
 def test_the_step_after_a_restore_is_wrapped_except_for_its_arguments(tmp_path) -> None:
     make_snapshot(path := tmp_path / "a.db", {"/a": "1"})
-    data = [str(path), "--bump-revision", "2000000000", "--drop-leases"]
+    data = [str(path), "--drop-leases", "--bump-revision", "2000000000"]
     member = ["--name=m1", "--initial-cluster=m1=http://127.0.0.1:1,m2=http://127.0.0.1:2"]
 
     shown = terminal.run_python(MAIN, "restore", *data, *member, f"--data-dir={tmp_path}/m1")[1]

@@ -23,6 +23,7 @@ from support.etcd.diagnosing import (
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect, wait_until_writes_are_applied
 from support.etcd.releases import each_line, find_etcd, oldest_and_newest
+from support.etcd.restoring import restore_with_old_ids
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -34,11 +35,12 @@ MISMATCH = ("critical", "key-space-mismatch")
 
 
 def restore_with_bump(cluster: Cluster, directory: Path, *keys_of_members: dict[str, str]) -> None:
-    """Restores each member from its own snapshot. The common token lets the members form one cluster."""
+    """Restores each member from its own snapshot. etcd's own restore lets the members form one cluster."""
     for member, keys in zip(cluster.members, keys_of_members, strict=True):
         snapshot = directory / f"{member.name}.db"
         make_snapshot(snapshot, keys)
-        dcos_etcd.restore(snapshot, **member.restore_arguments | {"bump_revision": None})
+        bumped = dcos_etcd.export(snapshot, directory / f"{member.name}-bumped.db").path
+        restore_with_old_ids(cluster, bumped, [member])
 
 
 @pytest.mark.damages

@@ -12,6 +12,7 @@ from dcos_etcd.kubernetes import KubernetesWarning, ObjectHistory
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main
 from support.etcd.gateway import Gateway, connect, delete_op
+from support.etcd.restoring import restore_with_old_ids
 from support.kubernetes.object_versions import entry, version
 from support.stores.age import KEYS
 from support.waiting import wait_for_next_second, wait_until
@@ -178,12 +179,11 @@ def test_older_backups_in_an_object_store_are_decrypted(object_store, tmp_path: 
 def test_versions_that_a_restore_with_the_old_ids_gave_up_are_no_history(tmp_path: Path) -> None:
     repository = dcos_etcd.Repository(tmp_path / "repository")
     with Cluster(members=1) as cluster:
-        [member], gateway = cluster.members, connect(cluster)
-        arguments = member.restore_arguments | {"initial_cluster_token": "same", "existing": "discard"}
+        gateway = connect(cluster)
 
         def restore(path) -> None:
-            member.kill()
-            dcos_etcd.restore(path, **arguments)
+            cluster.remove_data()
+            restore_with_old_ids(cluster, path)
             cluster.start()
 
         put(gateway, "a", 1)
@@ -202,6 +202,6 @@ def test_versions_that_a_restore_with_the_old_ids_gave_up_are_no_history(tmp_pat
         back_up(repository, cluster)
 
     with pytest.warns(dcos_etcd.SnapshotWarning, match="gone back from revision 4 to 3"):
-        history = read(repository.path, "a", at=None)
+        history = read(repository.path, "a", at=repository.list().snapshots[-1].created_at)
 
     assert summarize(history) == [(None, 2, "created"), (None, 5, "changed", (1, 2, "helm"))]

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from dcos_etcd.testing import Cluster
+from dcos_etcd.testing import Cluster, make_snapshot
 from support.command_line import call_main
 from support.etcd.flags import QUICK_START, STABLE_LEADER
 from support.etcd.gateway import connect, delete_op, encode_base64, put_op
@@ -25,6 +25,7 @@ from support.etcd.recording import (
     set_directory_available,
 )
 from support.etcd.releases import LINES, find_etcd
+from support.etcd.restoring import restore_with_old_ids
 from support.faults.faulty_servers import DisconnectingProxy, put_proxies_between_members
 from support.processes import is_paused
 from support.waiting import count_requests, wait_for_next_second, wait_until
@@ -39,13 +40,19 @@ def record_and_add_revisions(
     repository: Path, values: list[bytes], version: str | None = None
 ) -> Iterator[tuple[Cluster, int]]:
     """Records a new cluster, and then adds values to a key while no recorder runs. Yields the last revision too."""
-    with Cluster.restored({"key": b"first"}, version=version, extra_args=QUICK_START) as cluster:
+
+    def restore(*later: bytes) -> None:
+        make_snapshot(snapshot := repository.with_name(f"{len(later)}.db"), {"key": [b"first", *later]})
+        cluster.remove_data()
+        restore_with_old_ids(cluster, snapshot)
+        cluster.start()
+
+    with Cluster(1, version, extra_args=QUICK_START) as cluster:
+        restore()
         with record(repository, cluster.endpoints) as recorder:
             recorder.wait_for(2)
         # This is much faster than thousands of writes. The cluster keeps its id and its recorded revision.
-        cluster.remove_data()
-        cluster.restore({"key": [b"first", *values]})
-        cluster.start()
+        restore(*values)
         yield cluster, 2 + len(values)
 
 
@@ -54,14 +61,16 @@ def record_and_add_revisions(
 def test_finds_a_restored_cluster_with_the_same_id_and_higher_revision(scratch: Path) -> None:
     """A watch after the last recorded revision works without an error, but receives changes of another history."""
     repository = scratch / "backups"
-    with Cluster.restored({"key": ["common"] * 50}, extra_args=QUICK_START) as cluster:
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        for _ in range(50):
+            connect(cluster).put(b"key", b"common")
         cluster_id = dcos_etcd.backup(scratch / "common.db", **cluster.access).manifest.cluster_id
         with record(repository, cluster.endpoints) as recorder:
             old_end = [connect(cluster).put(b"key", b"old") for _ in range(5)][-1]
             recorder.wait_for(old_end)
         before_restore = wait_for_next_second()
         cluster.remove_data()
-        cluster.restore(scratch / "common.db")
+        restore_with_old_ids(cluster, scratch / "common.db")
         cluster.start()
         new_end = [connect(cluster).put(b"key", b"new") for _ in range(10)][-1]
         wait_for_next_second()  # a backup in the second of `before_restore` would count as an earlier one

@@ -13,6 +13,7 @@ from dcos_etcd.testing import Cluster
 from support.command_line import call_main
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
+from support.etcd.restoring import restore_with_old_ids
 from support.stores.backup_directories import k3s, write_files
 from support.stores.fake_backups import add_fake_backup
 from support.waiting import wait_for_next_second
@@ -126,11 +127,11 @@ def test_a_loss_shows_although_the_cluster_has_reached_its_old_revision(cluster,
 
 
 @pytest.mark.parametrize("old_keys", [2, 30])
-def test_a_restore_of_the_last_backup_with_the_old_token_is_no_loss(cluster, repository, old_keys):
+def test_a_restore_of_the_last_backup_with_the_old_token_is_no_loss(cluster, repository, old_keys, tmp_path):
     write(cluster, "/old/", old_keys)
     before = back_up(cluster, repository)
     cluster.remove_data()
-    assert call_main("restore", before.path, *cluster.members[0].restore_flags).returncode == 0
+    restore_with_old_ids(cluster, dcos_etcd.export(before.path, tmp_path / "last.db", bump_revision=0).path)
     cluster.start()
     write(cluster, "/new/", 5)
 

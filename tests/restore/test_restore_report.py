@@ -32,7 +32,9 @@ def paste_next_step(output: str, flags: list[str]) -> dict[str, str]:
     """Restores another member in a shell, with the words of the last line. Returns the fields of the report."""
     [source] = re.findall(r"; next: restore m2 from (.*), then start etcd on all members\n\Z", output)
     command = ["bash", "-c", f'"$0" -m dcos_etcd restore {source} "$@"', sys.executable, *flags]
-    return read_fields(subprocess.run(command, capture_output=True, text=True, check=True).stdout)
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return read_fields(done.stdout)
 
 
 @pytest.mark.parametrize(
@@ -87,8 +89,9 @@ def test_next_step_names_the_same_data_in_a_growing_repository(etcd_cluster: Clu
     repository.backup(**source.access)
 
     assert ["backup sha256" in read_fields(output) for output in outputs] == [True] * 4
-    for output in outputs:
-        other = paste_next_step(output, [*list_member_flags(new, 1), "--replace"])
+    for number, output in enumerate(outputs):
+        again = ["--replace"] if number else []
+        other = paste_next_step(output, [*list_member_flags(new, 1), *again])
         assert other["cluster"] == read_fields(output)["cluster"]
 
 
