@@ -14,6 +14,7 @@ from support.etcd.flags import QUICK_START, STABLE_LEADER
 from support.etcd.gateway import connect, wait_until_writes_are_applied
 from support.etcd.grpc_proxy import run_grpc_proxy
 from support.etcd.releases import each_line, oldest_and_newest
+from support.etcd.restoring import restore_with_old_ids
 from support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -69,12 +70,13 @@ def test_diff_reads_no_keys_from_the_cache_of_a_proxy(etcd_cluster: ClusterFacto
     """After the restore, the cluster has the same id and the same revision, but another value."""
     cluster, backup = etcd_cluster(1, extra_args=QUICK_START), tmp_path / "backup.db"
     make_snapshot(backup, {"/key": "old"})
-    cluster.restore(backup)
+    make_snapshot(tmp_path / "new.db", {"/key": "new"})
+    restore_with_old_ids(cluster, backup)
     cluster.start()
     with run_grpc_proxy(cluster, tmp_path) as proxy:
         assert dcos_etcd.compare(backup, proxy, only_keys=True, **LONG_TIMEOUTS).equal
         cluster.remove_data()
-        cluster.restore({"/key": "new"})
+        restore_with_old_ids(cluster, tmp_path / "new.db")
         cluster.start()
 
         assert dcos_etcd.compare(backup, proxy, only_keys=True, **LONG_TIMEOUTS).counts.value == 1

@@ -335,7 +335,9 @@ def test_archive_and_database_file_give_the_same_result(history_of_etcd_3_5: Clu
             revision=history_of_etcd_3_5.leased_at,
             drop_leases=True,
         )
-        made.append((target / "member" / "snap" / "db").read_bytes())
+        made.append(buckets := bbolt.read_buckets(target / "member" / "snap" / "db"))
+        # The id of the member depends on the bytes of the snapshot, which differ between two backups.
+        del buckets[b"members"], buckets[b"meta"][b"confState"]
 
     assert made[0] == made[1]
 

@@ -168,7 +168,7 @@ def test_a_killed_restore_leaves_a_complete_member_and_the_old_data(archive, vol
         assert set(list_names(volume)) == {"data", "lost+found", "member"}
         for directory in (*kept, volume / "member"):
             shutil.rmtree(directory)
-        dcos_etcd.restore(archive, data_dir=volume, **BUMP)
+        dcos_etcd.restore(archive, data_dir=volume, bump_revision=0)
 
     assert len(running_ids) == 2
 

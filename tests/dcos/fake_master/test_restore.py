@@ -90,14 +90,14 @@ def test_the_same_archive_can_be_restored_again_before_the_start(machine: FakeMa
 
 
 @pytest.mark.parametrize("name", ["default.etcd.bak", "broken"])
-def test_old_data_that_was_moved_aside_is_no_risk(machine: FakeMaster, archive: Path, name: str) -> None:
+def test_old_data_that_was_moved_aside_stops_no_restore(machine: FakeMaster, archive: Path, name: str) -> None:
     restore_on_master(machine, archive)
     moved = machine.data_dir.rename(machine.state_dir / name)
     old = read_tree(moved)
 
     done = call_main("restore", archive, "--root", machine.root)
 
-    assert (done.returncode, "risk" in done.stderr) == (0, False), done.stderr
+    assert done.returncode == 0, done.stderr
     assert (machine.data_dir / "member/snap/db").exists()
     assert read_tree(moved) == old
 
@@ -121,9 +121,9 @@ def test_fails_if_the_revision_would_go_back(machine: FakeMaster, archive: Path,
     before = machine.read_state_dir()
 
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="every member with bump_revision=4000000000"):
-        restore_on_master(machine, archive, discard_old=True)
+        restore_on_master(machine, archive, masters=MASTERS, discard_old=True)
     assert machine.read_state_dir() == before
-    assert restore_on_master(machine, archive, bump_revision=4_000_000_000).replaced is not None
+    assert restore_on_master(machine, archive, masters=MASTERS, bump_revision=4_000_000_000).replaced is not None
 
 
 @pytest.mark.parametrize("state", ["active", "activating", "deactivating", "reloading"])
