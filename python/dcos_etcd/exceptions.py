@@ -294,8 +294,9 @@ class CompactedError(EtcdError, LookupError):
         compact_revision: The oldest revision that can be read.
     """
 
-    _hint = "etcd has compacted this revision; an older snapshot may still contain it"
-    _shell_hint = _hint
+    _cause = "etcd has compacted this revision, or a restore or export without {}; an older snapshot may still have it"
+    _hint = _cause.format("bump_revision=0")
+    _shell_hint = _cause.format("--bump-revision 0")
     revision: int
     compact_revision: int
 

@@ -2,6 +2,7 @@
 
 import re
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -72,6 +73,20 @@ def test_a_second_restore_needs_the_value_that_it_names(etcd_cluster, tmp_path, 
     assert f"has revisions up to {seen}" in done.stderr
     scene.restore_all(f"--bump-revision={find_bump(done)}")
     assert (scene.read_owner(), connect(scene.cluster).read_revision()) == ("alice", 2 * BILLION + 2)
+
+
+@pytest.mark.parametrize("name", ["{}.bak", "{}/../etcd"])
+def test_data_beside_the_directory_counts(etcd_cluster, tmp_path, name):
+    scene = Scene(etcd_cluster, tmp_path)
+    scene.save()
+    scene.restore_all()
+    scene.cluster.start()
+    scene.put("/app/owner", "bob")
+    scene.cluster.stop()
+    data_dir = scene.members[0].data_dir
+    data_dir.rename(Path(name.format(data_dir)).resolve())
+
+    assert find_bump(scene.restore()) == 2 * BILLION
 
 
 def test_the_kept_data_of_an_earlier_restore_counts(etcd_cluster, tmp_path):

@@ -4,7 +4,7 @@ use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf, absolute};
 
-use super::old_revisions::inspect_kept;
+use super::old_members::{find_beside, find_kept};
 use super::options::{DEFAULT_WAL_DIR, OldDirPolicy, RestoreOptions};
 use crate::base::error::{Error, Result};
 use crate::base::option::{DATA_DIR, DISCARD_OLD, REPLACE, WAL_DIR};
@@ -120,6 +120,8 @@ pub(super) struct RestoreInputs<'o> {
     pub(super) replaced_member: Option<MemberInspection>,
     /// The data that earlier restores and recoveries have kept.
     pub(super) kept_members: Vec<MemberInspection>,
+    /// The data of the same member in other directories.
+    pub(super) members_beside: Vec<MemberInspection>,
     /// The data directories near the destination, if it should be replaced but has no member.
     pub(super) nearby_data: Vec<PathBuf>,
 }
@@ -139,10 +141,25 @@ impl<'o> RestoreInputs<'o> {
         // Old data that can't be read must not prevent its replacement.
         let inspect = || inspect_member_dir(&options.data_dir, None, false, &NoProgress).ok();
         let replaced_member = destination.data_dir.has_content().then(inspect).flatten();
-        let kept_members = inspect_kept(destination.data_dir.absolute_path());
+        let kept_members = find_kept(destination.data_dir.absolute_path());
+        let members_beside = find_beside(destination.data_dir.absolute_path(), &options.bootstrap);
         let misses_member = options.existing != OldDirPolicy::Refuse && !has_data(&options.data_dir);
         let nearby_data = if misses_member { find_nearby(&canonical_path(&options.data_dir)) } else { Vec::new() };
-        Ok(Self { source, destination, options, snapshot_in_old_dir, replaced_member, kept_members, nearby_data })
+        Ok(Self {
+            source,
+            destination,
+            options,
+            snapshot_in_old_dir,
+            replaced_member,
+            kept_members,
+            members_beside,
+            nearby_data,
+        })
+    }
+
+    /// Returns the data with which this member has run last: the replaced data, or else the newest beside it.
+    pub(super) fn old_member(&self) -> Option<&MemberInspection> {
+        self.replaced_member.as_ref().or_else(|| self.members_beside.iter().max_by_key(|old| old.revision_with_wal))
     }
 }
 

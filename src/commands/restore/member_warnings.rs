@@ -8,6 +8,7 @@ use bbolt::{Database, ReadAt};
 use rustix::process::geteuid;
 
 use super::inputs::{RestoreInputs, canonical_path};
+use super::old_members::own_urls;
 use super::plan::RestorePlan;
 use crate::base::advice::shell_word;
 use crate::base::option::{INITIAL_CLUSTER, NAME};
@@ -47,8 +48,7 @@ fn read_old_members(database: &Database<impl ReadAt>) -> (Vec<StoredMember>, Opt
 /// Returns a warning if the replaced directory belongs to a member with another name or other peer URLs.
 fn warn_about_other_member(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<String> {
     let replaced = inputs.replaced_member.as_ref()?;
-    let mut known = replaced.members.iter().chain(&replaced.log_members);
-    let mut old_urls = known.find(|member| Some(&member.id) == replaced.member_id.as_ref())?.peer_urls.clone();
+    let mut old_urls = own_urls(replaced)?.to_vec();
     old_urls.sort_unstable();
     let new = plan.membership.members.iter().find(|member| member.id == plan.membership.local_id)?;
     let has_other_name = replaced.name.as_ref().is_some_and(|name| *name != new.name);

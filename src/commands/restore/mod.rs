@@ -32,6 +32,7 @@ mod locks;
 mod member_warnings;
 mod missing_keys;
 mod old_dir;
+mod old_members;
 mod old_revisions;
 mod options;
 mod plan;

@@ -1,11 +1,10 @@
 //! Refuses a restore whose cluster would start at a revision that clients have already seen.
 //!
 //! Such clients would not notice that the data is older, and their watches would skip the next writes. The evidence is
-//! the old data directory, the data that `restore` and `recover` have kept, and the repository. An old WAL outside of
-//! the data directory is not seen.
+//! the replaced data directory, the old data around it, and the repository. An old WAL outside of its data directory is
+//! not seen.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use super::inputs::RestoreInputs;
 use super::plan::RestorePlan;
@@ -13,27 +12,9 @@ use crate::base::advice::shell_word;
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
 use crate::base::option::{BUMP_REVISION, INITIAL_CLUSTER_TOKEN};
-use crate::base::progress::NoProgress;
-use crate::member::{MemberInspection, inspect_member_dir};
+use crate::member::MemberInspection;
 use crate::snapshot::raft::RESTORED_TERM;
 use crate::snapshot::schema::USUAL_BUMP;
-use crate::storage::disk::is_old_dir_name;
-use crate::storage::disk::side_dir::list_sides;
-
-/// Returns the data that earlier restores and recoveries have kept: the directories `NAME.old-DATE`, and the side
-/// directories in them and in the data directory.
-///
-/// These directories count, because a repeated restore replaces only the result of the first attempt.
-pub(super) fn inspect_kept(data_dir: &Path) -> Vec<MemberInspection> {
-    let (Some(name), Some(parent)) = (data_dir.file_name(), data_dir.parent()) else { return Vec::new() };
-    let siblings = fs::read_dir(parent).into_iter().flatten().flatten();
-    siblings
-        .filter(|entry| is_old_dir_name(&entry.file_name(), name))
-        .flat_map(|entry| list_sides(&entry.path()).into_iter().chain([entry.path()]))
-        .chain(list_sides(data_dir))
-        .filter_map(|dir| inspect_member_dir(&dir, None, false, &NoProgress).ok())
-        .collect()
-}
 
 /// Returns an error unless the new revision is above all that clients are known to have seen. `inputs` is `None` for an
 /// export, which replaces no member.
@@ -66,7 +47,9 @@ fn find_highest(plan: &RestorePlan<'_>, inputs: Option<&RestoreInputs<'_>>, to: 
     let new_id = Some(hex_id(plan.membership.cluster_id));
     // The id of a cluster depends on its data. So with this id and revision, clients have seen just the restored data.
     let is_same = |member: &MemberInspection| member.cluster_id == new_id && member.revision_with_wal == Some(to);
-    let members = inputs.into_iter().flat_map(|inputs| inputs.replaced_member.iter().chain(&inputs.kept_members));
+    let members = inputs
+        .into_iter()
+        .flat_map(|inputs| inputs.replaced_member.iter().chain(&inputs.kept_members).chain(&inputs.members_beside));
     let local = members
         .filter(|member| has_served(member) && !is_same(member))
         .filter_map(|member| Some((member.revision_with_wal?, member.data_dir.clone())));
@@ -89,7 +72,7 @@ fn check_cluster_id(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Resul
     let is_repeated = |old: &MemberInspection| {
         old.cluster_id == Some(hex_id(plan.membership.cluster_id)) && old.revision_with_wal > Some(plan.revision)
     };
-    if plan.membership.members.len() == 1 || !inputs.replaced_member.as_ref().is_some_and(is_repeated) {
+    if plan.membership.members.len() == 1 || !inputs.old_member().is_some_and(is_repeated) {
         return Ok(());
     }
     Err(Error::invalid_argument(format!(

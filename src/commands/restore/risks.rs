@@ -1,9 +1,8 @@
-//! Finds the risks of a restore or an export. The evidence about a member is the data that the restore replaces.
-
-use std::path::Path;
+//! Finds the risks of a restore or an export. The evidence about a member is its old data on this machine.
 
 use super::inputs::RestoreInputs;
 use super::locks;
+use super::old_members::{is_moved_aside, own_urls};
 use super::options::DEFAULT_CLUSTER;
 use super::plan::RestorePlan;
 use super::rewrite::RewriteOutcome;
@@ -37,9 +36,9 @@ pub(super) fn check(
 
 /// Finds a member that would be a cluster of its own by omission, or would take the name of one of its peers.
 fn check_peers(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<Risk> {
-    let (old, new) = (inputs.replaced_member.as_ref()?, &plan.membership);
+    let (old, new) = (inputs.old_member()?, &plan.membership);
     let old_members = if old.log_members.is_empty() { &old.members } else { &old.log_members };
-    let data_dir = shell_word(&plan.options.data_dir);
+    let data_dir = shell_word(&old.data_dir);
     if old_members.len() > 1 && plan.options.bootstrap.initial_cluster == DEFAULT_CLUSTER {
         let mut peers: Vec<_> =
             old_members.iter().flat_map(|one| one.peer_urls.iter().map(|url| format!("{}={url}", one.name))).collect();
@@ -52,7 +51,7 @@ fn check_peers(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<Ris
         );
         return Some(Risk::new(risk::LEAVES_PEERS, message));
     }
-    let old_urls = &old_members.iter().find(|one| Some(&one.id) == old.member_id.as_ref())?.peer_urls;
+    let old_urls = own_urls(old)?;
     let listed = new.members.iter().find(|one| one.peer_urls.iter().any(|url| old_urls.contains(url)))?;
     (listed.id != new.local_id).then(|| {
         let message = format!(
@@ -87,16 +86,8 @@ fn check_place(inputs: &RestoreInputs<'_>) -> Option<Risk> {
     })
 }
 
-/// Returns whether `dir` has a name that an operator gives to the old `data_dir`, such as `etcd.bak` or `etcd-0105`.
-fn is_moved_aside(dir: &Path, data_dir: &Path) -> bool {
-    let (dir, data_dir) = (dir.to_string_lossy(), data_dir.to_string_lossy());
-    let suffix = dir.strip_prefix(&*data_dir).and_then(|rest| rest.strip_prefix(['.', '-', '_']));
-    // These endings belong to the usual names of data directories: `default.etcd` and `etcd-data`.
-    suffix.is_some_and(|suffix| !["etcd", "data"].contains(&suffix) && !suffix.contains('/'))
-}
-
 fn check_locks(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>, progress: &dyn Progress) -> Result<Option<Risk>> {
-    let (Some(old), holders) = (&inputs.replaced_member, plan.leased.list_holders()) else { return Ok(None) };
+    let (Some(old), holders) = (inputs.old_member(), plan.leased.list_holders()) else { return Ok(None) };
     let moved = locks::find_replaced(old, plan, &holders, progress)?;
     let Some(first) = moved.first() else { return Ok(None) };
     let mut named: Vec<_> = moved.iter().take(MAX_NAMED).map(|key| format!("{key:?}")).collect();
@@ -105,21 +96,9 @@ fn check_locks(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>, progress: &dy
         "the old data in {} shows that other clients hold these keys now, and the restore would give them back to \
          their earlier holders: {}. An old leader can take over with old data. Pause these clients first, and leave \
          their keys out on every member, as with {}",
-        shell_word(&plan.options.data_dir),
+        shell_word(&old.data_dir),
         named.join(", "),
         EXCLUDE_PREFIX.text(first)
     );
     Ok(Some(Risk::new(risk::LOCK_MOVED, message)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn tells_a_copy_from_another_data_directory() {
-        let is_copy = |dir: &str| is_moved_aside(Path::new(dir), Path::new("/lib/m1"));
-        assert_eq!(["/lib/m1.bak", "/lib/m1-20270105", "/lib/m1_old"].map(is_copy), [true; 3]);
-        assert_eq!(["/lib/m1.etcd", "/lib/m1-data", "/lib/m10", "/lib/m1/default", "/lib"].map(is_copy), [false; 5]);
-    }
 }
