@@ -73,9 +73,7 @@ def test_daily_routine_and_emergency(object_store: ObjectStore, scratch: Path) -
         assert call_main(*put_back, "--yes").returncode == 0
         assert cluster.get("/app/owner") == "alice"
 
-    # The members get new directories beside each other, so there is nothing to replace.
-    real["--data-dir /var/lib/etcd --replace"] = ""
-    [by_time] = read_commands("restore.md", "Restore to a point in time", real)
+    [by_time] = read_commands("restore.md", "Restore to a point in time", {**real, "--data-dir /var/lib/etcd": ""})
     by_revision = [{"--at": "--revision", at: str(deleted)}.get(word, word) for word in by_time]
     for restore, owner in ((by_revision, None), (by_time, "alice")):
         with closing(Cluster(3)) as cluster:

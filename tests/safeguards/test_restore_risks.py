@@ -57,6 +57,13 @@ def test_the_parent_of_a_member_is_not_replaced(snapshot, m2):
     assert f"there is one in {m2}. If etcd uses that directory, it will start empty" in done.stderr
 
 
+def test_only_the_data_of_a_peer_may_lie_beside_an_empty_directory(snapshot, m2):
+    command = ["restore", snapshot, "--data-dir", m2.with_name("new"), "--replace", "--dry-run"]
+
+    assert list_risks(call_main(*command, "--name=m2", f"--initial-cluster={THREE}")) == ["data-elsewhere"]
+    assert list_risks(call_main(*command, "--name=m1", f"--initial-cluster={THREE}")) == []
+
+
 @pytest.mark.parametrize("key", ["/service/pg/leader", "/election/{lease}"])
 @pytest.mark.parametrize("situation", ["stopped", "only in the WAL", "compacted", "wiped"])
 def test_a_lock_does_not_go_back(etcd_cluster, tmp_path, key, situation):

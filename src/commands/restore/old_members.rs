@@ -13,7 +13,7 @@ use crate::storage::disk::side_dir::list_sides;
 
 use super::options::DEFAULT_CLUSTER;
 
-fn inspect(dir: &Path) -> Option<MemberInspection> {
+pub(super) fn inspect(dir: &Path) -> Option<MemberInspection> {
     inspect_member_dir(dir, None, false, &NoProgress).ok()
 }
 

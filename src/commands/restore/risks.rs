@@ -1,8 +1,10 @@
 //! Finds the risks of a restore or an export. The evidence about a member is its old data on this machine.
 
+use std::path::Path;
+
 use super::inputs::RestoreInputs;
 use super::locks;
-use super::old_members::{is_moved_aside, own_urls};
+use super::old_members::{inspect, is_moved_aside, own_urls};
 use super::options::DEFAULT_CLUSTER;
 use super::plan::RestorePlan;
 use super::rewrite::RewriteOutcome;
@@ -25,7 +27,7 @@ pub(super) fn check(
     let mut risks = Vec::new();
     if let Some(inputs) = inputs {
         risks.extend(check_peers(plan, inputs));
-        risks.extend(check_place(inputs));
+        risks.extend(check_place(plan, inputs));
         risks.extend(check_locks(plan, inputs, progress)?);
     }
     let inexact = plan.snapshot.salvage().filter(|salvage| !salvage.is_exact);
@@ -66,9 +68,17 @@ fn check_peers(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<Ris
 }
 
 /// Finds member data near a directory that should be replaced, but has none. etcd would not serve the restored data.
-fn check_place(inputs: &RestoreInputs<'_>) -> Option<Risk> {
+fn check_place(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<Risk> {
     let data_dir = inputs.destination.data_dir.absolute_path();
-    let nearby: Vec<_> = inputs.nearby_data.iter().filter(|dir| !is_moved_aside(dir, data_dir)).collect();
+    let peers = plan.membership.members.iter().filter(|member| member.id != plan.membership.local_id);
+    let peer_urls: Vec<_> = peers.flat_map(|peer| &peer.peer_urls).collect();
+    // Several members can share a host.
+    let is_peer = |dir: &Path| {
+        let is_listed = |old| own_urls(&old).is_some_and(|urls| urls.iter().any(|url| peer_urls.contains(&url)));
+        !inputs.destination.replaces_member_of(dir) && inspect(dir).is_some_and(is_listed)
+    };
+    let nearby: Vec<_> =
+        inputs.nearby_data.iter().filter(|dir| !is_moved_aside(dir, data_dir) && !is_peer(dir)).collect();
     let effect = if nearby.iter().any(|dir| inputs.destination.replaces_member_of(dir)) {
         "start empty, because the restore moves its data away"
     } else {
