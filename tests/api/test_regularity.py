@@ -152,20 +152,20 @@ def repository(recorded, tmp_path):
 # What each function needs besides its path, and what it then returns.
 CALLS = {
     "backup": ({}, lambda report: report.path.parent.name == "snapshots"),
-    "compare": ({}, lambda found: found.counts.removed == 1),
-    "drill": ({"members": 1}, lambda result: result.revision == 5),
-    "export": ({"file": "new.db"}, lambda report: report.revision == 5),
+    "compare": ({}, lambda found: found.equal),
+    "drill": ({"members": 1}, lambda result: result.revision == 6),
+    "export": ({"file": "new.db"}, lambda report: report.revision == 6),
     "files": ({}, lambda report: report.path.parent.name == "snapshots"),
     "log": ({}, lambda log: log.has_times),
-    "open": ({}, lambda snapshot: snapshot.revision == 5),
+    "open": ({}, lambda snapshot: snapshot.revision == 6),
     "plan_backup": ({}, lambda plan: plan.is_repository),
-    "plan_put_back": ({"prefix": ""}, lambda plan: len(plan) == 1),
+    "plan_put_back": ({"prefix": "", "revision": 5}, lambda plan: len(plan) == 1),
     "plan_revert": ({"revisions": 6}, lambda plan: [step.key for step in plan.steps] == [b"/c/1"]),
-    "put_back": ({"prefix": "/a/"}, lambda report: report.planned.unchanged == 2),
-    "restore": ({"data_dir": "new"}, lambda report: report.revision == 5),
+    "put_back": ({"prefix": "/a/", "revision": 5}, lambda report: report.planned.unchanged == 2),
+    "restore": ({"data_dir": "new"}, lambda report: report.revision == 6),
     "revert": ({"revisions": 2}, lambda report: report.ok and [step.action for step in report.ledger] == ["keep"]),
-    "status": ({}, lambda status: status.revision == 5),
-    "verify": ({}, lambda report: report.status.revision == 5),
+    "status": ({}, lambda status: status.revision == 6),
+    "verify": ({}, lambda report: (report.status.revision, report.incr_revision) == (5, 6)),
 }
 # These need machines. They only pass their path on to the functions above, or to `export_snapshot`.
 ON_MACHINES = {"dcos.backup", "dcos.plan_backup", "dcos.restore", "plan_recovery"}

@@ -79,11 +79,7 @@ def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> N
         assert snapshot.revision == end
 
     new = Cluster(1, binaries=find_etcd(release_line), directory=scratch / "cluster", extra_args=QUICK_START)
-    last_backup = dcos_etcd.restore(repository, data_dir=scratch / "last-backup.etcd")
-    assert last_backup.revision < end
-    assert f"recorded up to revision {end} " in last_backup.warnings[-1]
-    assert f"restore every member with revision={end}, at=" in last_backup.warnings[-1]
-    assert dcos_etcd.restore(repository, revision=end, **new.members[0].restore_arguments).revision == end
+    assert dcos_etcd.restore(repository, **new.members[0].restore_arguments).revision == end
     with new:
         assert connect(new).read_keys() == keys
         assert hash_kv(open_connection(new.members[0].peer_url), end) == hash_kv_of_archive(repository, end)
@@ -166,7 +162,7 @@ def test_restore_options_work_with_recorded_changes(scratch: Path) -> None:
     part = dcos_etcd.restore(repository, revision=last, data_dir=scratch / "part", prefixes=["/1"])
 
     assert (report.path, report.sha256) == (repository, dcos_etcd.verify(repository).sha256)
-    assert re.fullmatch(rf".*-{report.sha256}-r{last}-[0-9a-f]{{8}}", report.initial_cluster_token)
+    assert re.fullmatch(rf".*-{report.sha256}-[0-9a-f]{{16}}-r{last}-[0-9a-f]{{8}}", report.initial_cluster_token)
     assert (simulated.revision, simulated.cluster_id) == (last, report.cluster_id)
     assert len({report.cluster_id, older.cluster_id, part.cluster_id}) == 3
     for name, key_count in {"all": 10, "older": 1, "part": 1}.items():

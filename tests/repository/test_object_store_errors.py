@@ -226,7 +226,8 @@ def run_restore(value: bytes, *flags: str) -> Callable[[Sample, Path], Outcome]:
     def run(sample: Sample, directory: Path) -> Outcome:
         data_dir = directory / "data"
         shutil.rmtree(data_dir, ignore_errors=True)
-        process = sample.call("restore", sample.url, "--data-dir", data_dir, *(flag.format(s=sample) for flag in flags))
+        arguments = ["--data-dir", data_dir, "--bump-revision=0", *(flag.format(s=sample) for flag in flags)]
+        process = sample.call("restore", sample.url, *arguments)
         assert data_dir.exists() == (process.returncode == 0)
         return Outcome(
             process, lambda: bbolt.read_buckets(data_dir / "member/snap/db")[b"key"].popitem()[1].endswith(value)

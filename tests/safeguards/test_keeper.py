@@ -163,7 +163,7 @@ def test_a_reset_fails_until_it_is_accepted_at_the_original(site, keeper):
     assert keeper.run() is None
     connect(site.cluster).transact([delete_op(name) for name in NAMES])
     after = back_up(site)
-    assert (keeper.run(), keeper.names()) == ("check", [good.name, after.name])
+    assert (keeper.run(), keeper.names()) == ("drill", [good.name, after.name])
 
     assert site.check("--accept-reset", after.name).returncode == 0
 

@@ -221,7 +221,8 @@ impl Timeline {
         if sentences.is_empty() {
             sentences.push("There is no good backup from before that".to_owned());
         }
-        sentences.push(self.offer_plan("the data after the reset", plan, verb));
+        // The files that were read for the advice can have turned out to be corrupt.
+        sentences.push(self.offer_plan("the data after the reset", self.plan_latest().as_ref().unwrap_or(plan), verb));
         Some(self.describe_reset(worst, resets.len(), &sentences.join(". ")))
     }
 

@@ -281,11 +281,15 @@ impl Timeline {
         }
         let open = last.filter(|reading| !self.are_apart(reading.recording, known.holder));
         let doubt = open.and_then(|reading| Some((reading.recording, reading.doubt?)));
+        // A recorder that is restarted while it catches up has several doubts about one time.
+        let is_missed = |doubt: &Doubt| (doubt.from..=doubt.until).contains(&at) && known.revision < doubt.after;
         match doubt {
             Some((_, doubt)) if doubt.cause == Cause::ClockSetBack => return Err(self.refuse_clock(known.revision, at)),
             // The cluster was restored after the recorder had stopped.
             Some((recording, doubt)) if known.since > recording.last.last_arrival && known.revision < doubt.before => {}
-            Some((_, doubt)) if known.revision < doubt.after => return Err(self.refuse_time(known.revision, at, None)),
+            Some((recording, _)) if self.doubts(recording).iter().any(is_missed) => {
+                return Err(self.refuse_time(known.revision, at, None));
+            }
             // The backup has all changes that were missed.
             Some((recording, _)) if recording.last.last_arrival >= at => return Ok(None),
             _ => {}

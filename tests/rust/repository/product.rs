@@ -23,7 +23,7 @@ use dcos_etcd::storage::encryption::Identities;
 use tempfile::TempDir;
 
 use crate::files::PRIVATE_KEY;
-use crate::history::{BUMP, Data, Rewrite, Version};
+use crate::history::{Data, Rewrite, Version};
 use crate::world::KEYS;
 use dcos_etcd::base::option::Choice;
 
@@ -167,7 +167,8 @@ impl Product {
         let mut options = RestoreOptions {
             dry_run: true,
             at: query.at,
-            bump_revision: rewrite.bump.then_some(BUMP.unsigned_abs()),
+            // No cluster of a world waits for a member, so a bump below its revisions would be refused.
+            bump_revision: None,
             accepted: Accepted::parse([risk::PREFIX_UNMATCHED.to_owned()]).unwrap(),
             identities: self.identities.clone(),
             ..RestoreOptions::new(self.dir.path().join("member"), bootstrap)

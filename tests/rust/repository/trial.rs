@@ -321,6 +321,7 @@ impl<'a> Trial<'a> {
         let world = self.world;
         let backups = world.scene.files.good_backups().filter(|it| it.file.history == world.current);
         let reach = backups.map(|backup| world.reach(backup)).max();
+        let has_reset = self.product.alarms().is_ok_and(|alarms| alarms.contains_key(Product::RESET));
         for query in [Query::default(), Query::at(Query::NOW)] {
             let result = self.ask(&query);
             let is_noticed = world.backups_before_loss().is_empty() || result.is_err();
@@ -331,9 +332,9 @@ impl<'a> Trial<'a> {
             };
             let holds = match &result {
                 Ok(answer) => is_newest(answer),
-                Err(_) => !world.is_unharmed(),
+                Err(_) => !world.is_unharmed() || has_reset,
             };
-            self.judge(holds, "the newest data is taken, unless the repository is harmed", &query, &result);
+            self.judge(holds, "the newest data is taken, unless a file is harmed or a reset is open", &query, &result);
         }
     }
 
