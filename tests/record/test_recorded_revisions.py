@@ -167,7 +167,7 @@ def test_restore_options_work_with_recorded_changes(scratch: Path) -> None:
     assert len({report.cluster_id, older.cluster_id, part.cluster_id}) == 3
     for name, key_count in {"all": 10, "older": 1, "part": 1}.items():
         database = dcos_etcd.verify(scratch / name / "member/snap/db", skip_hash_check=True)
-        assert database.status.total_key == key_count
+        assert database.status.total_key == key_count + 1  # the entry that raises the revision
     # The two WAL segments fit, but not together with all changes.
     with mount_tmpfs(scratch / "small", "132m") as small:
         with pytest.raises(dcos_etcd.NoDiskSpaceError):
