@@ -4,8 +4,9 @@
 //! a cron job was copied, `prune` could delete all backups of one of them.
 //!
 //! A restored cluster has a new id, and its backups must continue without a new setting. A clone has a new id and the
-//! same keys too, and must not become the data that a restore takes. So the members decide: a cluster with a new id needs
-//! a member of the cluster that has written last. Its [keys](super::continuity) count only where the members leave a doubt.
+//! same keys too, and must not become the data that a restore takes. It often has the same member names as well. So the
+//! addresses decide: a cluster with a new id needs a peer URL of the cluster that has written last. For members whose peer
+//! URLs are local, the client URL stands in. The [keys](super::continuity) count only where the members leave a doubt.
 
 use std::fmt::Display;
 use std::io::ErrorKind;
@@ -101,31 +102,35 @@ impl Admission {
 /// Returns whether two clusters share a member name or a peer URL. Also returns true if the members of one cluster are
 /// unknown.
 pub(super) fn may_overlap(first: &[Member], second: &[Member]) -> bool {
-    first.is_empty() || second.is_empty() || any_pair(first, second, is_same_member)
+    first.is_empty() || second.is_empty() || any_pair(first, second, |a, b| shares_name(a, b) || shares_peer_url(a, b))
 }
 
 fn any_pair(first: &[Member], second: &[Member], matches: fn(&Member, &Member) -> bool) -> bool {
     first.iter().any(|a| second.iter().any(|b| matches(a, b)))
 }
 
-/// Returns whether two members have the same name or peer URL. Ignores the default name and loopback URLs, because
-/// members of different clusters can have them.
+/// Returns whether two members run at the same address. A name alone proves nothing, because a clone often keeps it.
 fn is_same_member(a: &Member, b: &Member) -> bool {
-    let has_same_name = a.name == b.name && !a.name.is_empty() && a.name != DEFAULT_MEMBER_NAME;
-    has_same_name || a.peer_urls.iter().any(|url| !is_local(url) && b.peer_urls.contains(url))
+    shares_peer_url(a, b) || (shares_name(a, b) && looks_alike(a, b))
 }
 
+fn shares_name(a: &Member, b: &Member) -> bool {
+    a.name == b.name && !a.name.is_empty() && a.name != DEFAULT_MEMBER_NAME
+}
+
+/// Ignores local URLs, because members of different clusters can have them.
 fn shares_peer_url(a: &Member, b: &Member) -> bool {
-    a.peer_urls.iter().any(|url| b.peer_urls.contains(url))
+    a.peer_urls.iter().any(|url| !is_local(url) && b.peer_urls.contains(url))
 }
 
-/// Returns whether two members can be the same one although [`is_same_member`] has nothing to go by. A single member
-/// often keeps the default name and peer URL, and then only its client URL shows where it runs.
+/// Returns whether two members can be the same one although their peer URLs give nothing to go by. A single member
+/// often has the default name and peer URL, and then only its client URL shows where it runs.
 fn looks_alike(a: &Member, b: &Member) -> bool {
     let [is_a_local, is_b_local] = [a, b].map(|member| member.peer_urls.iter().all(|url| is_local(url)));
     // A restore without flags resets the peer URL, so one real peer URL does not contradict a real client URL.
     let counts = |url: &str| if is_local(url) { is_a_local && is_b_local } else { is_a_local || is_b_local };
-    a.name == b.name && a.client_urls.iter().any(|url| counts(url) && b.client_urls.contains(url))
+    let names_fit = a.name == b.name || [a, b].iter().any(|member| member.name == DEFAULT_MEMBER_NAME);
+    names_fit && a.client_urls.iter().any(|url| counts(url) && b.client_urls.contains(url))
 }
 
 /// Returns the members on which the newest of the `stored` clusters can be restored. If it is what was left of an earlier
@@ -231,10 +236,7 @@ impl Past {
         }
         let own = own_members(newest, &stored);
         let is_admitted = if any_pair(&own, &new.members, is_same_member) {
-            // The same names at other addresses are a move, unless the original has gone on since.
-            let is_clone =
-                !any_pair(&newest.members, &new.members, shares_peer_url) && self.has_outlasted(&new.cluster_id);
-            !is_clone && (!clusters_alternate(new, &stored) || has_same_keys())
+            !clusters_alternate(new, &stored) || has_same_keys()
         } else {
             any_pair(&own, &new.members, looks_alike) && has_same_keys()
         };
@@ -310,7 +312,7 @@ mod tests {
             (&old, cluster("a1", &["n1=https://10.0.1.1:2380"]), false),
             (&old, cluster("b2", &["n1=https://10.0.1.1:2380"]), true),
             (&old, cluster("b2", &["n1=https://10.0.1.1:2380", "n2=https://10.0.0.2:2380"]), false),
-            (&old, cluster("b2", &["m2=https://10.0.1.1:2380"]), false),
+            (&old, cluster("b2", &["m2=https://10.0.1.1:2380"]), true),
             (&old, cluster("b2", &[]), false),
             (&default_name, cluster("b2", &["default=http://10.0.0.1:2380"]), true),
             (&default_name, cluster("b2", &["default=http://localhost:2380"]), true),

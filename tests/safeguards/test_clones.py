@@ -111,14 +111,15 @@ def test_the_default_name_does_not_admit_a_clone(site):
         assert [cluster.endpoints[0] in message for cluster in (site.cluster, clone)] == [True, True]
 
 
-def test_a_member_may_move_unless_the_original_goes_on(site):
+def test_the_same_name_at_another_address_needs_the_flag(site):
     with Cluster.restored(site.seed, extra_args=QUICK_START) as moved:
-        assert site.run_job(cluster=moved) == []
-
-        assert site.run_job("--keep-last=1") == ["second-cluster"]
-
+        assert moved.members[0].name == site.cluster.members[0].name
         assert_refused(site, moved)
-        assert site.run_job() == ["second-cluster"]
+
+        assert site.run_job(ALLOW, cluster=moved) == []
+
+        assert site.run_job(cluster=moved) == []
+        assert_refused(site, site.cluster)
 
 
 def test_a_stored_event_with_an_unknown_id_is_ignored(site):

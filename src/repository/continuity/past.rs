@@ -141,15 +141,6 @@ impl Past {
         self.previous().map(|previous| previous.manifest.cluster_id.as_str())
     }
 
-    /// Returns whether the cluster of the previous backup was there before the cluster `id`, and went on after it.
-    pub(in crate::repository) fn has_outlasted(&self, id: &str) -> bool {
-        self.previous().is_some_and(|Sampled { manifest, continuity, .. }| {
-            let first_turn = |id: &str| continuity.turns.iter().position(|turn| turn.cluster_id == id);
-            continuity.surrounding(id) == Some(&manifest.cluster_id)
-                && first_turn(&manifest.cluster_id) < first_turn(id)
-        })
-    }
-
     /// Returns the backups before `later` that are of a cluster from which its data comes, newest first.
     pub(super) fn ancestors<'a>(&'a self, later: Sampled<'a>) -> impl Iterator<Item = Sampled<'a>> {
         let older = (0..later.position).rev().take(MAX_SEARCHED).filter_map(|position| self.sampled(position));
