@@ -5,7 +5,7 @@ use crate::base::error::{Error, Result};
 use crate::base::hex::random_u64;
 use crate::base::progress::Progress;
 use crate::repository::timeline::{BackupProblem, Plan, Range, Timeline};
-use crate::repository::{Expected, Repository, Selection, StoredBackup, Survey, means_data_dir};
+use crate::repository::{Expected, Policy, Repository, Request, Selection, StoredBackup, Survey, means_data_dir, read};
 use crate::snapshot::file::SnapshotFile;
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
@@ -74,7 +74,28 @@ pub fn plan(
         survey.reach_back(at)?;
     }
     let plan = survey.ask(|timeline| choose(timeline, repository.location(), selection, random))??;
-    Ok(DrillPlan { is_foreign: survey.timeline().is_foreign(), ..plan })
+    let is_foreign = survey.timeline().is_foreign();
+    let is_newest = !is_random && selection.time().is_none() && selection.revision.is_none();
+    if is_newest && plan.is_recorded && !is_foreign {
+        require_restorable(repository.location(), selection, identities, progress)?;
+    }
+    Ok(DrillPlan { is_foreign, ..plan })
+}
+
+/// Fails if a restore refuses the data once it has added the changes. The restores of a drill name their revision, so
+/// they are not refused.
+fn require_restorable(
+    location: &Location,
+    selection: Selection,
+    identities: &Identities,
+    progress: &dyn Progress,
+) -> Result<()> {
+    let policy = Policy::Member { raises_revision: false, verb: "pass", peers: None };
+    match read(Request { location, selection, identities, policy, salvage: None }, false, progress) {
+        Err(error @ (Error::NeedsChoice { .. } | Error::Interrupted)) => Err(error),
+        // The drill finds the other errors itself, and stores those that are damage.
+        _ => Ok(()),
+    }
 }
 
 /// Returns the repository that lists an archive, and its backup. Returns `None` for other files.

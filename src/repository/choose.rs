@@ -41,7 +41,7 @@ pub struct Request<'a> {
 pub enum Policy<'a> {
     /// The data is only read, so a bad backup does no harm.
     Read,
-    /// The same as [`Self::Read`], for a command without `--at` and `--revision`.
+    /// The newest data is checked by a command without `--at` and `--revision`. It is refused if a restore refuses it.
     Check,
     /// One member is restored. A bad backup is refused, unless it was chosen for a given revision or time. No older one is chosen
     /// instead, because the members of a cluster could then get different backups.
@@ -135,7 +135,7 @@ fn search<'a, T>(
         _ => highest_revision(&mut search, request, progress)?,
     };
     let is_member = matches!(request.policy, Policy::Member { .. });
-    let is_restore = is_member || matches!(request.policy, Policy::Cluster);
+    let is_guarded = !matches!(request.policy, Policy::Read);
     loop {
         search.plan()?;
         let (mut warnings, time) = match search.planned() {
@@ -146,7 +146,7 @@ fn search<'a, T>(
         let data_time = planned.and_then(|(survey, plan)| survey.ask(|timeline| timeline.data_time(plan)).ok()?);
         // A slow store must not delay the report of a restore that is finished.
         let looked = is_member.then(|| search.look_for_other_data());
-        let guard = match search.planned().filter(|_| is_restore && request.selection.is_latest()) {
+        let guard = match search.planned().filter(|_| is_guarded && request.selection.is_latest()) {
             Some((survey, plan)) => survey.ask(|timeline| timeline.guard_keys(plan, request.policy.verb()))?,
             None => None,
         };

@@ -184,4 +184,6 @@ def test_a_recorded_deletion_of_all_keys_is_not_restored(cluster, tmp_path):
         "the data after the deletion": ("revision 17", 0),
     }
 
-    check_refused(path, list_commands(path)[:2], "leave 0 of 12 keys", choices)
+    check_refused(path, [*list_commands(path)[:2], ["drill", path]], "leave 0 of 12 keys", choices)
+    verified = call_main("verify", path)
+    assert (verified.returncode, "leave 0 of 12 keys" in verified.stdout + verified.stderr) == (1, True)

@@ -70,7 +70,7 @@ impl Timeline {
         let lasting = continuity.lasting_count().filter(|count| *count >= FEW_KEYS)?;
         // Only the last file is needed, for the time. The restore reads the others anyway.
         let time = format_rfc3339(self.fixed_time(plan));
-        let after = self.guess(|| self.advise_fixed(plan, verb));
+        let after = self.guess(|| self.advise_fixed(plan, if self.choice_has_flags { verb } else { "restore with" }));
         let choices = format!(
             "{}. {}. For the data after the deletion ({time}, revision {}), {after}",
             self.offer_plan("the data before the deletion", &Plan::whole(plan.backup), verb),
