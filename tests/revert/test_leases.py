@@ -102,7 +102,13 @@ def test_put_back_makes_no_leased_value_permanent(now, cluster, gateway, tmp_pat
     report = dcos_etcd.put_back(backup, prefix="/pg/", **cluster.access)
 
     assert (report.ok, report.planned.leased, read(gateway)) == (True, 1, expected)
-    assert "/pg/leader (its lease has ended)" in report.warnings[0]
+    assert "1 key that had a lease, such as /pg/leader (its lease has ended)" in report.warnings[0]
+
+    named = dcos_etcd.put_back(backup, exact_key="/pg/leader", **cluster.access)
+    assert (named.ok, [conflict.key for conflict in named.conflicts]) == (False, [b"/pg/leader"])
+    assert not dcos_etcd.plan_put_back(backup, exact_key="/pg/leader", **cluster.access).ok
+    done = call_main("put-back", backup, "--exact-key=/pg/leader", "--yes", "-q", *cluster_flags(cluster.access))
+    assert (done.returncode, "the lease has ended" in done.stderr, read(gateway)) == (1, True, expected)
 
     assert dcos_etcd.put_back(backup, prefix="/pg/", force=True, **cluster.access).planned.leased == 0
     assert read(gateway)[b"/pg/leader"] == (b"pg1", lease)

@@ -319,8 +319,8 @@ class PutBackPlan(ReportDisplay):
 
     @property
     def ok(self) -> bool:
-        """True if nothing is refused, and no key is held by another lease."""
-        return not self._refusals and not self.counts.held
+        """True if nothing is refused, no key is held by another lease, and no `exact_key` has lost its lease."""
+        return not self._refusals and not self._held
 
     @property
     def warnings(self) -> tuple[str, ...]:

@@ -73,7 +73,7 @@ class PutBackConflict:
 
     @property
     def is_held(self) -> bool:
-        """True if another lease holds the key. Such a key was not changed, so `found` equals `planned`."""
+        """True if another lease holds the key, or an `exact_key` has lost its lease. Then `found` equals `planned`."""
         return self.found == self.planned
 
 
@@ -107,6 +107,7 @@ class PutBackReport(TabularReport):
         lost_lease: The number of updated keys that referred to a missing lease, and have none in the snapshot or now.
         transactions: The number of write transactions.
         conflicts: The keys that were skipped, because another client changed them or holds them with a lease.
+            An `exact_key` whose lease has ended is one too.
         unanswered: The requests that got no answer. A member that was paused can still execute them. If you delete a
             key before that, such a request can create it again.
         warnings: The warnings.
@@ -130,7 +131,8 @@ class PutBackReport(TabularReport):
     def ok(self) -> bool:
         """True if all planned changes are complete, and no key was held. The report itself is always true."""
         planned = self.planned
-        return not planned.held and self.completed_changes == planned.create + planned.update + planned.delete
+        is_held = planned.held or any(conflict.is_held for conflict in self.conflicts)
+        return not is_held and self.completed_changes == planned.create + planned.update + planned.delete
 
     @property
     def completed_changes(self) -> int:

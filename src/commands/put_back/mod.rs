@@ -160,7 +160,7 @@ pub struct PutBackPlan {
     pub endpoint: String,
     /// The planned changes, in the order in which they are written. A new plan has them in key order.
     pub changes: Vec<PlannedChange>,
-    /// The changes that are left out, because another lease holds their key.
+    /// The changes that are left out, because another lease holds their key, or because an exact key has lost its lease.
     pub held: Vec<KeyConflict>,
     /// Numbers of the keys that will be created, updated and deleted, and of the keys that stay as they are.
     pub counts: PutBackPlanCounts,
@@ -244,7 +244,7 @@ impl PutBackPlan {
         timed!("planning the changes", Box::pin(walk).await)?;
         plan.counts.unchanged += comparer.counts_so_far().same;
         if !leased.is_empty() {
-            Box::pin(plan.add_leased(leased, options.force)).await?;
+            Box::pin(plan.add_leased(leased, options)).await?;
         }
         if let Some(deletion) = deletion {
             let counts = comparer.counts_so_far();
@@ -323,7 +323,8 @@ impl PutBackPlan {
     }
 
     /// Adds the changes that their leases allow, or with `force` all of them.
-    async fn add_leased(&mut self, changes: Vec<Leased>, force: bool) -> Result<()> {
+    async fn add_leased(&mut self, changes: Vec<Leased>, options: &PutBackOptions) -> Result<()> {
+        let force = options.force;
         let leases = Leases::ask(&changes, std::slice::from_ref(&self.store), &self.read_cluster().await?).await?;
         let [mut held, mut expiring, mut skipped, mut granted] = <[Named; 4]>::default();
         for one in changes {
@@ -341,8 +342,7 @@ impl PutBackPlan {
                 Err(Obstacle::Held(_)) if force => self.push(one.change),
                 Err(holder @ Obstacle::Held(_)) => {
                     held.add(key, holder);
-                    let PlannedChange { key, action, mod_revision, .. } = one.change;
-                    self.held.push(KeyConflict { key, action, planned: mod_revision, found: mod_revision });
+                    self.fail(one.change);
                 }
                 // The lease gets its old id, so that a client that moves to this cluster can go on renewing it.
                 Err(obstacle) if force => {
@@ -351,7 +351,12 @@ impl PutBackPlan {
                     self.grants.insert(old, leases.stored_ttl(old));
                     self.push(PlannedChange { lease: old, ..one.change });
                 }
-                Err(obstacle) => skipped.add(key, obstacle),
+                Err(obstacle) => {
+                    skipped.add(key, obstacle);
+                    if options.filter.keys.contains(key) {
+                        self.fail(one.change);
+                    }
+                }
             }
         }
         self.changes.sort_by(|a, b| a.key.cmp(&b.key));
@@ -359,8 +364,8 @@ impl PutBackPlan {
         let effects = [
             held.describe(|count, keys| {
                 format!(
-                    "{count} keys stay as they are, because other clients hold them now, such as {keys}. {FORCE} \
-                     changes them anyway, which can give a lock two holders"
+                    "other clients hold {count} now, such as {keys}. Such keys stay as they are. {FORCE} changes them \
+                     anyway, which can give a lock two holders"
                 )
             }),
             expiring.describe(|_, keys| {
@@ -368,18 +373,23 @@ impl PutBackPlan {
             }),
             skipped.describe(|count, keys| {
                 format!(
-                    "{count} keys that had a lease are left out, such as {keys}. For a migration, {FORCE} writes \
-                     them with their old leases, and they expire unless a client renews those"
+                    "left out {count} that had a lease, such as {keys}. For a migration, {FORCE} writes such keys with \
+                     their old leases, and they expire unless a client renews those"
                 )
             }),
             granted.describe(|count, keys| {
                 format!(
-                    "{count} keys get their old leases again, and expire unless a client renews those, such as {keys}"
+                    "old leases are granted again for {count}, such as {keys}. They expire unless a client renews them"
                 )
             }),
         ];
         self.effects.extend(effects.into_iter().flatten());
         Ok(())
+    }
+
+    /// Leaves a change out, so that the put-back fails.
+    fn fail(&mut self, PlannedChange { key, action, mod_revision, .. }: PlannedChange) {
+        self.held.push(KeyConflict { key, action, planned: mod_revision, found: mod_revision });
     }
 
     fn push(&mut self, change: PlannedChange) {
@@ -442,8 +452,9 @@ impl Named {
         }
     }
 
-    fn describe(&self, format: impl FnOnce(u64, String) -> String) -> Option<String> {
-        (self.count > 0).then(|| format(self.count, self.first.join(", ")))
+    fn describe(&self, format: impl FnOnce(String, String) -> String) -> Option<String> {
+        let count = format!("{} {}", self.count, if self.count == 1 { "key" } else { "keys" });
+        (self.count > 0).then(|| format(count, self.first.join(", ")))
     }
 }
 

@@ -108,7 +108,7 @@ def _run(flags: argparse.Namespace) -> int:
     if plan.refusals:
         return _refuse(plan.refusals)
     if flags.dry_run or (not plan and not as_json) or not (flags.yes or _confirm(len(plan))):
-        return _judge(held=plan.counts.held)
+        return _judge(plan)
     try:
         report = _apply(plan, progress=flags.progress)
     except PutBackRefusedError as error:
@@ -119,19 +119,24 @@ def _run(flags: argparse.Namespace) -> int:
         print()
         print_report(report._printable())
     _print_warnings(report)
-    return _judge(held=plan.counts.held, changed=conflict_warnings(report))
+    return _judge(plan, changed=conflict_warnings(report))
 
 
-def _judge(*, held: int, changed: Sequence[str] = ()) -> int:
+def _judge(plan: PutBackPlan, *, changed: Sequence[str] = ()) -> int:
     """Return the exit status. `--quiet` hides the report, so it gets the reason for a failure as an error."""
-    if held:
+    if held := plan.counts.held:
         print_quiet_failure(
             f"{format_count(held, 'key')} can't be written, because of the lease of another client. "
             "--force writes them anyway"
         )
+    if ended := len(plan._held) - held:
+        print_quiet_failure(
+            f"{format_count(ended, 'key')} of --exact-key can't be written, because the lease has ended. "
+            "--force grants it again"
+        )
     if changed:
         print_quiet_failure(f"{format_count(len(changed), 'conflict')}; the first is: {changed[0]}")
-    return FAILED if held or changed else DONE
+    return FAILED if held or ended or changed else DONE
 
 
 def _refusal_json(refusal: PutBackRefusal) -> dict[str, object]:
