@@ -222,13 +222,13 @@ def test_takes_a_new_backup_if_its_changes_have_no_good_one(
 
 @pytest.mark.parametrize("first_writer", ["recorder", "idle recorder", "encrypting recorder", "timer"])
 def test_stops_if_an_earlier_cluster_still_uses_the_repository(first_writer: str, scratch: Path) -> None:
-    """Both clusters have the same member names, so the second one looks like a restored one."""
+    """Both clusters have the same member name and client URL, so the second one looks like a restored one."""
     repository, flags = scratch / "backups", ["--max-delay=10ms"]
     if first_writer == "encrypting recorder":
         flags.append(f"--recipient={KEYS[0].public}")
     with (
         Cluster(1, extra_args=QUICK_START) as production,
-        Cluster(1, extra_args=QUICK_START) as staging,
+        Cluster(1, extra_args=[*QUICK_START, f"--advertise-client-urls={production.endpoints[0]}"]) as staging,
         ExitStack() as stack,
     ):
         first = stack.enter_context(record(repository, production.endpoints, *flags))

@@ -168,8 +168,8 @@ def test_a_recovery_to_older_data_and_its_undo_raise_no_alert(site):
     assert site.run_job() == []
 
 
-def test_a_clone_with_the_same_names_alerts_once_both_take_turns(site):
-    with Cluster(1, extra_args=QUICK_START) as clone:
+def test_a_clone_with_the_same_url_alerts_once_both_take_turns(site):
+    with Cluster(1, extra_args=[*QUICK_START, f"--advertise-client-urls={site.cluster.endpoints[0]}"]) as clone:
         clone.remove_data()
         dcos_etcd.restore(site.snapshot, **clone.members[0].restore_arguments)
         clone.start()
@@ -181,7 +181,7 @@ def test_a_clone_with_the_same_names_alerts_once_both_take_turns(site):
 
 
 def test_a_clone_alerts_if_its_job_overlaps_that_of_the_original(site):
-    with Cluster(1, extra_args=QUICK_START) as clone:
+    with Cluster(1, extra_args=[*QUICK_START, f"--advertise-client-urls={site.cluster.endpoints[0]}"]) as clone:
         clone.remove_data()
         dcos_etcd.restore(site.snapshot, **clone.members[0].restore_arguments)
         clone.start()
