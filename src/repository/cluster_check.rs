@@ -126,9 +126,10 @@ fn shares_peer_url(a: &Member, b: &Member) -> bool {
 /// Returns whether two members can be the same one although their peer URLs give nothing to go by. A single member
 /// often has the default name and peer URL, and then only its client URL shows where it runs.
 fn looks_alike(a: &Member, b: &Member) -> bool {
-    let [is_a_local, is_b_local] = [a, b].map(|member| member.peer_urls.iter().all(|url| is_local(url)));
+    let [is_first_local, is_other_local] = [a, b].map(|member| member.peer_urls.iter().all(|url| is_local(url)));
     // A restore without flags resets the peer URL, so one real peer URL does not contradict a real client URL.
-    let counts = |url: &str| if is_local(url) { is_a_local && is_b_local } else { is_a_local || is_b_local };
+    let counts =
+        |url: &str| if is_local(url) { is_first_local && is_other_local } else { is_first_local || is_other_local };
     let names_fit = a.name == b.name || [a, b].iter().any(|member| member.name == DEFAULT_MEMBER_NAME);
     names_fit && a.client_urls.iter().any(|url| counts(url) && b.client_urls.contains(url))
 }

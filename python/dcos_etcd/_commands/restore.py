@@ -77,9 +77,9 @@ def restore(  # noqa: PLR0913 - two arguments also have their released names
 
     Args:
         path: A snapshot in any format that `verify` accepts.
-        at: If `path` is a repository, restore the data as it was at this time. Without recorded changes
-            (`Repository.record`), use the newest backup that started at this time or earlier. `"now"` chooses the
-            newest recorded data. Outside UTC, a time needs a zone.
+        at: If `path` is a repository, restore the data as it was at this time, and not the newest. Without recorded
+            changes (`Repository.record`), use the newest backup that started at this time or earlier. Outside UTC, a
+            time needs a zone.
         data_dir: The destination. Unless `existing` is set, it must be empty or not exist.
         name: The name of this member.
         initial_cluster: The peer URLs of all members by name, or text in the format of etcd's flag.

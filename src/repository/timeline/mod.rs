@@ -105,6 +105,7 @@ const MAX_CLOCK_DIFFERENCE: u64 = 10 * 60;
 
 /// What is known about a repository at one moment. All times are Unix times in seconds.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent choices of the command")]
 pub struct Timeline {
     repository: Location,
     now: u64,
