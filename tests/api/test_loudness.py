@@ -53,9 +53,9 @@ def test_lost_data_is_printed_unless_its_python_warning_is_filtered(tmp_path):
     program = """
         import sys, warnings, dcos_etcd
         warnings.simplefilter("ignore")
-        dcos_etcd.status(sys.argv[1])
+        dcos_etcd.open(sys.argv[1], at=sys.argv[3]).close()
         print("restoring", file=sys.stderr)
-        dcos_etcd.restore(sys.argv[1], data_dir=sys.argv[2])
+        dcos_etcd.restore(sys.argv[1], data_dir=sys.argv[2], at=sys.argv[3])
     """
     with Cluster(1, extra_args=QUICK_START) as cluster:
         for number in range(12):
@@ -66,7 +66,7 @@ def test_lost_data_is_printed_unless_its_python_warning_is_filtered(tmp_path):
         wait_for_next_second()
         dcos_etcd.backup(f"{tmp_path}/repo/", **cluster.access)
 
-    printed = run_program(program, tmp_path / "repo", tmp_path / "data").stderr
+    printed = run_program(program, tmp_path / "repo", tmp_path / "data", wait_for_next_second().isoformat()).stderr
 
     assert printed.startswith("restoring\nwarning: ")
     assert "lost its data" in printed

@@ -278,6 +278,7 @@ def build_with_verdict(name, *, ok):
         },
         "PutBackReport": {
             "planned": SimpleNamespace(create=1, update=1, delete=0, held=0),
+            "conflicts": (),
             "created": 1,
             "updated": 0,
             "deleted": 0,
@@ -318,7 +319,7 @@ FLAWS = {
     "ChangeLog": {"damaged": ((), [1])},
     "DataDirInspection": {"exists": (True, False), "defects": ((), [1])},
     "DefragReport": {"alarm": ("cleared", "active")},
-    "PutBackPlan": {"_refusals": ((), [1]), "counts": (SimpleNamespace(held=0), SimpleNamespace(held=1))},
+    "PutBackPlan": {"_refusals": ((), [1]), "_held": ((), [1])},
     "RecoveryPlan": {"risks": ((), [1]), "salvage": (None, INEXACT)},
     "ReplacementPlan": {"risks": ((), [1])},
     "ReplacementReport": {"not_compared": ((), [1])},

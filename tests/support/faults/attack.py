@@ -51,14 +51,17 @@ class RestoreAttack:
 
         If the same system call uses the same path several times, only the first and the last time are attacked.
         """
+        # A restore looks at the directories beside its destination, so the trap changes the numbers.
+        target = self._set_trap()
         all_points, status = self._restore(attacked_point=None)
+        shutil.rmtree(target, ignore_errors=True)
         assert status == 0
         # The user may replace the destination by an own directory. The restore then uses this directory.
         start = f"{self.directory}/{'.' if self.trap_kind == 'own directory' else ''}"
         points = [
             (n, RANDOM.sub("", point))
             for n, point in enumerate(all_points, 1)
-            if start in point and part_of_path in point
+            if start in point and part_of_path in point and str(self.trap) not in point
         ]
         last = {point: n for n, point in points}
         first = {point: n for n, point in reversed(points)}
