@@ -21,8 +21,26 @@ pub const SALVAGE_INEXACT: &str = "salvage-inexact";
 /// A prefix that limits what is written, left out or compared matches no key.
 pub const PREFIX_UNMATCHED: &str = "prefix-unmatched";
 
-/// All codes.
-const CODES: [&str; 5] = [LEAVES_PEERS, DATA_ELSEWHERE, LOCK_MOVED, SALVAGE_INEXACT, PREFIX_UNMATCHED];
+/// All codes. Python finds those without a constant, and `RecoveryRisk` describes them.
+const CODES: &[&str] = &[
+    LEAVES_PEERS,
+    DATA_ELSEWHERE,
+    LOCK_MOVED,
+    SALVAGE_INEXACT,
+    PREFIX_UNMATCHED,
+    "emptied-cluster",
+    "keys-dropped",
+    "old-data-unprotected",
+    "older-agent",
+    "other-cluster",
+    "other-history",
+    "other-target",
+    "own-member-left-out",
+    "second-cluster",
+    "stop-hook",
+    "survivor-behind",
+    "untested-engine",
+];
 
 /// A risk that a command has found.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -21,7 +21,7 @@ from dcos_etcd._machine.lock import SILENCE
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-PROTOCOL = 1
+PROTOCOL = 2
 """Changes if a coordinator and an agent of different releases can't work together."""
 
 LEVEL = 5
