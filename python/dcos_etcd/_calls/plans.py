@@ -16,11 +16,11 @@ class _Plan(Protocol[R_co]):
     def apply(self) -> R_co: ...
 
 
-class _AppliedTask(Task[Any]):
+class AppliedTask(Task[Any]):
     """A task that plans, and then that of the plan. Nobody has seen the plan, so the report gets its warnings."""
 
-    def __init__(self, planning: Task[Any], progress: object) -> None:
-        self._planning, self._progress = planning, progress
+    def __init__(self, planning: Task[Any], progress: object, **options: object) -> None:
+        self._planning, self._progress, self._options = planning, progress, options
 
     def run(self) -> object:
         plan = self._planning.run()
@@ -31,7 +31,7 @@ class _AppliedTask(Task[Any]):
         return _add_warnings(await self._apply(plan).run_async(), plan.warnings)
 
     def _apply(self, plan: Any) -> Task[Any]:  # noqa: ANN401 - see `_Plan`
-        return task_factory(type(plan).apply)(plan, progress=self._progress)
+        return task_factory(type(plan).apply)(plan, progress=self._progress, **self._options)
 
 
 def _add_warnings(report: Any, warnings: tuple[str, ...]) -> object:  # noqa: ANN401 - a dataclass with warnings
@@ -40,7 +40,7 @@ def _add_warnings(report: Any, warnings: tuple[str, ...]) -> object:  # noqa: AN
 
 def apply_at_once(plan: Callable[P, _Plan[R]], name: str, report: type[R], documentation: str) -> Callable[P, R]:
     """Return a blocking function with the arguments of `plan`, which also applies the plan."""
-    return derive(plan, _AppliedTask, name, report, documentation)
+    return derive(plan, AppliedTask, name, report, documentation)
 
 
 def derive(

@@ -10,8 +10,9 @@ from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd._calls.job import Job
-from dcos_etcd._calls.plans import apply_at_once
-from dcos_etcd._calls.tasks import make_blocking
+from dcos_etcd._calls.plans import AppliedTask
+from dcos_etcd._calls.risks import check_risks, read_accepted
+from dcos_etcd._calls.tasks import Task, make_blocking, task_factory
 from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
 from dcos_etcd._cluster.fleet.membership import find_own_member, host_of
 from dcos_etcd._cluster.fleet.progress import open_progress
@@ -20,7 +21,7 @@ from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.replace import checks
 from dcos_etcd._cluster.replace.finding import Finder, Request, refuse_managed
 from dcos_etcd._cluster.replace.run import carry_out
-from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.exceptions import InvalidArgumentError, Risk
 from dcos_etcd.models import Member, Tls
 from dcos_etcd.models.recovery import RecoveryMember, RecoveryRisk, ReplacementReport, recovery_table
 
@@ -68,21 +69,22 @@ class ReplacementPlan(TabularReport):
         return not self.risks
 
     @make_blocking
-    def apply(self, *, progress: ProgressArgument = None) -> Job[ReplacementReport]:
+    def apply(self, *, accept: str | Iterable[str] = (), progress: ProgressArgument = None) -> Job[ReplacementReport]:
         """Replace the member, and compare its hash with the others. Its old data is kept.
 
+        All machines are checked again first. Nothing is changed if the plan no longer fits them, or if the member has
+        writes that the plan has not given up.
+
         Args:
+            accept: The codes of the `risks` that are intended.
             progress: See `dcos_etcd.recovering`.
 
         Raises:
-            RecoveryError: A step has failed. After the outcome `unfinished`, apply a new plan.
+            RiskError: The plan has a risk whose code is not in `accept`.
+            RecoveryError: The plan is outdated, or a step has failed. After the outcome `unfinished`, apply a new plan.
         """
+        check_risks((Risk(code=risk.code, message=risk.message) for risk in self.risks), read_accepted(accept))
         return Job(self._work, open_progress(progress))
-
-    @make_blocking
-    def _apply_confirmed(self, *, progress: ProgressArgument) -> Job[ReplacementReport]:
-        """Do what `apply` does, but also stop if the plan that a person has read no longer fits the members."""
-        return Job(partial(self._work, is_confirmed=True), open_progress(progress))
 
     def _printable(self) -> PrintableReport:
         stopping = next(one.dependents for one in self.members if one.host == self.host)
@@ -166,18 +168,54 @@ def plan_replacement(
     return Job(partial(_plan, access, request), open_progress(progress))
 
 
-replace_member = apply_at_once(
-    plan_replacement,
-    "replace_member",
-    ReplacementReport,
-    """Replace one member. This does the same as `plan_replacement` and then `apply`, with the same arguments.
+@make_blocking
+def replace_member(
+    name: str,
+    *,
+    host: str | None = None,
+    hosts: str | Iterable[str] | None = None,
+    drop_writes: bool = False,
+    unit: str | None = None,
+    skip_peer_check: bool = False,
+    ssh: str | Sequence[str] | None = None,
+    remote_command: str | Sequence[str] | None = None,
+    containers: str | Iterable[str] | None = None,
+    statefulset: str | None = None,
+    context: str | None = None,
+    image: str | None = None,
+    client_tls: Tls | None = None,
+    user: tuple[str, str] | None = None,
+    timeout: Duration = TIMEOUT,
+    accept: str | Iterable[str] = (),
+    progress: ProgressArgument = None,
+) -> Task[ReplacementReport]:
+    """Replace one member. This does the same as `plan_replacement` and then `apply`, and takes the arguments of both.
 
     >>> dcos_etcd.replace_member("m3", hosts=["m1", "m2", "m3"]).ok
     True
 
     The report has the warnings of the plan too.
-    """,
-)
+    """
+    accepted = read_accepted(accept)
+    plan = task_factory(plan_replacement)(
+        name,
+        host=host,
+        hosts=hosts,
+        drop_writes=drop_writes,
+        unit=unit,
+        skip_peer_check=skip_peer_check,
+        ssh=ssh,
+        remote_command=remote_command,
+        containers=containers,
+        statefulset=statefulset,
+        context=context,
+        image=image,
+        client_tls=client_tls,
+        user=user,
+        timeout=timeout,
+        progress=progress,
+    )
+    return AppliedTask(plan, progress, accept=accepted)
 
 
 def _plan(access: Access, request: Request, caller: Caller) -> ReplacementPlan:

@@ -45,13 +45,11 @@ class _NotYetError(Exception):
     """A step has not succeeded, but may do so later."""
 
 
-def carry_out(
-    access: Access, request: Request, planned: Scene, dangers: set[str], caller: Caller, *, is_confirmed: bool = False
-) -> ReplacementReport:
+def carry_out(access: Access, request: Request, planned: Scene, dangers: set[str], caller: Caller) -> ReplacementReport:
     with Fleet(access, caller) as fleet, using(UserFlags(members=access.flags())):
         run = _Run(fleet, request, planned, dangers)
         try:
-            return run.replace(is_confirmed=is_confirmed)
+            return run.replace()
         except TakenOverError as error:
             raise RecoveryError(f"{error}, so this one has stopped", outcome="unfinished") from None
         except RecoveryError as error:
@@ -77,8 +75,8 @@ class _Run:
         self._step: Step = "checking"
         self.outcome: Literal["unchanged", "unfinished"] = "unchanged"
 
-    def replace(self, *, is_confirmed: bool) -> ReplacementReport:
-        warnings = self._take_over(is_confirmed=is_confirmed)
+    def replace(self) -> ReplacementReport:
+        warnings = self._take_over()
         scene, name = self._scene, self._scene.target.setup.name
         self.outcome = "unfinished"
         self._set_note(has_quorum=True)
@@ -139,16 +137,16 @@ class _Run:
             raise _NotYetError(describe_failures(failures) or f"{name} does not list the new member")
         return seeds[name]
 
-    def _take_over(self, *, is_confirmed: bool) -> list[str]:
-        """Lock the machines, and plan again. With `is_confirmed`, the new plan must do what a person has read."""
+    def _take_over(self) -> list[str]:
+        """Lock the machines, and plan again. The new plan must do what the first one has said."""
         planned = self._scene
         claim = self._fleet.lock(planned.surveys, "")
         self._scene = Finder(self._fleet, self._request).find()
         is_other_member = (self._scene.cluster_id, self._scene.old) != (planned.cluster_id, planned.old)
-        if is_other_member or (is_confirmed and _list_effects(self._scene) != _list_effects(planned)):
+        if is_other_member or _list_effects(self._scene) != _list_effects(planned):
             raise RecoveryError("the members have changed since the plan was made; make a new plan")
         checked = checks.check(self._fleet, self._request, self._scene)
-        if is_confirmed and checked.dangers - self._dangers:
+        if checked.dangers - self._dangers:
             raise RecoveryError(
                 f"there is a danger that the plan did not show; make a new plan: {'; '.join(checked.warnings)}"
             )

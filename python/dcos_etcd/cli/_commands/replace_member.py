@@ -42,7 +42,7 @@ def _run(flags: argparse.Namespace) -> int:
         return FAILED
     print(end="", flush=True)
     with show_progress(flags, is_listed=True) as progress:
-        report = (plan._apply_confirmed if asks else plan.apply)(progress=progress)
+        report = plan.apply(accept=[risk.code for risk in plan.risks], progress=progress)
     with failure_note("the member is replaced"):
         print_warnings(one for one in report.warnings if one not in printed)
         if as_json:
