@@ -115,4 +115,6 @@ def test_calls_and_steps_reach_a_member(connect, etcd_cluster):
 
     member.stop()
     assert host.call(recover_calls.export, setup=setup, changes=Rewrite(exclude_prefixes=(b"\xff",))).revision == 1
-    assert host.call(recover_calls.moved_locks, setup=setup, holders=(Holder(key="lock/a", lease=10),)) == []
+    assert (
+        host.call(recover_calls.moved_locks, setup=setup, holders=(Holder(key="lock/a", lease=10, value_crc=0),)) == []
+    )

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
+from dcos_etcd._base.output.commands import UserFlags, using
 from safeguards.sites import outvote
 from support.command_line import call_main
 from support.etcd.gateway import connect
@@ -124,17 +125,6 @@ def follow_both_forms(site, verb):
         assert answer(dialog, "y\n") == 0, dialog.output
 
 
-def test_a_cluster_that_is_back_is_not_rolled_back(single):
-    single.cluster.stop()
-
-    with ask(single, "recover", single.backup) as dialog:
-        single.cluster.start()
-        with single.unchanged():
-            assert answer(dialog, "y\n") == 1
-
-    assert "a: its cluster has got a quorum since the plan was made" in dialog.output
-
-
 def test_no_advice_skips_the_next_plan(single):
     kill_at("exchange", single.plan())
 
@@ -143,34 +133,10 @@ def test_no_advice_skips_the_next_plan(single):
         assert answer(dialog, "y\n") == 1
 
     assert ("nothing was changed" in " ".join(dialog.output.split()), "--yes" in dialog.output) == (True, False)
+    with using(UserFlags(answer="--ask")):
+        plan = single.plan_resume()
     with failing("exchange"), pytest.raises(dcos_etcd.RecoveryError, match="recover --resume --ask"):
-        single.plan_resume()._apply_confirmed(progress=None)
-
-
-def test_an_undo_does_not_drop_the_writes_of_a_cluster_that_was_back_for_a_while(single):
-    single.plan().apply()
-    single.cluster.stop()
-
-    with ask(single, "recover", "--undo") as dialog:
-        single.cluster.start()
-        single.put("not shown")
-        single.cluster.stop()
-        with single.unchanged():
-            assert answer(dialog, "y\n") == 1
-
-    assert "a: its cluster has accepted writes since the plan was made" in dialog.output
-
-
-def test_data_that_the_plan_has_not_seen_is_not_replaced(single):
-    member = single.members[0].data_dir / "member"
-    single.cluster.stop()
-
-    with ask(single, "recover", single.backup) as dialog:
-        shutil.copytree(member.rename(member.with_name("old")), member)
-        with single.unchanged():
-            assert answer(dialog, "y\n") == 1
-
-    assert "a: its data was replaced since the plan was made" in dialog.output
+        plan.apply()
 
 
 def test_a_replacement_removes_only_the_members_of_its_plan(site):

@@ -61,7 +61,8 @@ def test_a_lock_that_may_have_another_holder_is_a_risk(single, tmp_path):
 
     assert list_risks(single.plan(path=backup.path)) == ["lock-moved"]
     shutil.rmtree(single.members[0].data_dir / "member")
-    assert "lock-unknown" in list_risks(single.plan(path=backup.path))
+    plan = single.plan(path=backup.path)
+    assert (list_risks(plan), "no member shows who has them now" in "".join(plan.warnings)) == ([], True)
     with single.refuses("has no data"):
         single.plan(from_member="a")
 

@@ -159,7 +159,7 @@ def test_a_plan_is_refused_after_the_members_have_changed(single):
     plan = single.plan()
     single.add_learner()
 
-    with single.refuses("its list of members have changed since the plan"):
+    with single.refuses("its list of members has changed since the plan"):
         plan.apply()
 
 

@@ -11,6 +11,7 @@ from dcos_etcd._base.output.formats import (
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import TabularReport
+from dcos_etcd.exceptions import Risk
 from dcos_etcd.models._caches import RESTART_CACHES
 
 
@@ -42,21 +43,21 @@ class RecoveryMember:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RecoveryRisk:
+class RecoveryRisk(Risk):
     """A choice in the plan of a recovery or a replacement that is dangerous, but can be intended.
 
     Attributes:
-        code: `other-cluster`: these members never belonged to the cluster that the data comes from.
+        code: `other-cluster`: these members have keys, and never belonged to the cluster that the data comes from.
             `own-member-left-out`: the default hosts lack the member of this machine. `survivor-behind`: another member
             has newer data than the survivor. `emptied-cluster`: the cluster had lost its data before this backup.
             `salvage-inexact`: the data of a corrupt member could not be saved exactly. `older-agent`: a member has an
-            older release, so checks are missing. `loss-unknown`: members whose logs are lost or unreadable may have had
-            more writes. `other-history`: the survivor is the best copy, but another member has writes of its own.
-            `lock-moved`: a key with a lease has another holder now. `lock-unknown`: that could not be checked.
-            `keys-dropped`: `prefix` drops all other keys. `other-target`: on the command line, an inherited
-            `ETCDCTL_ENDPOINTS` names another cluster. `stop-hook`: a pod's `preStop` hook may remove its member.
-            `old-data-unprotected`: a start script can delete the old data. `untested-engine`: the containers run on
-            another engine than Docker or containerd. `second-cluster`: two clusters have written to the repository.
+            older release, so checks are missing. `other-history`: the survivor is the best copy, but another member has
+            writes of its own. `lock-moved`: a key with a lease has another holder now. `prefix-unmatched`: a prefix
+            matches no key. `keys-dropped`: `prefix` drops all other keys. `other-target`: on the command line, an
+            inherited `ETCDCTL_ENDPOINTS` names another cluster. `stop-hook`: a pod's `preStop` hook may remove its
+            member. `old-data-unprotected`: a start script can delete the old data. `untested-engine`: the containers
+            run on another engine than Docker or containerd. `second-cluster`: two clusters have written to the
+            repository.
         message: The evidence, and the other choice.
     """
 
@@ -67,10 +68,9 @@ class RecoveryRisk:
         "emptied-cluster",
         "salvage-inexact",
         "older-agent",
-        "loss-unknown",
         "other-history",
         "lock-moved",
-        "lock-unknown",
+        "prefix-unmatched",
         "keys-dropped",
         "other-target",
         "stop-hook",

@@ -51,6 +51,7 @@ class UserFlags(NamedTuple):
         login: The certificates and the user, by the names of their flags. A switch has the value `True`.
         tunnel: The flags that reach etcd instead of the endpoints and the login.
         etcdctl: The words that run etcdctl where it reaches etcd, instead of the program and its variables.
+        answer: The flag with which the user has a plan carried out.
     """
 
     path: str = "PATH"
@@ -61,6 +62,7 @@ class UserFlags(NamedTuple):
     members: tuple[str, ...] = ()
     tunnel: tuple[str, ...] = ()
     etcdctl: tuple[str, ...] = ()
+    answer: str = "--yes"
 
 
 USER_FLAGS = ContextVar("USER_FLAGS", default=UserFlags())  # noqa: B039 - it is never changed

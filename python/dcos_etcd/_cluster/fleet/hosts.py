@@ -10,12 +10,12 @@ import subprocess
 import tempfile
 import threading
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import IO, TYPE_CHECKING, Literal, ParamSpec, TypeAlias, TypeVar
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
-from dcos_etcd._base.output.commands import PROGRAM, Command, UserFlags, hosts_flag, using
+from dcos_etcd._base.output.commands import PROGRAM, USER_FLAGS, Command, UserFlags, hosts_flag, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls import log
 from dcos_etcd._calls.programs import wait_for_exit
@@ -71,6 +71,7 @@ class Access:
     timeout: float
     named: NamedCluster | None = None
     kept: dict[str, Host] | None = None
+    answer: str = field(default_factory=lambda: USER_FLAGS.get().answer)
 
     @property
     def runtime(self) -> Runtime | None:
@@ -99,15 +100,13 @@ class Access:
         """Return the flags with which another command reaches the members."""
         return (*self.transport.flags(), *([f"--user={self.user[0]}"] if self.user else []))
 
-    def command(
-        self, action: str, hosts: Iterable[str], without: Iterable[str], recovery_id: str, answer: str = "--yes"
-    ) -> str:
-        """Return the command line that continues a recovery."""
+    def command(self, action: str, hosts: Iterable[str], without: Iterable[str], recovery_id: str) -> str:
+        """Return the command line that continues a recovery. Whoever has been asked gets to see its plan too."""
         values = {"--without": ",".join(without), "--user": self.user and self.user[0]}
         given = [word for flag, value in values.items() if value for word in (flag, value)]
         with using(UserFlags(members=self.flags())):
             flags = [*hosts_flag(hosts), *given, *self.transport.flags()]
-        return str(Command(PROGRAM, "recover", action, answer, *flags, "--id", recovery_id))
+        return str(Command(PROGRAM, "recover", action, self.answer, *flags, "--id", recovery_id))
 
 
 class TakenOverError(RecoveryError):

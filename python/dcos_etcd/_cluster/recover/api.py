@@ -14,6 +14,7 @@ from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd._calls.arguments import check_salvage, to_list
 from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.rewrite import Rewrite, choose_prefixes
+from dcos_etcd._calls.risks import check_risks, read_accepted
 from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
 from dcos_etcd._cluster.fleet.membership import find_own_member, refuse_server
@@ -63,11 +64,13 @@ class RecoveryPlan(TabularReport):
         time: When the cluster had this data, or `None` if this is unknown.
         lost_revisions: The number of revisions that the members have after `revision`. It is an upper limit if their
             etcd does not answer. It is `None` if the logs that could have more were not compared, or if the data has
-            another timeline. Writes after the plan are lost too; the report counts them.
+            another timeline.
+        gives_up_writes: True if the cluster serves, and its writes until the stop are lost too. The report counts them.
+            Otherwise a write after the plan stops `apply`.
         new_revision: The revision at which the new cluster starts. It is higher than any that clients have seen.
         members: The members of the new cluster.
         warnings: The warnings, which begin with the messages of `risks`. Read them before you apply the plan.
-        risks: The choices that are dangerous, but can be intended. `apply` does not ask about them.
+        risks: The choices that are dangerous, but can be intended. `apply` needs the code of each.
         replaced: The members and the cluster whose other timeline is replaced, as text, or `None`.
         salvage: How the data of a corrupt member was saved, or `None` without `salvage`.
         leased_keys: The keys of a new recovery that have a lease, by prefix.
@@ -94,7 +97,8 @@ class RecoveryPlan(TabularReport):
     changes: tuple[str, ...] = ()
     dropped_keys: int = 0
     needs: RestoreNeeds | None = None
-    _work: Callable[..., RecoveryReport] = field(repr=False, compare=False, metadata={"json": False})
+    gives_up_writes: bool = False
+    _work: Callable[[Caller], RecoveryReport] = field(repr=False, compare=False, metadata={"json": False})
 
     @property
     def ok(self) -> bool:
@@ -102,21 +106,22 @@ class RecoveryPlan(TabularReport):
         return not self.risks and (self.salvage is None or self.salvage.ok)
 
     @make_blocking
-    def apply(self, *, progress: ProgressArgument = None) -> Job[RecoveryReport]:
-        """Carry out the plan, and prove the result on every member. The old data is kept.
+    def apply(self, *, accept: str | Iterable[str] = (), progress: ProgressArgument = None) -> Job[RecoveryReport]:
+        """Check the members again, carry out the plan, and prove the result on every member. The old data is kept.
 
         Args:
+            accept: The code of each of the `risks`.
             progress: See `dcos_etcd.recovering`.
 
         Raises:
-            RecoveryError: A step has failed, or the members have changed since the plan was made.
+            RiskError: A risk is not in `accept`. Nothing was changed.
+            RecoveryError: A step has failed, or the members have changed since the plan was made, or would lose more.
         """
-        return Job(self._work, open_progress(progress))
+        return Job(partial(self._carry_out, read_accepted(accept)), open_progress(progress))
 
-    @make_blocking
-    def _apply_confirmed(self, *, progress: ProgressArgument) -> Job[RecoveryReport]:
-        """Do what `apply` does, but also stop if the plan that a person has read no longer fits the members."""
-        return Job(partial(self._work, is_confirmed=True), open_progress(progress))
+    def _carry_out(self, accepted: list[str], caller: Caller) -> RecoveryReport:
+        check_risks(self.risks, accepted)
+        return self._work(caller)
 
     def _printable(self, *, is_complete: bool = True) -> PrintableReport:
         """Return the report. The command line prints the messages of the risks itself, as warnings."""
@@ -127,6 +132,7 @@ class RecoveryPlan(TabularReport):
             *(("risk", risk.message if is_complete else risk.code) for risk in self.risks),
             *([fields[0], ("was from", self.source)] if self.action == "undo" else fields),
             lost_field(self.lost_revisions, self.replaced, is_exact=is_exact),
+            *([("also lost", "all writes from now until etcd is stopped")] if self.gives_up_writes else []),
             *(("change", line) for line in self.changes),
             *([("dropped keys", self.dropped_keys)] if self.dropped_keys else []),
             *leased_fields(self.leased_keys),
@@ -249,6 +255,7 @@ def resume_recovery(
     *,
     without: str | Iterable[str] = (),
     recovery_id: str | None = None,
+    accept: str | Iterable[str] = (),
     unit: str | None = None,
     ssh: str | Sequence[str] | None = None,
     remote_command: str | Sequence[str] | None = None,
@@ -267,8 +274,8 @@ def resume_recovery(
     'recovered'
 
     It is enough to name one of the `hosts`. On the host of a member, you can omit `hosts`. `without` names members that
-    are down at the moment. `recovery_id` is needed after a day. `unit` is as in `plan_recovery`. `dcos_etcd.recovering`
-    describes the other arguments.
+    are down at the moment. `recovery_id` is needed after a day. `accept` is as in `RecoveryPlan.apply`, and `unit` as
+    in `plan_recovery`. `dcos_etcd.recovering` describes the other arguments.
 
     Raises:
         RecoveryError: A step has failed, or the recovery can only end with the old data, for example because the new
@@ -278,7 +285,8 @@ def resume_recovery(
         ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
     )
     plan = _prepare(hosts, without, recovery_id, access, is_undo=False, unit=unit)
-    return Job(lambda caller: plan(caller)._work(caller), open_progress(progress))
+    accepted = read_accepted(accept)
+    return Job(lambda caller: plan(caller)._carry_out(accepted, caller), open_progress(progress))
 
 
 @make_blocking
@@ -287,6 +295,7 @@ def undo_recovery(
     *,
     without: str | Iterable[str] = (),
     recovery_id: str | None = None,
+    accept: str | Iterable[str] = (),
     unit: str | None = None,
     ssh: str | Sequence[str] | None = None,
     remote_command: str | Sequence[str] | None = None,
@@ -313,7 +322,8 @@ def undo_recovery(
         ssh, remote_command, user, timeout, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
     )
     plan = _prepare(hosts, without, recovery_id, access, is_undo=True, unit=unit)
-    return Job(lambda caller: plan(caller)._work(caller), open_progress(progress))
+    accepted = read_accepted(accept)
+    return Job(lambda caller: plan(caller)._carry_out(accepted, caller), open_progress(progress))
 
 
 @make_blocking
@@ -461,7 +471,7 @@ def _build_plan(
     recovery: Recovery,
     surveys: Mapping[str, Survey],
     warnings: Iterable[str],
-    work: Callable[..., RecoveryReport],
+    work: Callable[[Caller], RecoveryReport],
 ) -> RecoveryPlan:
     lost = loss.count_planned(recovery, surveys, is_undo=action == "undo")
     return RecoveryPlan(
@@ -473,6 +483,7 @@ def _build_plan(
         time=recovery.time,
         lost_revisions=lost.revisions,
         replaced=lost.replaced,
+        gives_up_writes=loss.gives_up_writes(recovery, surveys, is_undo=action == "undo"),
         new_revision=recovery.new_revision,
         members=tuple(survey.describe(host, recovery.id) for host, survey in surveys.items()),
         warnings=tuple(warnings),

@@ -24,23 +24,25 @@ if TYPE_CHECKING:
 _REPLACE = "no recovery is unfinished there now, and 'dcos-etcdctl diagnostic' says how to replace such a member"
 
 
-def carry_out(access: Access, draft: Draft, caller: Caller, *, is_confirmed: bool = False) -> RecoveryReport:
+def carry_out(access: Access, draft: Draft, caller: Caller) -> RecoveryReport:
     if draft.request.dry_run:
         raise InvalidArgumentError("a plan that was made with dry_run=True has no data; make a new one without it")
     with Fleet(access, caller) as fleet:
-        run = Run(fleet, draft.recovery, draft.surveys, is_confirmed=is_confirmed)
+        run = Run(fleet, draft.recovery, draft.surveys)
         with run.explaining():
             refuse_rivals(fleet, draft.surveys, draft.rivals)
             run.take_over(draft.request.unit)
             return go_forward(run, stage(run, draft), may_undo=True)
 
 
-def go_on(access: Access, pending: Pending, caller: Caller, *, is_confirmed: bool = False) -> RecoveryReport:
+def go_on(access: Access, pending: Pending, caller: Caller) -> RecoveryReport:
     with Fleet(access, caller) as fleet:
-        run = Run(fleet, pending.recovery, pending.surveys, pending.absent, pending.released, is_confirmed=is_confirmed)
+        run = Run(
+            fleet, pending.recovery, pending.surveys, pending.absent, pending.released, is_undo=not pending.is_forward
+        )
         outcome: Outcome = "unchanged" if pending.is_finished else "unfinished"
         # After a long question, somebody else may have ended the recovery. Only a new plan shows that.
-        run.set_outcome(outcome, "nothing was changed" if is_confirmed else "")
+        run.set_outcome(outcome, "nothing was changed")
         with run.explaining():
             recheck_skipped(fleet, pending)
             run.take_over()

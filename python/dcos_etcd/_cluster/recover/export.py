@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 class Holder:
     key: str
     lease: int
-    value_crc: int = 0
+    value_crc: int
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -95,6 +95,7 @@ class Export:
             self,
             path=change(self.path),
             warnings=tuple(map(change, self.warnings)),
+            risks=tuple(replace(risk, message=change(risk.message)) for risk in self.risks),
             reset_warning=self.reset_warning and change(self.reset_warning),
             sharing_warning=self.sharing_warning and change(self.sharing_warning),
             salvage_warning=self.salvage_warning and change(self.salvage_warning),

@@ -135,14 +135,9 @@ def _stop(run: Run, answers: Mapping[str, calls.StopNeeds], *, may_undo: bool) -
 
 
 def _find_late_writes(run: Run) -> dict[str, str]:
-    """Return the members with writes that the plan has neither kept nor given up.
-
-    A plan that has seen a quorum gives up its writes until the stop, unless the data is to come from this quorum.
-    """
+    """Return the members with writes that the plan has neither kept nor given up."""
     recovery, planned = run.recovery, run.planned
-    serving = {survey.setup.name for survey in planned.values() if survey.status.has_quorum}
-    has_led = any(survey.has_data_of(recovery) and survey.has_led for survey in planned.values())
-    if has_led or (serving and recovery.survivor not in serving):
+    if run.gives_up_writes or any(survey.has_data_of(recovery) and survey.has_led for survey in planned.values()):
         return {}
 
     def check(host: Host) -> None:

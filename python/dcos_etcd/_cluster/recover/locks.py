@@ -38,10 +38,8 @@ def find_moved(snapshot: read.Snapshot, holders: Iterable[Holder]) -> list[str]:
     return run_raw(snapshot._core.find_moved([(one.key, one.lease, one.value_crc) for one in holders]))
 
 
-def check_locks(
-    fleet: Fleet, export: Export, surveys: Mapping[str, Survey], best: str | None
-) -> Iterator[RecoveryRisk]:
-    """Compare the holders in a backup with those on the host that has the `best` data."""
+def find_moved_locks(fleet: Fleet, export: Export, surveys: Mapping[str, Survey], best: str | None) -> list[str] | None:
+    """Compare the holders in a backup with those on the host that has the `best` data. `None` means unknown."""
 
     def ask(host: Host) -> list[str] | None:
         if not host.can_examine:
@@ -49,12 +47,12 @@ def check_locks(
         return host.call(calls.moved_locks, setup=surveys[host.name].setup, holders=export.holders)
 
     if not export.holders:
-        return
-    moved = None
-    if best:
-        # Data that can't be read must not stop the plan: it may be the reason for the recovery.
-        answers, _ = fleet.attempt([best], ask)
-        moved = answers.get(best)
+        return []
+    # Data that can't be read must not stop the plan: it may be the reason for the recovery.
+    return fleet.attempt([best], ask)[0].get(best) if best else None
+
+
+def check_moved(moved: list[str]) -> Iterator[RecoveryRisk]:
     if moved:
         yield RecoveryRisk(
             code="lock-moved",
@@ -62,10 +60,11 @@ def check_locks(
             f"{escape_line(list_some(moved))}. An old leader can take over with old data. {_WAY} "
             f"{option('exclude_prefix')}",
         )
-    elif moved is None:
-        # Nothing was compared. Without a risk, the operator would take the locks for unchanged.
-        yield RecoveryRisk(
-            code="lock-unknown",
-            message="the backup has keys with a lease, and no member shows who has them now. If one is a lock, an old "
-            f"leader can take over with old data. {_WAY} {option('exclude_prefix')}",
-        )
+
+
+def warn_about_unknown() -> str:
+    """Without this, the operator would take the locks for unchanged. It is no risk, because each total loss has it."""
+    return (
+        "the backup has keys with a lease, and no member shows who has them now. If one is a lock, an old leader can "
+        f"take over with old data. {_WAY} {option('exclude_prefix')}"
+    )

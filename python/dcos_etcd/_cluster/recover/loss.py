@@ -100,14 +100,24 @@ def _find_base(survey: Survey, surveys: Mapping[str, Survey], export: Export, *,
 
 def count_planned(recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bool) -> Loss:
     """Count what the members lose when their present data is replaced."""
-    logs = {}
-    for host, survey in surveys.items():
-        # An interrupted run leaves some members with the wanted data. They keep it, so their writes are no loss.
-        has_new_data = survey.has_data_of(recovery)
-        will_be_replaced = has_new_data if is_undo else not has_new_data
-        if will_be_replaced:
-            logs[host] = survey.present_log
+    logs = {host: one.present_log for host, one in surveys.items() if is_replaced(recovery, one, is_undo=is_undo)}
     return _count(recovery, surveys, logs, is_undo=is_undo)
+
+
+def is_replaced(recovery: Recovery, survey: Survey, *, is_undo: bool) -> bool:
+    """An interrupted run leaves some members with the wanted data. They keep it, so their writes are no loss."""
+    return survey.has_data_of(recovery) == is_undo
+
+
+def gives_up_writes(recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bool) -> bool:
+    """Return whether a plan also gives up the writes until the stop. Otherwise a busy cluster could not be recovered.
+
+    A plan that loses nothing gives up nothing, and neither does one that takes its data from the serving cluster.
+    """
+    replaced = [one for one in surveys.values() if is_replaced(recovery, one, is_undo=is_undo)]
+    serving = {survey.setup.name for survey in replaced if survey.status.has_quorum}
+    is_source = not is_undo and recovery.survivor in serving
+    return bool(serving) and not is_source and count_planned(recovery, surveys, is_undo=is_undo) != Loss(0)
 
 
 def count_kept(recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bool) -> Loss:
@@ -124,8 +134,11 @@ def count_kept(recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bo
 
 def has_unseen_writes(log: Log, planned: Iterable[Survey]) -> bool:
     """Return whether a log has a write that no member of its cluster had when the plan was made."""
-    ends = [one.log.end for one in planned if one.log and one.log.cluster_id == log.cluster_id]
-    return log.write > max(ends, default=(0, 0))
+    peers = [(one, one.log) for one in planned if one.log and one.log.cluster_id == log.cluster_id]
+    # A cluster that serves shows its exact revision. Requests such as the grant of a lease leave that unchanged.
+    if any(one.status.has_quorum and log.revision <= (one.revision or 0) for one, _ in peers):
+        return False
+    return log.write > max((seen.end for _, seen in peers), default=(0, 0))
 
 
 def warn_about_unfinished(journals: Mapping[str, Journal], surveys: Mapping[str, Survey]) -> list[str]:

@@ -29,6 +29,7 @@ from dcos_etcd._cluster.recover.reading import Reading
 from dcos_etcd._machine.data_dir import WAL_SPACE
 from dcos_etcd._machine.journal import Journal, Recovery, newest_journals
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
+from dcos_etcd.models import RecoveryRisk
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.fleet.hosts import Fleet, Host
     from dcos_etcd._cluster.judge.evidence import Evidence
     from dcos_etcd._cluster.judge.verdict import Verdict
-    from dcos_etcd.models import Member, RecoveryRisk
+    from dcos_etcd.models import Member
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -144,7 +145,8 @@ class _Planner:
         verdict = self._judge()
         source = next((one for one in verdict.members if one.host == survivor), None)
         uncompared = loss.find_uncompared(verdict, source)
-        found = [*target_risks, *self._find_risks(export, verdict, source), *risks.check_loss(uncompared)]
+        found = [*target_risks, *self._find_risks(export, verdict, source)]
+        self._warnings += risks.warn_about_loss(uncompared)
         targets = tuple(loss.compare_target(one, self._surveys, export, verdict, source) for one in targets)
         seen = max(
             export.revision, export.highest_revision or 0, *(one.seen_revision for one in self._surveys.values())
@@ -441,13 +443,21 @@ class _Planner:
     def _find_risks(self, export: Export, verdict: Verdict, source: Evidence | None) -> list[RecoveryRisk]:
         """Return the risks, and add the other warnings."""
         request, surveys, warnings = self._request, self._surveys, self._warnings
-        if export.risks:
-            raise InvalidArgumentError("; ".join(risk.message for risk in export.risks))
         warnings += risks.warn_about_settings(surveys)
         warnings += risks.warn_about_v2_keys(surveys, request.path)
         warnings += risks.warn_about_members(surveys)
         own = risks.check_own_member(surveys, request.without, request.unit) if request.hosts is None else ()
         data = risks.check_survivor(source, verdict) if source else risks.check_source(export, surveys)
         best = verdict.survivor.host if verdict.survivor and verdict.survivor.has_keys else None
-        moved = () if source else locks.check_locks(self._fleet, export, surveys, best)
-        return [*own, *data, *moved, *risks.check_salvage(export), *check_agents(surveys, risks.OLDER_RECOVERY)]
+        moved = [] if source else locks.find_moved_locks(self._fleet, export, surveys, best)
+        warnings += [locks.warn_about_unknown()] if moved is None else []
+        warnings += [] if source else risks.warn_about_source(export, surveys)
+        options = [RecoveryRisk(code="prefix-unmatched", message=risk.message) for risk in export.risks]
+        return [
+            *own,
+            *data,
+            *locks.check_moved(moved or []),
+            *options,
+            *risks.check_salvage(export),
+            *check_agents(surveys, risks.OLDER_RECOVERY),
+        ]

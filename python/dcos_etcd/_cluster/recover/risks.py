@@ -35,18 +35,27 @@ OLDER_RECOVERY = (
 
 def check_source(export: Export, surveys: Mapping[str, Survey]) -> Iterator[RecoveryRisk]:
     """Check the data of a backup."""
-    if identity.is_foreign(export, surveys):
-        members = ", ".join(f"{one.name or one.id} at {membership.host_of(one)}" for one in export.members)
-        cluster = f"the cluster {export.cluster_id}" if export.cluster_id else "a cluster"
-        yield RecoveryRisk(
-            code="other-cluster",
-            message=f"the data is from other machines, or from another cluster on them: from {cluster} with {members}. "
-            f"Neither the data nor the journals of {', '.join(surveys)} have its ids: check that it belongs there",
-        )
+    if identity.is_foreign(export, surveys) and any(survey.has_keys for survey in surveys.values()):
+        yield RecoveryRisk(code="other-cluster", message=_describe_foreign(export, surveys))
     if export.reset_warning:
         yield RecoveryRisk(code="emptied-cluster", message=export.reset_warning)
     if export.sharing_warning:
         yield RecoveryRisk(code="second-cluster", message=export.sharing_warning)
+
+
+def warn_about_source(export: Export, surveys: Mapping[str, Survey]) -> Iterator[str]:
+    """New hosts, as after a total loss, can't show where the data belongs. They have no keys to lose."""
+    if identity.is_foreign(export, surveys) and not any(survey.has_keys for survey in surveys.values()):
+        yield _describe_foreign(export, surveys)
+
+
+def _describe_foreign(export: Export, surveys: Mapping[str, Survey]) -> str:
+    members = ", ".join(f"{one.name or one.id} at {membership.host_of(one)}" for one in export.members)
+    cluster = f"the cluster {export.cluster_id}" if export.cluster_id else "a cluster"
+    return (
+        f"the data is from other machines, or from another cluster on them: from {cluster} with {members}. Neither the "
+        f"data nor the journals of {', '.join(surveys)} have its ids: check that it belongs there"
+    )
 
 
 def check_own_member(
@@ -123,12 +132,12 @@ def _describe_weakness(source: Evidence, best: Evidence, verdict: Verdict) -> st
     )
 
 
-def check_loss(uncompared: Collection[str]) -> Iterator[RecoveryRisk]:
+def warn_about_loss(uncompared: Collection[str]) -> Iterator[str]:
+    """What can't be known is no risk: the operator has no other choice."""
     if uncompared:
-        yield RecoveryRisk(
-            code="loss-unknown",
-            message=f"the logs of {', '.join(uncompared)} are lost, or could not be compared. They may have had "
-            "acknowledged writes that no other member has",
+        yield (
+            f"the logs of {', '.join(uncompared)} are lost, or could not be compared. They may have had acknowledged "
+            "writes that no other member has"
         )
 
 
@@ -171,9 +180,9 @@ def warn_about_members(surveys: Mapping[str, Survey]) -> Iterator[str]:
         )
     elif any(survey.status.has_quorum for survey in surveys.values()):
         yield (
-            "the cluster still has a quorum. A recovery replaces all keys, and also loses the writes from now "
-            "until the stop. If only some keys are wrong, use 'dcos-etcdctl revert'. If only one member is "
-            f'broken, "{DIAGNOSE}" says how to replace it'
+            "the cluster still has a quorum. A recovery replaces all keys. If only some keys are wrong, use "
+            "'dcos-etcdctl revert'. If only one member is broken, "
+            f'"{DIAGNOSE}" says how to replace it'
         )
     for host, survey in surveys.items():
         if survey.own and survey.own.is_learner:

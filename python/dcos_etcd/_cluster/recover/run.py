@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Literal
 from dcos_etcd._base.output.options import option
 from dcos_etcd._cluster.fleet.access import advise_put_back
 from dcos_etcd._cluster.fleet.hosts import TakenOverError, announce, describe_failures
+from dcos_etcd._cluster.fleet.recheck import find_changed_fact
 from dcos_etcd._cluster.fleet.surveys import survey_hosts
 from dcos_etcd._cluster.recover import calls, loss
 from dcos_etcd._machine.platforms.registry import find_platform
@@ -31,7 +32,7 @@ class Run:
         planned: The members as the plan has seen them, by host.
         absent: The names of the members that the operator skips.
         released: The members that can't get the wanted data, by host. Only their journals are ended.
-        is_confirmed: True if a person has weighed the plan's loss against the state that it shows, maybe long ago.
+        gives_up_writes: True if the plan has said that the writes until the stop are lost too.
     """
 
     def __init__(
@@ -42,17 +43,17 @@ class Run:
         absent: tuple[str, ...] = (),
         released: Mapping[str, Survey] | None = None,
         *,
-        is_confirmed: bool = False,
+        is_undo: bool = False,
     ) -> None:
         self.fleet, self.recovery, self.planned, self.absent = fleet, recovery, planned, absent
         self.hosts, self.released = list(planned), dict(released or {})
-        self.is_confirmed = is_confirmed
+        self.gives_up_writes = loss.gives_up_writes(recovery, planned, is_undo=is_undo)
+        self._is_undo = is_undo
         self._outcome: Outcome = "unchanged"
 
     def command(self, action: str) -> str:
-        """Return the command that goes on. Whoever has been asked gets to see its plan too."""
-        answer = "--ask" if self.is_confirmed else "--yes"
-        return self.fleet.access.command(action, self.hosts, self.absent, self.recovery.id, answer)
+        """Return the command that goes on."""
+        return self.fleet.access.command(action, self.hosts, self.absent, self.recovery.id)
 
     def set_outcome(self, outcome: Outcome, note: str = "") -> None:
         """Say what an error would leave behind from now on."""
@@ -81,17 +82,29 @@ class Run:
         claim = self.fleet.lock(sorted(planned, key=lambda host: planned[host].setup.name), self.recovery.id)
         surveys, failures = survey_hosts(self.fleet, planned, unit, self.recovery.id)
         for host, now in surveys.items():
-            then = planned[host]
-            is_new = then.journal is None or then.journal.recovery.id != self.recovery.id
-            if now.journal != then.journal:
-                failures[host] = "another run has worked on this member since the plan was made; make a new plan"
-            elif is_new and (now.setup != then.setup or now.member_ids != then.member_ids):
-                failures[host] = "its settings or its list of members have changed since the plan; make a new plan"
-            elif self.is_confirmed and (change := _describe_change(then, now, planned.values())):
-                failures[host] = f"{change} since the plan was made; run the command again for a new plan"
+            if change := find_changed_fact(planned[host], now) or self._find_new_loss(now, planned.values()):
+                failures[host] = f"{change} since the plan was made; make a new plan"
         if failures:
             raise RecoveryError(describe_failures(failures))
         claim()
+
+    def _find_new_loss(self, now: Survey, planned: Collection[Survey]) -> str | None:
+        """Return why a member would lose more than the plan has said. It may stop, or rejoin a cluster that serves."""
+        serving = [survey for survey in planned if survey.status.has_quorum]
+        if now.status.has_quorum and now.status.cluster_id not in {survey.status.cluster_id for survey in serving}:
+            return "its cluster has got a quorum"
+        revisions = [survey.revision or 0 for survey in serving if survey.cluster_id == now.cluster_id]
+        if not revisions:
+            has_writes = now.log is not None and loss.has_unseen_writes(now.log, planned)
+        elif self.gives_up_writes or not loss.is_replaced(self.recovery, now, is_undo=self._is_undo):
+            has_writes = False
+        elif self.recovery.survivor and not self._is_undo:
+            has_writes = False  # compared with the survivor's copy, before the stop
+        elif now.status.answers:
+            has_writes = (now.revision or 0) > max(revisions)
+        else:
+            has_writes = now.log is not None and loss.has_unseen_writes(now.log, planned)
+        return "its cluster has accepted writes" if has_writes else None
 
     def report(
         self,
@@ -159,18 +172,6 @@ class Run:
                 host.call(calls.wait_for_port)
 
         return {name: text for host in hosts for name, text in self.fleet.attempt([host], start_first)[1].items()}
-
-
-def _describe_change(then: Survey, now: Survey, planned: Collection[Survey]) -> str | None:
-    """Return what makes the plan's picture of a member wrong. A member may stop, or rejoin a cluster that serves."""
-    if now.inode != then.inode:
-        return "its data was replaced"
-    serving = {survey.status.cluster_id for survey in planned if survey.status.has_quorum}
-    if now.status.has_quorum and now.status.cluster_id not in serving:
-        return "its cluster has got a quorum"
-    if now.log and now.log.cluster_id not in serving and loss.has_unseen_writes(now.log, planned):
-        return "its cluster has accepted writes"
-    return None
 
 
 def stop_steps(answers: Mapping[str, calls.StopNeeds]) -> Iterator[tuple[list[str], Callable[[Host], object]]]:

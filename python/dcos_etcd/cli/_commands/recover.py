@@ -81,7 +81,7 @@ def _run(flags: argparse.Namespace) -> int:
         # `apply` first locks and checks the members again. Its released sequence of events has none for that.
         for member in plan.members:
             progress(RecoveryProgress(host=member.host, step="checking"))
-        report = (plan._apply_confirmed if asks else plan.apply)(progress=progress)
+        report = plan.apply(accept=[risk.code for risk in plan.risks if asks], progress=progress)
     with failure_note(f"the cluster is {report.outcome}" if report.outcome == "recovered" else "the undo is complete"):
         print_warnings(report.warnings)
         if as_json:

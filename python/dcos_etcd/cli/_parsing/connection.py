@@ -144,6 +144,7 @@ def read_user_flags(flags: argparse.Namespace, found: Mapping[str, Any] | None =
         env_files=tuple(dict.fromkeys(flags.env_files)),
         endpoints=",".join(found.get("endpoints", ()) if found else given("endpoints") or ()),
         login={name: value if value is True else os.fspath(value) for name, value in login.items() if value},
+        answer="--ask" if given("ask") else "--yes",
         # `recover` finds the certificates on the members.
         members=(*([f"--user={user}"] if user else ()), *(("--unit", unit) if (unit := given("unit")) else ())),
     )
