@@ -88,6 +88,17 @@ class Log:
         return self.end != (0, 0)
 
 
+@dataclass(frozen=True, slots=True)
+class Span:
+    """Consecutive entries of one leader in the log of a cluster. The last four fields are as in `Run` of the core."""
+
+    cluster_id: str
+    first: int
+    last: int
+    term: int
+    mark: int | None
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Recovery:
     """The decisions of a plan, which are the same on all members.
@@ -102,6 +113,8 @@ class Recovery:
         source_ids: The ids of the cluster and of the members from which the new data comes.
         former_ids: The ids that this cluster and its members have had before.
         uncompared: The old members that may have had more writes than the logs that were compared.
+        given_up: The old logs that this plan and those of earlier recoveries have seen. A write outside of them was
+            neither restored nor given up, whichever member has it.
     """
 
     id: str
@@ -121,6 +134,7 @@ class Recovery:
     source_ids: tuple[str, ...] = ()
     former_ids: tuple[str, ...] = ()
     uncompared: tuple[str, ...] = ()
+    given_up: tuple[Span, ...] = ()
 
     def lacks_write_of_survivor(self, log: Log) -> bool:
         return log.write[1] > (self.last_write_index or 0)

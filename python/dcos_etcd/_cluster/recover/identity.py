@@ -16,6 +16,8 @@ from dcos_etcd._cluster.fleet.relatives import (
     list_lineage,
     refuse_unrelated_containers,
 )
+from dcos_etcd._cluster.judge.evidence import Log
+from dcos_etcd._machine.journal import Span
 from dcos_etcd.exceptions import RecoveryError
 
 if TYPE_CHECKING:
@@ -25,6 +27,7 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.recover.export import Export
 
 _MAX_FORMER_IDS = 500
+_MAX_SPANS = 200
 
 
 def refuse_strangers(surveys: Mapping[str, Survey], *, are_named: bool) -> None:
@@ -73,3 +76,14 @@ def list_former_ids(export: Export, surveys: Mapping[str, Survey]) -> tuple[str,
     own = () if is_foreign(export, surveys) else export.ids
     found = (*own, *(one for survey in surveys.values() for one in (*list_lineage(survey), *survey.kept_ids)))
     return tuple(dict.fromkeys(found))[:_MAX_FORMER_IDS]
+
+
+def list_given_up(surveys: Mapping[str, Survey]) -> tuple[Span, ...]:
+    """Return the ends of the members' logs, and then what earlier recoveries have given up."""
+    spans: list[Span] = []
+    for host, survey in surveys.items():
+        if survey.cluster_id and isinstance(log := survey.to_evidence(host).log, Log):
+            spans += (Span(survey.cluster_id, run.first, run.last, run.term, run.mark) for run in log.runs if run.term)
+    spans.sort(key=lambda span: span.last, reverse=True)
+    spans += (span for survey in surveys.values() if survey.origin for span in survey.origin.given_up)
+    return tuple(dict.fromkeys(spans))[:_MAX_SPANS]

@@ -170,6 +170,7 @@ class _Planner:
             source_ids=export.ids,
             uncompared=uncompared or loss.find_wiped(verdict, self._surveys, export),
             former_ids=identity.list_former_ids(export, self._surveys),
+            given_up=identity.list_given_up(self._surveys),
         )
         warnings = [
             *(one for one in export.warnings if one not in {risk.message for risk in found} | {export.reset_warning}),
