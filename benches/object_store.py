@@ -74,7 +74,9 @@ def measure_large_repository(bench: Benchmark) -> None:
     bench.repeat(
         [
             lambda: bench.measure(f"`list` of {backups}", [OURS, "list", repository]),
-            lambda: bench.measure(f"plan of `prune` for {backups}", [OURS, "prune", repository, "--keep-daily", "30"]),
+            lambda: bench.measure(
+                f"plan of `prune` for {backups}", [OURS, "prune", repository, "--keep-daily=30", "--dry-run"]
+            ),
         ]
     )
 

@@ -486,7 +486,13 @@ def open_snapshot(
     identities: Identities,
 ) -> StartableTask[SnapshotReader]: ...
 def prune_backups(
-    path: str, rules: dict[str, int], *, identities: Identities, dry_run: bool, confirmed: str | None = None
+    path: str,
+    rules: dict[str, int],
+    *,
+    identities: Identities,
+    dry_run: bool,
+    confirmed: str | None = None,
+    shown: list[str] | None = None,
 ) -> StartableTask[Data[models.PruneReport]]: ...
 def confirm_backup(path: str, name: str) -> StartableTask[bool]: ...
 def list_logins(access: ClusterAccess) -> StartableTask[tuple[str, list[str], list[str]]]: ...

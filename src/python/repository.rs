@@ -102,16 +102,18 @@ pub(super) struct PyKeepRules {
 
 /// Creates a task that deletes the backups that no rule keeps.
 #[pyfunction]
-#[pyo3(signature = (path, rules, *, identities, dry_run, confirmed = None))]
+#[pyo3(signature = (path, rules, *, identities, dry_run, confirmed = None, shown = None))]
 pub(super) fn prune_backups(
     path: PathBuf,
     rules: PyKeepRules,
     identities: PyIdentities,
     dry_run: bool,
     confirmed: Option<String>,
+    shown: Option<Vec<String>>,
 ) -> PyStartableTask {
     let PyKeepRules { last, hourly, daily, weekly, monthly, yearly, within_seconds } = rules;
     let rules = KeepRules { last, hourly, daily, weekly, monthly, yearly, within_seconds };
-    let options = PruneOptions { rules, identities: identities.0, dry_run, confirmed };
+    let options =
+        PruneOptions { rules, identities: identities.0, dry_run, confirmed, shown: shown.map(FromIterator::from_iter) };
     PyStartableTask::blocking(move |progress| prune(&open(&path)?, &options, now_seconds(), progress))
 }

@@ -164,8 +164,9 @@ into_python!(
 );
 into_python!(PruneDecision, |py, decision| dict!(py, backup: decision.backup, keep: decision.keep));
 into_python!(PruneReport, |py, report| {
-    let PruneReport { decisions, incomplete, change_files, dry_run, warnings } = report;
+    let PruneReport { decisions, incomplete, change_files, change_names, dry_run, warnings } = report;
     let fields = dict!(py, decisions: decisions, incomplete: incomplete, change_files: change_files, dry_run: dry_run);
+    fields.set_item("_change_names", change_names)?;
     fill_dict(&warnings, fields)?
 });
 

@@ -79,12 +79,15 @@ def prune_task(
     identity: IdentityFiles = None,
     dry_run: bool = False,
     confirmed: str | None = None,
+    shown: list[str] | None = None,
 ) -> StartableTask[PruneReport]:
-    """`confirmed` names a backup that was just read back, and need not be read again."""
+    """`confirmed` names a backup that was just read back, and need not be read again. Only files in `shown` go."""
 
     def build_report(found: Data[PruneReport]) -> PruneReport:
         return add_warnings(build_model(PruneReport, found), retention.warn())
 
     rules, identities = retention.to_rules(), read_identities(identity)
-    core_task = _core.prune_backups(core_path(path), rules, identities=identities, dry_run=dry_run, confirmed=confirmed)
+    core_task = _core.prune_backups(
+        core_path(path), rules, identities=identities, dry_run=dry_run, confirmed=confirmed, shown=shown
+    )
     return StartableTask(core_task, build_report)

@@ -38,6 +38,7 @@ from dcos_etcd.cli._parsing.connection import read_user_flags
 from dcos_etcd.cli._parsing.env_file import load_env_files
 from dcos_etcd.cli._parsing.parser import find_env_files, guess_spec, parse_command_line
 from dcos_etcd.cli._ping import ping_usage_error
+from dcos_etcd.cli._question import DeclinedError, choose_answer
 from dcos_etcd.cli._risks import report_risks
 from dcos_etcd.exceptions import RiskError
 
@@ -141,6 +142,8 @@ def _run(arguments: Sequence[str], stack: ExitStack) -> int:
         end_output(status)
     except (BrokenPipeError, KeyboardInterrupt, SystemExit):
         raise
+    except DeclinedError:
+        return failure_status
     except RiskError as error:
         return max(failure_status, report_risks(error, arguments))
     except BaseException as error:  # noqa: BLE001 - a panic of the core is no `Exception`
@@ -171,7 +174,9 @@ def _parse_flags(arguments: Sequence[str], stack: ExitStack) -> argparse.Namespa
     """
     try:
         stack.enter_context(load_env_files(find_env_files(arguments)))
-        return parse_command_line(arguments)
+        flags = parse_command_line(arguments)
+        if flags.spec.confirms:
+            choose_answer(flags)
     except Exception as error:
         from dcos_etcd.cli._json import asks_for_json  # noqa: PLC0415 - needed only after an error
 
@@ -183,6 +188,7 @@ def _parse_flags(arguments: Sequence[str], stack: ExitStack) -> argparse.Namespa
         if isinstance(error, UsageError):
             ping_usage_error(arguments)
         raise
+    return flags
 
 
 @contextmanager

@@ -1,83 +1,97 @@
-"""Asks the user for a confirmation."""
+"""The one way to confirm a plan: the flags `--dry-run`, `--ask` and `--yes`, and the question."""
 
 import argparse
 import sys
 import termios
+from collections.abc import Sequence
 from contextlib import suppress
 
 from dcos_etcd._base.notes import add_note
-from dcos_etcd.cli._output import UsageError, print_stderr
+from dcos_etcd._calls.risks import check_risks, read_accepted
+from dcos_etcd.cli._output import UsageError, print_warnings
+from dcos_etcd.exceptions import Risk
 
-RISK_QUESTION = "The plan has a risk. Carry it out?"
+_FOR_SCRIPTS = "use --dry-run to see the plan, or --yes to carry it out"
+
+
+class DeclinedError(Exception):
+    """The answer was no. The program exits with status 1."""
 
 
 def add_answer_flags(parser: argparse.ArgumentParser) -> None:
-    """Add the two flags with which a repair carries out its plan."""
     add = parser.add_argument
-    add("--ask", action="store_true", help="print the plan, ask, and carry out exactly this plan; needs a terminal")
-    add("-y", "--yes", action="store_true", help="carry out the plan; without this flag or --ask, it is only printed")
+    add("--dry-run", action="store_true", help="print the plan and change nothing, even with --ask or --yes")
+    add("--ask", action="store_true", help="print the plan, ask, and carry out this plan (the default on a terminal)")
+    add("-y", "--yes", action="store_true", help="carry out the plan without a question")
 
 
-def should_ask(flags: argparse.Namespace) -> bool:
-    """Return whether `--ask` is in effect. Refuses it if nobody could read the plan or answer."""
-    if not flags.ask or flags.dry_run:
-        return False
-    if flags.yes:
-        raise UsageError("--ask cannot be used with --yes", "omit --yes to be asked, or --ask in a script")
+def choose_answer(flags: argparse.Namespace) -> None:
+    """Leave exactly one of `dry_run`, `ask` and `yes` set. Refuse a question that nobody could read or answer."""
+    if hasattr(flags, "accept"):
+        flags.accept = read_accepted(flags.accept)
+    if flags.dry_run:
+        flags.ask = flags.yes = False
+    elif flags.yes:
+        if flags.ask:
+            raise UsageError("--ask cannot be used with --yes", "omit --yes to be asked, or --ask in a script")
+    elif obstacle := _find_obstacle(flags):
+        problem = "--ask cannot be used" if flags.ask else "nothing was done: --dry-run or --yes is needed"
+        raise UsageError(f"{problem}, because {obstacle[0]}", f"{_FOR_SCRIPTS}. For --ask, {obstacle[1]}")
+    else:
+        flags.ask = True
+
+
+def _find_obstacle(flags: argparse.Namespace) -> tuple[str, str] | None:
+    """Return why no question can be asked, and the fix."""
     if flags.write_out == "json":
-        raise UsageError("--ask cannot be used with JSON output", "add --write-out table, or replace --ask by --yes")
-    if name := _find_redirected():
-        raise UsageError(
-            f"--ask needs a terminal, but the {name} is not on one",
-            "run it without a pipe or redirection, and with 'ssh -t' or 'docker run -it'. Without a terminal, omit "
-            "--ask to read the plan, and then add --yes",
-        )
-    return True
+        return "the output is JSON", "add --write-out table"
+    for name, stream in {"input": sys.stdin, "output": sys.stdout, "error output": sys.stderr}.items():
+        if stream is None or not stream.isatty():
+            fix = "run it without a pipe or redirection, and with 'ssh -t' or 'docker run -it'"
+            return f"the {name} is not on a terminal", fix
+    return None
 
 
-def _find_redirected() -> str | None:
-    """Return the name of the first standard stream that is not on a terminal."""
-    streams = {"input": sys.stdin, "output": sys.stdout, "error output": sys.stderr}
-    return next((name for name, stream in streams.items() if stream is None or not stream.isatty()), None)
+def print_plan_warnings(flags: argparse.Namespace, warnings: Sequence[str], risks: Sequence[Risk]) -> None:
+    """Print the warnings of a plan, except the risks that the error of `confirm` will list."""
+    refused = {risk.message for risk in risks if not flags.ask and risk.code not in flags.accept}
+    print_warnings(warning for warning in warnings if warning not in refused)
 
 
-def can_ask(flags: argparse.Namespace) -> bool:
-    return sys.stdin is not None and sys.stdin.isatty() and flags.write_out != "json"
+def confirm(
+    flags: argparse.Namespace,
+    *,
+    has_work: bool = True,
+    risks: Sequence[Risk] = (),
+    question: str = "Carry out this plan?",
+) -> bool:
+    """Return whether the plan that was just printed is carried out. The answer adds its risks to `flags.accept`.
+
+    Raises:
+        RiskError: Nobody is asked, and `--accept` lacks a risk.
+        DeclinedError: The answer was no.
+    """
+    print(end="", flush=True)
+    if risks and not flags.ask:
+        check_risks(risks, flags.accept)
+    if flags.dry_run and has_work and not flags.quiet and flags.write_out != "json":
+        print("\nnothing was changed; to carry out this plan, replace --dry-run by --ask or --yes")
+    if flags.ask and has_work and not _ask("The plan has a risk. Carry it out?" if risks else question):
+        print("nothing was changed")
+        raise DeclinedError
+    if risks and flags.ask:
+        flags.accept += [risk.code for risk in risks]
+    return not flags.dry_run
 
 
-def how_to_apply(flags: argparse.Namespace) -> str:
-    """Return the change of the command line with which a plan is carried out."""
-    is_on_terminal = can_ask(flags) and not _find_redirected()
-    answer = "--ask or --yes" if hasattr(flags, "ask") and is_on_terminal else "--yes"
-    if not flags.dry_run:
-        return f"add {answer}"
-    is_given = flags.given.values.get("yes") or getattr(flags, "ask", False)
-    return "omit --dry-run" if is_given else f"replace --dry-run by {answer}"
-
-
-def print_unchanged(flags: argparse.Namespace) -> None:
-    """Say that a plan was not carried out. With `--quiet`, a job that lacks `--yes` would look like a success."""
-    message = f"nothing was changed; to carry out this plan, {how_to_apply(flags)}"
-    if flags.quiet and not flags.dry_run:
-        print_stderr("hint", message)
-    elif not flags.quiet and flags.write_out != "json":
-        print(f"\n{message}")
-
-
-def confirm_plan(*, has_risk: bool) -> bool:
-    """Ask about the plan that was just printed. What was typed or pasted before is no answer to it."""
+def _ask(question: str) -> bool:
+    # What was typed or pasted before the plan appeared is no answer to it.
     termios.tcflush(sys.stdin, termios.TCIFLUSH)
     try:
-        return confirm(RISK_QUESTION if has_risk else "Carry out this plan?")
+        print(f"\n{question} [y/N] ", end="", file=sys.stderr, flush=True)
+        return sys.stdin.readline().strip().lower() in ("y", "yes")
     except BaseException as error:
         with suppress(OSError):  # the terminal may be gone
             print(file=sys.stderr)
         add_note(error, "nothing was changed")
         raise
-
-
-def confirm(question: str) -> bool:
-    # The question is written to stderr, so that the user sees it even if stdout is redirected to a file.
-    print(end="", flush=True)
-    print(f"\n{question} [y/N] ", end="", file=sys.stderr, flush=True)
-    return sys.stdin.readline().strip().lower() in ("y", "yes")

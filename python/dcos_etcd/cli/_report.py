@@ -14,16 +14,18 @@ from dcos_etcd.cli._terminal import terminal_width
 from dcos_etcd.exceptions import SnapshotWarning
 
 
-def print_report(report: PrintableReport) -> None:
-    """Print a report, with colors on a terminal and as plain text elsewhere. With `--quiet`, print nothing."""
-    if IS_QUIET.get():
+def print_report(report: PrintableReport, *, is_asked: bool = False) -> None:
+    """Print a report, with colors on a terminal. `--quiet` hides it, unless the user is asked about it."""
+    if IS_QUIET.get() and not is_asked:
         return
     width = terminal_width(sys.stdout)
     blocks = report.terminal_blocks if width and report.terminal_blocks else report.blocks
     print(format_blocks(blocks, width))
 
 
-def print_result(result: ReportDisplay, output_format: str, json_document: object = None) -> None:
+def print_result(
+    result: ReportDisplay, output_format: str, json_document: object = None, *, is_asked: bool = False
+) -> None:
     """Print the warnings of a result to stderr, and the result to stdout.
 
     JSON output contains the fields of the result, unless `json_document` replaces them.
@@ -33,7 +35,7 @@ def print_result(result: ReportDisplay, output_format: str, json_document: objec
     if output_format == "json":
         print_json(json_document or result)
     else:
-        print_report(report)
+        print_report(report, is_asked=is_asked)
 
 
 def write_html(path: str, report: PrintableReport, *, dry_run: bool) -> None:

@@ -543,6 +543,7 @@ class PruneDecision:
             `StoredBackup.held` keep a backup that later ones may not replace.
             `pinned` keeps a backup until `Repository.unpin` is called. `last-checked` keeps the newest backup that
             could be checked, if a newer one could not. `just-saved` keeps the backup of the job that is pruning.
+            `not-shown` keeps a backup that the plan of `prune --ask` did not list for deletion.
     """
 
     backup: StoredBackup
@@ -575,9 +576,14 @@ class PruneReport(TabularReport):
     warnings: tuple[str, ...] = ()
     named_warnings: tuple[Problem, ...] = field(default=(), compare=False)
     notes: tuple[Problem, ...] = field(default=(), compare=False)
+    _change_names: tuple[str, ...] = field(default=(), repr=False, compare=False, metadata={"json": False})
 
     def __post_init__(self) -> None:
         rebuild_fields(self, named_warnings=Problem, notes=Problem)
+
+    def _list_deleted(self) -> list[str]:
+        """Return the names of the backups, manifests and change files that are deleted."""
+        return [*(one.backup.name for one in self.decisions if not one.keep), *self.incomplete, *self._change_names]
 
     def _printable(self) -> PrintableReport:
         rows = (

@@ -41,6 +41,8 @@ pub struct PruneOptions {
     pub dry_run: bool,
     /// The name of a backup that has just passed [`Repository::confirm`]. It is kept, and not downloaded again.
     pub confirmed: Option<String>,
+    /// The names of the backups, manifests and change files in a plan that a person has read. No other is deleted.
+    pub shown: Option<BTreeSet<String>>,
 }
 
 /// A backup, and the rules that keep it.
@@ -62,6 +64,8 @@ pub struct PruneReport {
     /// Number of change files that are deleted, because the backup before them is deleted, or because their changes
     /// are also in a larger file.
     pub change_files: usize,
+    /// Their names.
+    pub change_names: Vec<String>,
     /// True if nothing was deleted.
     pub dry_run: bool,
     /// Damage that was found, and files that could not be checked.
@@ -117,16 +121,27 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     if let Some(own) = confirmed.and_then(|backup| decisions.get_mut(backup)).filter(|own| own.keep.is_empty()) {
         own.keep.push("just-saved");
     }
+    // A backup or a merge can have arrived during the question.
+    let is_shown = |name: &str| options.shown.as_ref().is_none_or(|shown| shown.contains(name));
+    let spare = |mut decision: PruneDecision| {
+        if decision.keep.is_empty() && !is_shown(&decision.backup.name) {
+            decision.keep.push("not-shown");
+        }
+        decision
+    };
+    let mut decisions: Vec<_> = decisions.into_iter().map(spare).collect();
     let kept = decisions.iter().enumerate().filter(|(_, decision)| !decision.keep.is_empty());
     let kept: BTreeSet<_> = kept.map(|(position, _)| position).collect();
-    let (files, locked) = timed!("choosing the change files", survey.ask(|timeline| deletable_files(timeline, &kept)))?;
+    let (mut files, locked) =
+        timed!("choosing the change files", survey.ask(|timeline| deletable_files(timeline, &kept)))?;
+    files.retain(|file| is_shown(&file.to_string()));
     let histories = survey.ask(|timeline| timeline.unneeded_histories(&kept))?;
     survey.timeline().check_all_readable()?;
     survey.learn_flaws(hopeless);
     if !options.dry_run {
         warnings.push_each(WarningId::MarkNotStored, survey.mark_flaws(kept));
     }
-    decisions.extend(decide_stale(survey.timeline(), &options.rules));
+    decisions.extend(decide_stale(survey.timeline(), &options.rules).into_iter().map(spare));
     decisions.sort_by_key(|decision| decision.backup.place());
     let damaged = survey.timeline().damaged_files();
     warnings.push_each(WarningId::ChangesDamaged, damaged.into_iter().map(|file| file.message));
@@ -154,11 +169,12 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     let age = |modified: std::time::SystemTime| {
         now.saturating_sub(modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()))
     };
-    let orphans = survey.orphans().iter().filter(|file| age(file.modified) > MIN_ORPHAN_AGE);
+    let orphans = survey.orphans().iter().filter(|file| age(file.modified) > MIN_ORPHAN_AGE && is_shown(&file.name));
     let report = PruneReport {
         decisions,
         incomplete: orphans.map(|file| file.name.clone()).collect(),
         change_files: files.len(),
+        change_names: files.iter().map(ToString::to_string).collect(),
         dry_run: options.dry_run,
         warnings,
     };

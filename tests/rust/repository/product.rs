@@ -215,7 +215,7 @@ impl Product {
         let identities = if has_key { self.identities.clone() } else { Identities::default() };
         let report = text(prune(
             &self.open(),
-            &PruneOptions { rules, identities, dry_run, confirmed: None },
+            &PruneOptions { rules, identities, dry_run, ..PruneOptions::default() },
             TODAY,
             &NoProgress,
         ))?;

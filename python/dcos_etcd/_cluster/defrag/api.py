@@ -96,12 +96,18 @@ def defrag(
         compact=bool(compact), repository=repository, min_gain=check_integer("min_gain", gain), member=member
     )
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
+    route = Route(access, containers, statefulset, context, image)
+    return defrag_task(route, request, timeout, dry_run=dry_run, progress=progress)
 
+
+def defrag_task(
+    route: Route, request: Request, timeout: Duration, *, dry_run: bool, progress: ProgressArgument
+) -> Task[DefragReport]:
     def create(access: ClusterAccess) -> Job[DefragReport]:
         work = partial(_run, access, request, to_seconds("timeout", timeout), dry_run=dry_run)
         return Job(with_flags(access.to_flags(), work), _open_progress(progress))
 
-    return Route(access, containers, statefulset, context, image).run(create)
+    return route.run(create)
 
 
 def _run(access: ClusterAccess, request: Request, timeout: float, caller: Caller, *, dry_run: bool) -> DefragReport:

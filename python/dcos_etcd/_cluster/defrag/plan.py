@@ -35,12 +35,13 @@ _SILENT = ("member-unreachable", "member-unstarted", "endpoint-unreachable", "na
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Request:
-    """The checked arguments of `defrag`."""
+    """The checked arguments of `defrag`. `shown` is an earlier plan that a person has confirmed."""
 
     compact: bool
     repository: StrPath | None
     min_gain: int
     member: str | None
+    shown: DefragReport | None = None
 
     def includes(self, member: DefragMember) -> bool:
         return self.member in (None, member.name, member.id)
@@ -160,6 +161,8 @@ def make_plan(cluster: Cluster, request: Request) -> Plan:
         dry_run=True,
         warnings=(*_warn_of_pauses(members, spaces), *_warn(members, request, data_dirs)),
     )
+    if request.shown is not None:
+        report = _hold_to(request.shown, report)
     versions = {facts.member_id or "": facts.version or "" for facts in reached}
     plan = Plan(request=request, report=report, alarmed=alarmed, data_dirs=data_dirs, versions=versions)
     for member in members:
@@ -167,6 +170,23 @@ def make_plan(cluster: Cluster, request: Request) -> Plan:
             # What a compaction leaves is known only after it.
             plan.check_files(cluster, member, 0 if request.compact else spaces[member.id].used)
     return plan
+
+
+def _hold_to(shown: DefragReport, report: DefragReport) -> DefragReport:
+    """Return the new plan with the compaction that was shown. Refuse it if it has a further step or warning."""
+    agreed = {member.id for member in shown.members if member.action == "defragment"}
+    news = [
+        *(["the alarm NOSPACE was raised"] if report.alarm == "active" != shown.alarm else []),
+        *(
+            f"{member.name} would be defragmented too"
+            for member in report.members
+            if member.action == "defragment" and member.id not in agreed
+        ),
+        *(warning for warning in report.warnings if warning not in shown.warnings),
+    ]
+    if news:
+        raise DefragError(f"the cluster has changed since the plan: {news[0]}. Repeat the command for a new plan")
+    return replace(report, compact_revision=shown.compact_revision)
 
 
 def _check_root(cluster: Cluster, member: DefragMember) -> None:

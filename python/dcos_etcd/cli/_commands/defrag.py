@@ -2,23 +2,26 @@
 
 import argparse
 import os
+from dataclasses import replace
 
 from dcos_etcd._base.output.formats import escape_line
-from dcos_etcd._cluster.defrag.api import TIMEOUT, defrag, describe
+from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS, ClusterAccess
+from dcos_etcd._cluster.defrag.api import TIMEOUT, defrag_task, describe
+from dcos_etcd._cluster.defrag.plan import Request
+from dcos_etcd._commands.route import Route
 from dcos_etcd.cli._local_member import complete_connection
 from dcos_etcd.cli._output import DONE, FAILED, print_json, print_quiet_failure, print_warnings, write_line
 from dcos_etcd.cli._parsing import defaults, shared
 from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._parsing.ignored import accept_always_on
 from dcos_etcd.cli._parsing.spec import Spec
-from dcos_etcd.cli._question import print_unchanged
+from dcos_etcd.cli._question import confirm
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.models import DefragProgress
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("-y", "--yes", action="store_true", help="carry out the plan; without this flag, it is only printed")
     add("--compact", action="store_true", help="first drop the old versions of all keys")
     add(
         "--repository",
@@ -46,22 +49,34 @@ def _run(flags: argparse.Namespace) -> int:
     connection = shared.route_connection(flags, connection) or complete_connection(connection)
     if flags.repository is None and os.environ.get(defaults.REPOSITORY, "").strip():
         flags.repository = defaults.default_repository(os.environ)
-    options = {name: getattr(flags, name) for name in ("compact", "repository", "min_gain", "member", "timeout")}
-    shown: set[DefragProgress] = set()
+    request = Request(**{name: getattr(flags, name) for name in ("compact", "repository", "min_gain", "member")})
+    tunnel = [connection.pop(name, None) for name in ("containers", "statefulset", "context", "image")]
+    route = Route(ClusterAccess(**{"endpoints": DEFAULT_ENDPOINTS, **connection}), *tunnel)
+    as_json, warned = flags.write_out == "json", set[str]()
+    events: set[DefragProgress] = set()
 
     def show(event: DefragProgress) -> None:
-        if flags.progress and flags.yes and event not in shown:
-            shown.add(event)
+        if flags.progress and event not in events:
+            events.add(event)
             write_line(escape_line(describe(event)))
 
-    report = defrag(dry_run=not flags.yes, progress=show, **options, **connection)
-    print_warnings(report.warnings)
-    if flags.write_out == "json":
-        print_json({"report" if flags.yes else "plan": report})
+    if not flags.yes:
+        plan = defrag_task(route, request, flags.timeout, dry_run=True, progress=None).run()
+        print_warnings(plan.warnings)
+        if as_json:
+            print_json({"plan": plan})
+        else:
+            print_report(plan._printable(), is_asked=flags.ask)
+        has_work = flags.compact or any(member.action == "defragment" for member in plan.members)
+        if not (confirm(flags, has_work=has_work) and has_work):
+            return DONE
+        request, warned = replace(request, shown=plan), set(plan.warnings)
+    report = defrag_task(route, request, flags.timeout, dry_run=False, progress=show).run()
+    print_warnings(warning for warning in report.warnings if warning not in warned)
+    if as_json:
+        print_json({"report": report})
     else:
         print_report(report._printable())
-    if not flags.yes:
-        print_unchanged(flags)
     if not report.ok:
         print_quiet_failure(f"the alarm NOSPACE stays: {report.advice}")
     return DONE if report.ok else FAILED
@@ -72,5 +87,5 @@ SPEC = Spec(
     _run,
     has_repository=False,
     ignores_endpoints=None,
-    dry_run="print the plan and change nothing, even with --yes",
+    confirms=True,
 )

@@ -11,7 +11,6 @@ from dcos_etcd.cli._local_member import complete_connection
 from dcos_etcd.cli._output import (
     DONE,
     FAILED,
-    UsageError,
     print_error,
     print_json,
     print_quiet_failure,
@@ -22,7 +21,7 @@ from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._printed_keys import resolve_prefixes
-from dcos_etcd.cli._question import can_ask, confirm
+from dcos_etcd.cli._question import confirm
 from dcos_etcd.cli._report import hide_warnings, print_report
 from dcos_etcd.cli._risks import add_accept_flag
 from dcos_etcd.exceptions import EtcdError, PutBackRefusal, PutBackRefusedError
@@ -62,7 +61,6 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--skip-hash-check", action="store_true", help="do not check the SHA-256 of a db file")
     shared.add_identity_flag(parser)
     add_accept_flag(parser)
-    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
     shared.add_output_flags(parser, "table", "json")
     shared.add_cluster_flags(parser)
     shared.add_container_flags(parser)
@@ -70,11 +68,6 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 def _run(flags: argparse.Namespace) -> int:
     connection = read_connection(flags, os.environ)
-    if not (flags.dry_run or flags.yes or can_ask(flags)):
-        raise UsageError(
-            "put-back cannot ask for confirmation without a terminal or with -w json",
-            "use --yes to write, or --dry-run to see the changes",
-        )
     connection = shared.route_connection(flags, connection) or complete_connection(connection)
     as_json = flags.write_out == "json"
     identity = resolve_prefixes(flags, *(name for name in ("prefix", "exact_key") if getattr(flags, name)))
@@ -103,11 +96,12 @@ def _run(flags: argparse.Namespace) -> int:
         findings = {"warnings": plan.warnings, "refusals": [*map(_refusal_json, plan.refusals)]}
         print_json({"plan": revisions | to_json_value(plan.counts) | findings})
     else:
-        print_report(plan._printable(with_refusals=False))
+        print_report(plan._printable(with_refusals=False), is_asked=flags.ask)
     print_warnings(plan.warnings)
     if plan.refusals:
         return _refuse(plan.refusals)
-    if flags.dry_run or (not plan and not as_json) or not (flags.yes or _confirm(len(plan))):
+    question = f"Make {format_count(len(plan), 'change')}?"
+    if not confirm(flags, has_work=bool(plan), question=question) or not (plan or as_json):
         return _judge(plan)
     try:
         report = _apply(plan, progress=flags.progress)
@@ -183,17 +177,10 @@ def _print_plan(plan: PutBackPlan, *, as_json: bool) -> None:
         print()
 
 
-def _confirm(change_count: int) -> bool:
-    if confirm(f"Make {format_count(change_count, 'change')}?"):
-        return True
-    print("nothing was written")
-    return False
-
-
 SPEC = Spec(
     _add_args,
     _run,
     substitutes={"prefix": ("--exact-key",)},
     ignores_endpoints=None,
-    dry_run="print the changes and write nothing, even with --yes",
+    confirms=True,
 )

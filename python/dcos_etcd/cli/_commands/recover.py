@@ -1,28 +1,20 @@
 """The command `dcos-etcdctl recover`: restores all members of a cluster. It runs the command `agent` on each."""
 
 import argparse
-import sys
 from collections.abc import Callable
 from typing import Any
 
 from dcos_etcd._cluster.fleet.access import keep_connections
 from dcos_etcd._cluster.recover.api import RecoveryPlan, plan_recovery, plan_resume, plan_undo
 from dcos_etcd.cli._members import add_member_flags, guard_target, read_access, show_progress
-from dcos_etcd.cli._output import DONE, FAILED, UsageError, failure_note, print_json, print_warnings
+from dcos_etcd.cli._output import DONE, UsageError, failure_note, print_json, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.rewrite import CHANGE_FLAGS, PREFIX_FLAGS, add_change_flags
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._printed_keys import resolve_prefixes
-from dcos_etcd.cli._question import (
-    RISK_QUESTION,
-    add_answer_flags,
-    can_ask,
-    confirm,
-    confirm_plan,
-    print_unchanged,
-    should_ask,
-)
+from dcos_etcd.cli._question import confirm, print_plan_warnings
 from dcos_etcd.cli._report import print_report
+from dcos_etcd.cli._risks import add_accept_flag
 from dcos_etcd.models import RecoveryProgress
 
 # Flags of a new recovery. They have the names of the arguments of `plan_recovery`.
@@ -33,7 +25,6 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.usage = f"{parser.prog} PATH|--from-member HOST|--resume|--undo [flags]"
     add = parser.add_argument
     add("path", metavar="PATH", nargs="?", help="snapshot, or a repository to restore its newest data")
-    add_answer_flags(parser)
     shared.add_hosts_flag(parser.add_argument)
     add("--from-member", metavar="HOST", help="use the data of this member instead of a backup")
     add(
@@ -52,56 +43,41 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_hash_flag(parser)
     shared.add_salvage_flags(parser)
     shared.add_identity_flag(parser)
+    add_accept_flag(parser)
     shared.add_output_flags(parser, "table", "json")
     add_member_flags(parser)
 
 
 @keep_connections()
 def _run(flags: argparse.Namespace) -> int:
-    asks = should_ask(flags)
-    is_preview = not (asks or flags.yes)
     with show_progress(flags, is_listed=True) as progress:
-        plan = _make_plan(flags, progress, is_preview=is_preview)
-    print_warnings(plan.warnings)
-    if asks and flags.undo and any(member.state == "serving" for member in plan.members):
+        plan = _make_plan(flags, progress)
+    print_plan_warnings(flags, plan.warnings, plan.risks)
+    if flags.ask and flags.undo and any(member.state == "serving" for member in plan.members):
         print_warnings(["the cluster is serving. If the undo stops etcd, it also loses the writes from now until then"])
-    as_json = flags.write_out == "json"
-    if not as_json:
-        print_report(plan._printable(is_complete=False))
-    if is_preview:
-        if as_json:
-            print_json({"plan": plan})
-        print_unchanged(flags)
+    output: dict[str, object] = {"plan": plan}
+    if as_json := flags.write_out == "json":
+        print_json(output)
+    else:
+        print_report(plan._printable(is_complete=False), is_asked=flags.ask)
+    if not confirm(flags, risks=plan.risks):
         return DONE
-    if not (confirm_plan(has_risk=bool(plan.risks)) if asks else _confirm_risks(flags, plan)):
-        print("nothing was changed")
-        return FAILED
-    print(end="", flush=True)
     with show_progress(flags, is_listed=True) as progress:
         # `apply` first locks and checks the members again. Its released sequence of events has none for that.
         for member in plan.members:
             progress(RecoveryProgress(host=member.host, step="checking"))
-        report = plan.apply(accept=[risk.code for risk in plan.risks if asks], progress=progress)
+        report = plan.apply(accept=flags.accept, progress=progress)
     with failure_note(f"the cluster is {report.outcome}" if report.outcome == "recovered" else "the undo is complete"):
         print_warnings(report.warnings)
         if as_json:
-            print_json({"plan": plan, "report": report})
+            output["report"] = report
         elif not flags.quiet:
             print()
             print_report(report._printable())
     return DONE
 
 
-def _confirm_risks(flags: argparse.Namespace, plan: RecoveryPlan) -> bool:
-    """Ask about the risks despite `--yes`, if a person is watching."""
-    # A script whose output goes to a file would wait for an answer to a question that nobody sees.
-    is_watched = can_ask(flags) and sys.stderr.isatty()
-    return not (plan.risks and is_watched) or confirm(RISK_QUESTION)
-
-
-def _make_plan(
-    flags: argparse.Namespace, progress: Callable[[RecoveryProgress], None], *, is_preview: bool
-) -> RecoveryPlan:
+def _make_plan(flags: argparse.Namespace, progress: Callable[[RecoveryProgress], None]) -> RecoveryPlan:
     actions = {"PATH": flags.path, "--from-member": flags.from_member, "--resume": flags.resume, "--undo": flags.undo}
     given = [name for name, value in actions.items() if value not in (None, False)]
     if len(given) != 1:
@@ -117,7 +93,7 @@ def _make_plan(
         if flags.id is not None:
             raise UsageError("--id needs --undo or --resume")
         with guard_target(flags, access["user"]):
-            return plan_recovery(flags.path, without=without, dry_run=is_preview, progress=progress, **new, **access)
+            return plan_recovery(flags.path, without=without, dry_run=flags.dry_run, progress=progress, **new, **access)
     if unused := [name for name, value in new.items() if value and name not in ("unit", "skip_peer_check")]:
         flag = f"--{unused[0].replace('_', '-').replace('prefixes', 'prefix')}"
         raise UsageError(f"{flag} cannot be used with {given[0]}", "the members already have the data; omit the flag")
@@ -131,5 +107,5 @@ SPEC = Spec(
     _run,
     without_backup=("from_member", "resume", "undo"),
     ignores_endpoints=None,
-    dry_run="print the plan and change nothing, even with --ask or --yes",
+    confirms=True,
 )

@@ -7,7 +7,7 @@ import os
 from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._base.output.formats import format_large_count
 from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS, ClusterAccess
-from dcos_etcd._commands.revert.api import TIMEOUT, RevertPlan, plan_revert
+from dcos_etcd._commands.revert.api import TIMEOUT, plan_revert
 from dcos_etcd._commands.revert.request import ETCD_FINDER
 from dcos_etcd.cli._local_member import complete_connection
 from dcos_etcd.cli._objects import add_encryption_flag, add_etcd_prefix_flag
@@ -16,7 +16,7 @@ from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._parsing.span import add_span_flags, read_span
 from dcos_etcd.cli._parsing.spec import Spec
-from dcos_etcd.cli._question import can_ask, confirm
+from dcos_etcd.cli._question import confirm
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.cli._risks import add_accept_flag
 from dcos_etcd.models.revert import WRITES, name_step
@@ -47,7 +47,6 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--force", action="store_true", help="also restore keys that were overwritten with another lease"
     )
-    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
     parser.add_argument("--kubeconfig", metavar="FILE", help="the configuration for kubectl (default: its own choice)")
     parser.add_argument(
         "--context",
@@ -110,12 +109,12 @@ def _run(flags: argparse.Namespace) -> int:
     as_json = flags.write_out == "json"
     print_warnings(plan.warnings)
     if not as_json:
-        print_report(plan._printable())
-    if flags.dry_run or not _is_confirmed(flags, plan):
+        print_report(plan._printable(), is_asked=flags.ask)
+    count = sum(one.action in WRITES for one in plan.steps)
+    if not confirm(flags, has_work=count > 0, question=f"Make {format_large_count(count, 'change')}?"):
         if as_json:
             print_json({"plan": plan, "result": None})
-        return DONE if flags.dry_run and plan.ok else FAILED
-    print(end="", flush=True)
+        return DONE if plan.ok else FAILED
     report = plan.apply(progress=flags.progress)
     shown = set(plan.warnings)
     print_warnings(warning for warning in report.warnings if warning not in shown)
@@ -140,22 +139,4 @@ def _read_words(words: list[str]) -> tuple[str | None, list[str]]:
     return kinds[0], list(names)
 
 
-def _is_confirmed(flags: argparse.Namespace, plan: RevertPlan) -> bool:
-    count = sum(one.action in WRITES for one in plan.steps)
-    if flags.yes or not count:
-        return True
-    if not can_ask(flags):
-        print(end="", flush=True)
-        raise UsageError(
-            "nothing was written: revert cannot ask for confirmation without a terminal or with -w json",
-            "use --yes to write, or --dry-run for only the plan",
-        )
-    if confirm(f"Make {format_large_count(count, 'change')}?"):
-        return True
-    print("nothing was written")
-    return False
-
-
-SPEC = Spec(
-    _add_args, _run, rest="words", ignores_endpoints=None, dry_run="print the plan and change nothing, even with --yes"
-)
+SPEC = Spec(_add_args, _run, rest="words", ignores_endpoints=None, confirms=True)

@@ -31,6 +31,7 @@ from dcos_etcd.cli._parsing.shared import (
     normalize_bools,
 )
 from dcos_etcd.cli._parsing.spec import Spec
+from dcos_etcd.cli._question import add_answer_flags
 
 
 class _Store(argparse.Action):
@@ -147,6 +148,8 @@ def build_command_parser(command: str) -> CommandLineParser:
     parser = CommandLineParser(prog=f"{PROGRAM} {command}", description=(COMMANDS | HIDDEN_COMMANDS)[command])
     parser.set_defaults(spec=spec, run=spec.run)
     spec.add_args(parser)
+    if spec.confirms:
+        add_answer_flags(parser)
     if spec.dry_run is not None:
         parser.add_argument("--dry-run", action="store_true", help=spec.dry_run)
     parser.ignored_flags = accept_ignored(parser, spec.ignored_flags)
@@ -208,8 +211,6 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
 
         error.hint = slip_hint(command, arguments, str(error)) or error.hint
         raise
-    if getattr(flags, "dry_run", False):
-        flags.yes = False
     is_filled = fill_path(flags, positionals, os.environ)
     review_paths(flags, parser, skipped=positionals[0].dest if is_filled else None)
     fill_keys(flags, os.environ)

@@ -22,6 +22,7 @@ class Spec(NamedTuple):
         failure_status: The lowest exit status after an error.
         is_service: Returns whether this command line prints its log without `--verbose`.
         dry_run: The help of `--dry-run`, or `None` if the command changes nothing.
+        confirms: True if the command carries out a plan. It gets `--dry-run`, `--ask` and `--yes`, and no `dry_run`.
         writes_archive: True if the path `-` reserves stdout for an archive.
         may_encrypt: Returns whether the public keys in variables apply to this command line.
         failed_report: Makes the keys of the command's verdict from the id and the message of an error. They are added
@@ -39,6 +40,7 @@ class Spec(NamedTuple):
     failure_status: int = FAILED
     is_service: Callable[[argparse.Namespace], bool] = lambda _: False
     dry_run: str | None = None
+    confirms: bool = False
     writes_archive: bool = False
     may_encrypt: Callable[[argparse.Namespace], bool] = lambda _: True
     failed_report: FailedReport | None = None
