@@ -48,7 +48,7 @@ def test_defrag(cluster):
         dcos_etcd.defrag(**cluster.access)
 
     assert_named(cluster, str(raised.value))
-    assert_named(cluster, call_main("defrag", *cluster_flags(cluster.access)).stderr)
+    assert_named(cluster, call_main("defrag", "--dry-run", *cluster_flags(cluster.access)).stderr)
 
 
 def test_revert(cluster, tmp_path):

@@ -1,7 +1,6 @@
 from __future__ import annotations
 
 import errno
-import io
 import re
 import signal
 import subprocess
@@ -12,7 +11,6 @@ from typing import Any
 import pytest
 
 from dcos_etcd import _core, cli, exceptions
-from dcos_etcd.cli._commands import put_back
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main, environment, has_crashed
 from support.fake_api import replace_api_function
@@ -127,16 +125,6 @@ def test_signal_handlers_are_restored(monkeypatch: pytest.MonkeyPatch) -> None:
     assert cli.main(["backup", "x"]) == 1
     assert during != [before]
     assert signal.getsignal(signal.SIGTERM) == before
-
-
-def test_put_back_asks_for_confirmation_if_stdout_is_closed(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.setattr("sys.stdin", io.StringIO("yes\n"))
-    monkeypatch.setattr("sys.stdout", None)
-
-    assert put_back._confirm(3)
-    assert capsys.readouterr().err == "\nMake 3 changes? [y/N] "
 
 
 @pytest.mark.parametrize(

@@ -145,7 +145,7 @@ def test_a_dry_run_wins_over_yes(command, call):
         done = call(command, "--dry-run")
 
     assert (done.returncode, plan.apply.called) == (0, False)
-    assert done.stdout.endswith("to carry out this plan, omit --dry-run\n")
+    assert done.stdout.endswith("to carry out this plan, replace --dry-run by --ask or --yes\n")
 
 
 @pytest.mark.parametrize("command", FORMATTED)

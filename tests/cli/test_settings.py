@@ -185,7 +185,9 @@ def test_recover_takes_the_repository_only_if_it_needs_a_backup(monkeypatch, tmp
 
 def test_only_an_omitted_path_is_replaced():
     assert "required: KEY" in call_main("get", DCOS_ETCD_REPOSITORY="/backups").stderr
-    assert "/backups" not in call_main("prune", "", "--keep-daily=1", DCOS_ETCD_REPOSITORY="/backups").stderr
+    assert (
+        "/backups" not in call_main("prune", "", "--keep-daily=1", "--dry-run", DCOS_ETCD_REPOSITORY="/backups").stderr
+    )
 
 
 @pytest.mark.parametrize("variable", ["DCOS_ETCD_RECIPIENTS", "DCOS_ETCD_RECIPIENTS_FILE"])

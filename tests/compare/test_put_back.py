@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import pty
 import random
 import subprocess
 from pathlib import Path
@@ -387,27 +385,6 @@ def test_command_line_deletes_keys_only_with_delete_extra(etcd_state: Cluster, t
     quiet = run_put_back(etcd_state, archive, "--yes", "--delete-extra", "--quiet")
     assert (quiet.returncode, quiet.stdout, quiet.stderr) == (0, "", "")
     assert read_values(etcd_state) == {}
-
-
-@pytest.mark.parametrize(("answer", "expected"), [(b"y\n", {"/a/1": "old"}), (b"\n", {})])
-def test_command_line_asks_on_a_terminal(
-    etcd_state: Cluster, tmp_path: Path, answer: bytes, expected: dict[str, str]
-) -> None:
-    etcd_state.etcdctl("put", "/a/1", "old")
-    archive = back_up_cluster(etcd_state, tmp_path)
-    etcd_state.etcdctl("del", "/a/1")
-    controller, terminal = pty.openpty()
-    try:
-        os.write(controller, answer)
-        asked = run_put_back(etcd_state, archive, stdin=terminal)
-    finally:
-        os.close(controller)
-        os.close(terminal)
-
-    assert asked.returncode == 0
-    assert "Make 1 change? [y/N] " in asked.stderr
-    assert ("nothing was written" in asked.stdout) is (not expected)
-    assert read_values(etcd_state) == expected
 
 
 def test_missing_creates_keys_and_changes_no_value(etcd_state: Cluster, tmp_path: Path) -> None:

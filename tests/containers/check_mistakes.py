@@ -113,7 +113,7 @@ def test_the_advice_for_a_removed_container_works_as_pasted(host):
         assert f"No such container: {removed.container}" in report
         assert "--hosts" not in report
         command = list_commands(project.paste(list_commands(report)[0], status=1))[0]
-        project.run("recover", f"--from-member={survivor.container}", f"--without={removed.name}")
+        project.run("recover", f"--from-member={survivor.container}", f"--without={removed.name}", "--dry-run")
         project.paste(command)
 
         assert project.etcdctl(broken, "get", "mark", "--print-value-only") == steps.LATER

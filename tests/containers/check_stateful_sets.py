@@ -126,7 +126,7 @@ def test_recovers_in_spite_of_a_hook(cluster):
 
 def test_a_pod_that_cannot_mount_its_volume_is_skipped_with_its_event(cluster):
     with StatefulSet(cluster, "kamaji") as stateful_set:
-        assert "metrics" not in stateful_set.run("defrag")
+        assert "metrics" not in stateful_set.run("defrag", "--dry-run")
         member = stateful_set.members[2]
         member.host.run(f"mv {member.volume} {member.volume}.away")
         stateful_set.kubectl("delete", "pod", member.name, "--now")

@@ -95,7 +95,7 @@ def test_a_first_node_that_has_started_empty_is_replaced_and_not_recovered_alone
 
     refusal = call(first, "recover", "/root/empty.db", "--yes", "--hosts=cp1")
     cluster.run_on_each(lambda node: node.run("ip link set eth0 down"), (second, third))
-    plan = call(first, "recover", "/root/empty.db", "--hosts=cp1")
+    plan = call(first, "recover", "/root/empty.db", "--hosts=cp1", "--dry-run")
     cluster.run_on_each(lambda node: node.run("ip link set eth0 up"), (second, third))
     wait_until(lambda: second.has_leader() and third.has_leader())
     first.run(f"{ETCDCTL} put mark alone")

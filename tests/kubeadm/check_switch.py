@@ -93,7 +93,7 @@ def test_a_control_plane_that_was_stopped_by_hand_is_recovered(cluster, site):
         segment.write_bytes(b"damage" * 100)
     site.workstation.host_path(BACKUP).rename(first.host_path("/root/stopped.tar.zst"))
     second.run(f"mv {PARKED}/etcd.yaml /etc/kubernetes")
-    check_error(call(first, "recover", "/root/stopped.tar.zst"), f"move it to {PARKED}/etcd.yaml")
+    check_error(call(first, "recover", "/root/stopped.tar.zst", "--dry-run"), f"move it to {PARKED}/etcd.yaml")
     second.run(f"mv /etc/kubernetes/etcd.yaml {PARKED}")
 
     recover(first, "/root/stopped.tar.zst")

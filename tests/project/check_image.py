@@ -22,7 +22,7 @@ from support.waiting import repeat_until
 
 GUIDE = group_code_blocks(ROOT / "docs/guide/containers.md")
 
-IN_IMAGE = OUTCOMES | {"drill": (1, "no etcd"), "recover etcd.tar.zst": (1, "ssh can't be run")}
+IN_IMAGE = OUTCOMES | {"drill": (1, "no etcd"), "recover etcd.tar.zst --dry-run": (1, "ssh can't be run")}
 """The image has neither etcd nor ssh."""
 
 SERVE_HTTPS = """

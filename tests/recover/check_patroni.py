@@ -57,7 +57,7 @@ def test_a_backup_from_before_a_switchover_as_the_manual_says(own_site, patroni)
     site.back_up(LATE)
     patroni.switch_to("pg2")
 
-    [risk] = site.succeed(LATE)["plan"]["risks"]
+    [risk] = site.plan(LATE)["plan"]["risks"]
     assert (risk["code"], f"{PREFIX}leader" in risk["message"]) == ("lock-moved", True)
     patroni.control("pause", "--wait")
     assert site.succeed(LATE, f"--exclude-prefix={PREFIX}", "--yes")["plan"]["risks"] == []

@@ -200,6 +200,14 @@ class Site:
         assert done.returncode == 0, done.stderr
         return json.loads(done.stdout)
 
+    def plan(self, *words: str | Path, on: Host | None = None) -> dict[str, Any]:
+        """Run `recover --dry-run`, which only a risk may fail, and return its JSON."""
+        done = self.recover(*words, "--dry-run", "-w", "json", on=on)
+        found: dict[str, Any] = json.loads(done.stdout)
+        assert "plan" in found, done.stderr
+        assert done.returncode == bool(found["plan"]["risks"]), done.stderr
+        return found
+
     def power_off(self, member: Member) -> None:
         member.power_off()
         self._forget_neighbors()

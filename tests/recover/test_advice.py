@@ -200,7 +200,7 @@ def test_the_writes_in_the_wal_of_a_damaged_member_are_kept(new_site: Site) -> N
     played.cause("stopped", [damaged])
     damaged.run(f"rm {damaged.data_dir}/member/snap/db")
 
-    wrong = new_site.succeed(f"--from-member={behind.name}", new_site.hosts)["plan"]
+    wrong = new_site.plan(f"--from-member={behind.name}", new_site.hosts)["plan"]
     [recover] = played.operator.repair(behind)
 
     assert (wrong["risks"][0]["code"], wrong["lost_revisions"]) == ("survivor-behind", None)
@@ -262,7 +262,7 @@ def test_a_new_log_that_has_overtaken_old_databases_hides_no_loss(new_site: Site
     played = overtake_old_databases(new_site, has_equal_revisions=has_equal_revisions)
     first, wiped, _ = new_site.members
 
-    plan = new_site.succeed(f"--from-member={wiped.name}", new_site.hosts)["plan"]
+    plan = new_site.plan(f"--from-member={wiped.name}", new_site.hosts)["plan"]
     right = f"  dcos-etcdctl recover --from-member {first.name} --salvage {new_site.hosts}"
     played.operator.follow(first, {"id": "cluster-split", "advice": right})
 

@@ -48,7 +48,7 @@ def write_program(path: Path, code: str) -> str:
 def test_wrong_flags_start_no_program(tmp_path: Path, arguments: str, message: str) -> None:
     ssh = write_program(tmp_path / "ssh", "open(sys.argv[0] + '.ran', 'w')")
 
-    result = call_main("recover", *shlex.split(arguments), "--ssh", ssh)
+    result = call_main("recover", "--dry-run", *shlex.split(arguments), "--ssh", ssh)
 
     assert (result.returncode, message in result.stderr) == (2, True), result.stderr
     assert not (tmp_path / "ssh.ran").exists()
@@ -94,14 +94,16 @@ def test_program_that_is_no_agent(backup: Path, tmp_path: Path, code: str, messa
 
 
 def test_an_unreachable_survivor_points_to_its_flag(tmp_path):
-    done = call_main("recover", "--from-member=m11", "--ssh", write_program(tmp_path / "ssh", "sys.exit(255)"))
+    done = call_main(
+        "recover", "--dry-run", "--from-member=m11", "--ssh", write_program(tmp_path / "ssh", "sys.exit(255)")
+    )
 
     assert (done.returncode, "Check --from-member m11, or list all --hosts" in done.stderr) == (1, True), done.stderr
 
 
 def test_a_bug_in_the_agent_has_a_traceback_only_with_debug(backup, tmp_path):
     code = "from dcos_etcd._cluster import agent\nagent.Agent.on_hello = lambda *_, **__: 1 / 0\nagent.serve()"
-    arguments = ["recover", backup, "--hosts=m1", "--ssh", write_program(tmp_path / "ssh", code)]
+    arguments = ["recover", backup, "--dry-run", "--hosts=m1", "--ssh", write_program(tmp_path / "ssh", code)]
 
     short, long = call_main(*arguments), call_main(*arguments, "--debug")
 

@@ -389,7 +389,7 @@ def test_an_unused_unit_is_ignored(new_site):
     member.run("printf '[Service]\\nExecStart=/usr/bin/etcd\\n' >/etc/systemd/system/a-etcd.service")
 
     assert diagnose(member) == []
-    new_site.succeed("--from-member=m1", new_site.hosts)
+    new_site.plan("--from-member=m1", new_site.hosts)
 
 
 def test_a_changed_data_dir_is_a_warning_before_the_restart(new_site):

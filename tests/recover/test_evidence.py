@@ -35,12 +35,12 @@ def test_equal_names_make_neither_a_host_nor_a_backup_ours(new_site: Site) -> No
 
     with site.untouched():
         check_error(site.recover(BACKUP, "--yes", site.hosts), "m1, m2 and m3 are in different clusters")
-        plan = site.succeed(OTHER, "--hosts=m1,m2", "--without=m3")["plan"]
+        plan = site.plan(OTHER, "--hosts=m1,m2", "--without=m3")["plan"]
         other.host_path(BACKUP).write_bytes(site.workstation.host_path(BACKUP).read_bytes())
-        drill = site.succeed(BACKUP, f"--without={other.ip}", on=other)["plan"]
-        elsewhere = site.succeed(OTHER, on=site.workstation)["plan"]
+        drill = site.plan(BACKUP, f"--without={other.ip}", on=other)["plan"]
+        elsewhere = site.plan(OTHER, on=site.workstation)["plan"]
         ours[0].host_path(OTHER).write_bytes(site.workstation.host_path(OTHER).read_bytes())
-        from_member = site.succeed(OTHER, on=ours[0])["plan"]
+        from_member = site.plan(OTHER, on=ours[0])["plan"]
 
     assert (list_risks(plan), plan["lost_revisions"]) == (["other-cluster"], None)
     assert f"m1, m2 (cluster {site.old.cluster_id}, up to revision {site.old.revision})" in plan["replaced"]
@@ -54,7 +54,7 @@ def test_backups_of_earlier_recoveries_are_ours_but_have_another_history(site: S
     site.members[0].connect().put(b"dropped by the undo", b"")
     undone = site.succeed("--undo", "--yes", site.hosts)
 
-    plan = site.succeed(OTHER)["plan"]
+    plan = site.plan(OTHER)["plan"]
 
     assert (undone["plan"]["lost_revisions"], undone["report"]["lost_revisions"]) == (1, 1)
     assert "has lost up to 1 revision," in undone["report"]["warnings"][0]
@@ -91,7 +91,7 @@ def test_deposed_leader_is_behind_although_its_revision_is_higher(own_site: Site
     lose_data(lost)
     right.systemctl("stop", "etcd")
 
-    wrong = site.succeed("--from-member", deposed.name, site.hosts)["plan"]
+    wrong = site.plan("--from-member", deposed.name, site.hosts)["plan"]
     done = site.succeed("--from-member", right.name, site.hosts, "--yes")
 
     assert (list_risks(wrong), wrong["lost_revisions"]) == (["survivor-behind"], None)
@@ -170,10 +170,10 @@ def test_terminal_asks_about_the_backup_of_an_emptied_cluster(new_site: Site) ->
             os.close(terminal)
             os.close(controller)
 
-    assert list_risks(site.succeed(repository, on=first)["plan"]) == ["emptied-cluster"]
+    assert list_risks(site.plan(repository, on=first)["plan"]) == ["emptied-cluster"]
     newest = max(first.host_path(repository).glob("snapshots/*.zst")).name
-    assert list_risks(site.succeed(f"{repository}snapshots/{newest}", on=first)["plan"]) == ["emptied-cluster"]
-    old = site.succeed(BACKUP)["plan"]
+    assert list_risks(site.plan(f"{repository}snapshots/{newest}", on=first)["plan"]) == ["emptied-cluster"]
+    old = site.plan(BACKUP)["plan"]
     assert (list_risks(old), old["lost_revisions"], old["revision"]) == ([], None, 1 + len(SAVED))
     with site.untouched():
         refused = answer(b"\n")

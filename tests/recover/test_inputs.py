@@ -70,9 +70,9 @@ def test_no_right_to_sudo(site: Site) -> None:
     refuse(site, [BACKUP, "--remote-command=dcos-etcdctl"], "does not run as root")
 
     # root needs no sudo, and a rule for this one program is enough.
-    site.succeed(BACKUP, "--ssh=ssh -l root")
+    site.plan(BACKUP, "--ssh=ssh -l root")
     member.write("/etc/sudoers", f"{ssh.SUDO_DEFAULTS}{ssh.OPERATOR} ALL=(root) NOPASSWD: {LINK}\n", 0o440)
-    site.succeed(BACKUP)
+    site.plan(BACKUP)
     member.write("/etc/sudoers", ssh.SUDO_DEFAULTS + ssh.SUDO_RULE, 0o440)
 
 
@@ -95,7 +95,7 @@ def test_key_is_not_accepted(site: Site) -> None:
 def test_tool_is_missing_on_a_host(site: Site) -> None:
     member = site.members[2]
     with hide(member.host_path(LINK)):
-        site.succeed(BACKUP)  # the bundle is found without a link
+        site.plan(BACKUP)  # the bundle is found without a link
         with hide(member.host_path(BUNDLE)):
             refuse(site, [BACKUP], member.ip, "not installed", "bundle")
 
@@ -104,7 +104,7 @@ def test_output_of_a_login_script_is_skipped(site: Site) -> None:
     member, script = site.members[0], f"{OPERATOR_HOME}/.ssh/rc"
     member.write(script, "echo '{welcome'; echo noise >&2; printf 'no line break'\n")
 
-    site.succeed(BACKUP, f"--remote-command=sudo -n {BUNDLE}/bin/dcos-etcdctl")
+    site.plan(BACKUP, f"--remote-command=sudo -n {BUNDLE}/bin/dcos-etcdctl")
 
     member.host_path(script).unlink()
 
@@ -201,7 +201,7 @@ def test_repository_gives_its_newest_data_and_the_plan_names_it(own_site: Site) 
     bad = first.connect().put(b"recorded", b"bad")
     wait_until(lambda: [*first.host_path(repository).glob(f"changes/*-r{bad}.*")])
 
-    plan = site.succeed(repository, on=first)["plan"]
+    plan = site.plan(repository, on=first)["plan"]
     assert (plan["revision"], plan["lost_revisions"]) == (bad, 0)
     moment = wait_for_next_second()
     result = site.succeed(repository, f"--revision={good}", "--yes", on=first)
@@ -209,8 +209,8 @@ def test_repository_gives_its_newest_data_and_the_plan_names_it(own_site: Site) 
     view = site.check_new(keys)
     assert (result["plan"]["revision"], result["plan"]["lost_revisions"]) == (good, 1)
     wait_until(lambda: len([*first.host_path(repository).glob("snapshots/*.json")]) > 1)
-    assert site.succeed(repository, on=first)["plan"]["revision"] == view.revision
-    assert site.succeed(repository, f"--at={moment.isoformat()}", on=first)["plan"]["revision"] == bad
+    assert site.plan(repository, on=first)["plan"]["revision"] == view.revision
+    assert site.plan(repository, f"--at={moment.isoformat()}", on=first)["plan"]["revision"] == bad
 
 
 def test_survivor_that_gets_writes_after_the_plan_loses_none(site: Site) -> None:

@@ -37,7 +37,7 @@ def test_raised_revisions_are_not_counted_as_lost_and_never_used_again(site: Sit
     site.succeed(BACKUP, "--yes")
     seen = site.members[0].connect().put(b"after the recovery", b"")
 
-    assert site.succeed(BACKUP)["plan"]["lost_revisions"] == 1
+    assert site.plan(BACKUP)["plan"]["lost_revisions"] == 1
     for member in site.members:
         lose_data(member)
     assert site.succeed(BACKUP, "--yes")["report"]["new_revision"] >= seen - 1 + BUMP

@@ -84,5 +84,5 @@ def test_with_passwords_a_lost_quorum_needs_only_starts(own_site):
     finding = wait_for_finding(own_site, "local-etcd-silent", f"{ALL_MEMBERS} --user root:pw")
 
     assert "systemctl start" in finding["advice"]
-    plan = first.machine.run("dcos-etcdctl", "recover", "--from-member", first.ip)
+    plan = first.machine.run("dcos-etcdctl", "recover", "--from-member", first.ip, "--dry-run")
     assert (plan.returncode, "give --user with the role root" in plan.stderr) == (1, True), plan

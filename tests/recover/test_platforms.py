@@ -69,7 +69,7 @@ def test_each_step_is_the_smallest_one_of_the_distribution(servers, request):
 
     third.run(f"{stop}; truncate --size 4096 {data}/member/snap/db")
     end, delete, join = list_commands(wait_for(third, "data-dir-damaged")["advice"])
-    refused = call(first, "replace-member", "node3-0000000a")
+    refused = call(first, "replace-member", "node3-0000000a", "--dry-run")
     assert delete.endswith(f" annotate --overwrite node node3 etcd.{kind}.cattle.io/remove=true")
     assert (refused.returncode, delete in refused.stderr) == (1, True)
     assert "cluster-reset" not in refused.stderr + wait_for(first, "member-unreachable")["advice"]
@@ -87,7 +87,7 @@ def test_each_step_is_the_smallest_one_of_the_distribution(servers, request):
         False,
         True,
     )
-    assert reset in call(first, "recover", "--from-member", "node1").stderr
+    assert reset in call(first, "recover", "--from-member", "node1", "--dry-run").stderr
 
     first.run(f"dcos-etcdctl backup /root/a.tar.zst --command-timeout 1s; {stop}; rm -r {data}/member")
     flags = ["--all-members", "--hosts", ",".join(one.ip for one in servers)]

@@ -24,12 +24,15 @@ def test_replaces_a_damaged_member_whose_settings_say_new(site):
     first, second, broken = site.members
     break_database(site, broken)
     with site.untouched():
-        plan = replace(site, broken.name, on=first)
+        plan = replace(site, broken.name, "--dry-run", on=first)
 
     with serving(site, [first, second]):
         report = succeed(site, broken.name, on=first)["report"]
 
-    assert (plan.returncode, plan.stdout.endswith("to carry out this plan, add --yes\n")) == (0, True)
+    assert (plan.returncode, plan.stdout.endswith("to carry out this plan, replace --dry-run by --ask or --yes\n")) == (
+        0,
+        True,
+    )
     assert broken.machine.path(f"{report['kept']}/member/snap/db").stat().st_size == 1000
     assert int(report["member_id"], 16) in [int(one["ID"]) for one in list_members(first)]
     broken.systemctl("restart", broken.unit)
@@ -101,7 +104,7 @@ def test_a_repeated_replacement_keeps_the_source_of_the_clone(own_site):
     run_clone(own_site)
     words = (clone.name, f"--host={clone.ip}")
     assert f"{int(ids[clone.name]):x} at https://{clone.ip}:2380" in replace(own_site, *words, on=first).stdout
-    check_error(own_site.recover(BACKUP, "--hosts=m1,m3"), source.ip, "would keep the old data")
+    check_error(own_site.recover(BACKUP, "--hosts=m1,m3", "--dry-run"), source.ip, "would keep the old data")
     with Coordinator(own_site, Point("remove", 1), *words, own_site.hosts, command="replace-member") as coordinator:
         coordinator.kill()
 
@@ -270,7 +273,7 @@ def test_a_member_that_follows_but_answers_no_client_has_no_writes_of_its_own(ow
     slow.run("ip rule add pref 9 lookup local; ip rule del pref 0; ip rule add pref 5 dport 2379 blackhole")
 
     with serving(own_site, [first, second]):
-        plan = replace(own_site, slow.name, on=first)
+        plan = replace(own_site, slow.name, "--dry-run", on=first)
         slow.run("ip rule del pref 5")
 
     assert (plan.returncode, "writes that" in plan.stdout + plan.stderr) == (0, False), plan

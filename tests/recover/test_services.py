@@ -92,7 +92,7 @@ def test_dependents_are_named_stop_first_and_start_again_if_they_can(own_site: S
                 set(member.machine.run("systemctl", "is-active", "writer", *names).stdout.split()) == {"active"}
             )
         )
-    assert "stops on m1: etcd, " in " ".join(site.recover("--undo", site.hosts).stdout.split())
+    assert "stops on m1: etcd, " in " ".join(site.recover("--undo", site.hosts, "--dry-run").stdout.split())
     site.succeed("--undo", "--yes", site.hosts)
     assert site.read().keys == site.old.keys | {member.name.encode(): b"stops" for member in site.members}
 

@@ -14,8 +14,8 @@ def test_plan_says_what_is_lost_and_changes_nothing(new_site: Site) -> None:
     site = new_site
     lost = site.old.revision - site.saved_revision
     with site.untouched():
-        plan = site.succeed(BACKUP)["plan"]
-        done = site.recover(BACKUP)
+        plan = site.plan(BACKUP)["plan"]
+        done = site.recover(BACKUP, "--dry-run")
 
     assert (plan["revision"], plan["lost_revisions"]) == (site.saved_revision, lost)
     assert [(one["host"], one["name"], one["state"]) for one in plan["members"]] == [

@@ -31,7 +31,7 @@ def test_peer_certificate_that_the_others_would_refuse_stops_nothing(site: Site,
         with site.untouched():
             check_error(site.recover(BACKUP, "--yes", site.hosts), "would refuse m3 at https://10.0.0.3:2380", text)
 
-    assert site.recover(BACKUP, "--skip-peer-check").returncode == 0
+    assert site.recover(BACKUP, "--skip-peer-check", "--dry-run").returncode == 0
     issue(site, member)
     site.succeed(BACKUP, "--yes")
     site.check_new()

@@ -36,15 +36,16 @@ def test_a_named_cluster_stops_the_plan_and_an_inherited_one_is_a_risk(new_site)
     with new_site.untouched():
         for flag in (f"--endpoints={url}", "--env-file=/root/staging.env"):
             check_error(machine.run(*command, flag, "--yes"), "names the running cluster")
-            check_error(machine.run("dcos-etcdctl", "replace-member", "m2", "--hosts=m1,m2", flag), "names the running")
-        assert "other-target" in machine.run_checked("env", f"ETCDCTL_ENDPOINTS={url}", *command)
+            replacement = ("dcos-etcdctl", "replace-member", "m2", "--hosts=m1,m2", "--dry-run")
+            check_error(machine.run(*replacement, flag), "names the running")
+        assert "other-target" in machine.run("env", f"ETCDCTL_ENDPOINTS={url}", *command, "--dry-run").stdout
 
 
 def test_a_plan_lists_its_changes_and_counts_the_dropped_keys(new_site):
     with dcos_etcd.open(new_site.workstation.host_path(BACKUP)) as snapshot:
         last, total = max(snapshot).decode(), len(snapshot)
 
-    plan = new_site.succeed(BACKUP, f"--prefix={last}", "--drop-leases")["plan"]
+    plan = new_site.plan(BACKUP, f"--prefix={last}", "--drop-leases")["plan"]
 
     assert (list_risks(plan), plan["dropped_keys"]) == (["keys-dropped"], total - 1)
     assert [line.split()[0] for line in plan["changes"]] == ["--prefix", "--drop-leases"]

@@ -69,7 +69,7 @@ def test_revision_never_goes_back_at_a_later_recovery(site: Site) -> None:
     site.succeed("--undo", "--yes", site.hosts)
     site.check_old()
 
-    assert site.succeed(BACKUP)["plan"]["new_revision"] >= seen + BUMP
+    assert site.plan(BACKUP)["plan"]["new_revision"] >= seen + BUMP
 
 
 @on_sites("systemd-3.4", "systemd-3.7")
@@ -225,14 +225,14 @@ def test_a_lock_with_another_holder_is_a_risk(site: Site) -> None:
     for key in (b"/demo/leader", b"/demo/member", b"/jobs/%x" % old):
         gateway.put(key, b"old", old)
     site.back_up(backup)
-    assert site.succeed(backup)["plan"]["risks"] == []
+    assert site.plan(backup)["plan"]["risks"] == []
     gateway.put(b"/demo/leader", b"new", new)
     gateway.transact([delete_op(b"/jobs/%x" % old), put_op(b"/jobs/%x" % new, b"", new)])
 
-    plan = site.succeed(backup)["plan"]
+    plan = site.plan(backup)["plan"]
 
     assert plan["leased_keys"] == [{"prefix": "/demo/", "count": 2}, {"prefix": "/jobs/", "count": 1}]
     assert [(one["code"], f": /demo/leader, /jobs/{old:x}. " in one["message"]) for one in plan["risks"]] == [
         ("lock-moved", True)
     ]
-    assert site.succeed(backup, "--exclude-prefix=/demo/", "--exclude-prefix=/jobs/")["plan"]["risks"] == []
+    assert site.plan(backup, "--exclude-prefix=/demo/", "--exclude-prefix=/jobs/")["plan"]["risks"] == []

@@ -145,7 +145,7 @@ def test_each_cluster_is_recovered_without_touching_the_other(twin_site):
     starts = list_events(site, "etcd")
     for member in site.members:
         member.run(f"systemctl stop {EVENTS}; rm -r {EVENTS_DIR}/member")
-    assert "other-cluster" in list_risks(site.succeed(BACKUP, f"--unit={EVENTS}")["plan"])
+    assert "other-cluster" in list_risks(site.plan(BACKUP, f"--unit={EVENTS}")["plan"])
     site.succeed(EVENTS_BACKUP, f"--unit={EVENTS}", "--yes")
 
     assert ask_events(first, "get", "", "--prefix")["kvs"] == saved

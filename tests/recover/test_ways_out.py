@@ -83,11 +83,11 @@ def test_resume_does_not_start_new_data_that_is_damaged(own_site: Site) -> None:
 
 def test_a_new_recovery_names_the_loss_of_an_unfinished_one(new_site: Site) -> None:
     site = new_site
-    before = site.succeed(BACKUP, site.hosts)["plan"]
+    before = site.plan(BACKUP, site.hosts)["plan"]
     kill_at(site, Point("start"), BACKUP)
     lose_data(site.members[0])
 
-    plan = site.succeed(BACKUP, site.hosts)["plan"]
+    plan = site.plan(BACKUP, site.hosts)["plan"]
 
     assert before["lost_revisions"] > 0
     assert f"has already dropped up to {before['lost_revisions']} revision" in " ".join(plan["warnings"])
@@ -165,6 +165,6 @@ def test_undo_warns_that_it_leads_back_to_a_lost_quorum(site: Site) -> None:
     site.members[0].crash("etcd")
     site.succeed("--from-member=m1", site.hosts, "--yes")
 
-    [warning] = site.succeed("--undo", site.hosts)["plan"]["warnings"]
+    [warning] = site.plan("--undo", site.hosts)["plan"]["warnings"]
 
     assert "the old cluster had no quorum" in warning

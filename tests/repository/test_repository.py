@@ -83,7 +83,7 @@ def test_prunes(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
 
     assert [decision.keep for decision in plan.decisions] == [(), ("newest", "last")]
     quiet = call_main("prune", repository.path, "--keep-last=1", "--quiet")
-    assert (quiet.returncode, quiet.stdout, "nothing was deleted" in quiet.stderr) == (0, "", True)
+    assert (quiet.returncode, quiet.stdout, "nothing was done" in quiet.stderr) == (2, "", True)
     assert len(repository.list().snapshots) == 2
     assert asyncio.run(dcos_etcd.aio.Repository(repository.path).prune(keep_last=1)).decisions == plan.decisions
     assert [backup.path for backup in repository.list().snapshots] == [reports[1].path]

@@ -182,7 +182,7 @@ def test_the_command_writes_only_with_yes(cluster, tmp_path):
 
     asked, dry = call_main(*command), call_main(*command, "--dry-run", "-w", "json")
 
-    assert (asked.returncode, "update  /a" in asked.stdout, "--yes" in asked.stderr) == (2, True, True)
+    assert (asked.returncode, asked.stdout, "--yes" in asked.stderr) == (2, "", True)
     assert (dry.returncode, json.loads(dry.stdout)["result"]) == (0, None)
     assert read_values(gateway) == {b"/a": b"bad"}
     assert json.loads(call_main(*command, "--yes", "-w", "json").stdout)["result"]["complete"]

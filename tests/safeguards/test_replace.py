@@ -120,7 +120,7 @@ def test_it_needs_space_its_peers_and_yes(site):
         site.plan_replacement()
     with intercept("check_peers", lambda _: ["it can't listen"]), site.refuses("could not start"):
         site.plan_replacement()
-    done = call_main("replace-member", site.members[2].name, "--containers=a,b,c")
+    done = call_main("replace-member", site.members[2].name, "--containers=a,b,c", "--dry-run")
 
     assert (done.returncode, list_ids(site)) == (0, ids)
 

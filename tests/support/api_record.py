@@ -213,5 +213,5 @@ def list_repository_situations(cluster, damaged, directory):
     name = repository.list().snapshots[0].name
     yield "pinned", "pin", repository.path, name, "--reason=upgrade"
     yield "unpinned", "unpin", repository.path, name
-    yield "planned", "prune", repository.path, "--keep-last=1"
-    yield "no rule", "prune", repository.path
+    yield "planned", "prune", repository.path, "--keep-last=1", "--dry-run"
+    yield "no rule", "prune", repository.path, "--dry-run"
