@@ -44,8 +44,10 @@ def prepare(command, site, tmp_path):
         return connect(site.cluster).range(b"/a")[0].value
 
     def list_ids():
-        return sorted(member.id for member in dcos_etcd.member_list(**access).members)
+        return sorted(member.id for member in dcos_etcd.member_list(site.cluster.endpoints[0]).members)
 
+    if command == "replace-member":
+        site.members[-1].stop()
     words, observe = {
         "recover": ([old, containers], read_value),
         "replace-member": ([site.members[-1].name, containers], list_ids),

@@ -23,7 +23,7 @@ class AdviceStep:
             member, as root. `etcd`: a connection to etcd. `None` for other steps, and from an agent of 0.4.0 or older.
         words: For a command that needs `etcd` and names no endpoint itself: its program and arguments, without the
             flags for the connection.
-        can_ask: True for a command that only prints its plan, and takes `--ask` on a terminal. A program adds `--yes`
+        can_ask: True for a command that has a plan to confirm, and takes `--ask` on a terminal. A program adds `--yes`
             instead. False if it is unknown whether the release that will run the command has `--ask`.
     """
 

@@ -233,7 +233,7 @@ fn shrink_steps(endpoints: &[EndpointFacts], compacts: bool) -> Steps {
     steps![
         if is_full(endpoints) || endpoints.iter().all(|entry| entry.reachable) { "" } else { repair },
         if versions.any(EtcdVersion::has_defrag_bug) { upgrade } else { "" },
-        format!("{what}. Each member pauses in turn. This only prints its plan until you add --yes:"),
+        format!("{what}. Each member pauses in turn. This changes nothing until you confirm its plan:"),
         Command::own(arguments, &[Need::Cluster])
     ]
 }
