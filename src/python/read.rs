@@ -24,7 +24,7 @@ use crate::commands::open::{Input, read_metadata};
 use crate::commands::restore::{Holder, find_moved};
 use crate::repository::{self, Earlier, Policy, Request, Selection};
 use crate::snapshot::compose::KeyChange;
-use crate::snapshot::read::{HashKvVariant, KeyCursor, KeyRange, RevisionScan, SnapshotReader};
+use crate::snapshot::read::{HashKvVariant, KeyCursor, KeyRange, RevisionScan, SnapshotReader, count_written};
 use crate::snapshot::schema::KeyVersion;
 
 /// Creates a snapshot for tests from changes of keys, and returns the revision of the snapshot. Each change is a key
@@ -302,6 +302,12 @@ impl PySnapshotReader {
             })?;
             Ok(versions)
         }))
+    }
+
+    /// Creates a task for [`count_written`].
+    fn count_written(&self, py: Python<'_>, after: Option<i64>) -> PyResult<PyStartableTask> {
+        let reader = self.reader(py)?;
+        Ok(PyStartableTask::blocking(move |reporter| count_written(reader, after, reporter)))
     }
 
     /// Creates a task for [`find_moved`]. Each holder is a key, a lease and a CRC.

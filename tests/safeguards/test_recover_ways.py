@@ -17,7 +17,7 @@ from support.etcd.gateway import connect
 from support.terminal import open_dialog
 
 
-def by_ask(site, words, change):
+def by_ask(_site, words, change):
     command = [sys.executable, "-m", "dcos_etcd", "recover", *words, "--containers=a", "--ask"]
     with open_dialog(command) as dialog:
         dialog.wait_for_question()
@@ -26,7 +26,7 @@ def by_ask(site, words, change):
         return dialog.finish() == 0, " ".join(dialog.output.split())
 
 
-def by_yes(site, words, change):
+def by_yes(_site, words, change):
     apply = dcos_etcd.RecoveryPlan.apply
 
     def change_first(plan, **options):

@@ -52,7 +52,7 @@ from dcos_etcd._cluster.fleet.wire import (
     choose_silence,
 )
 from dcos_etcd._cluster.recover import calls as recover_calls
-from dcos_etcd._cluster.recover import locks, past
+from dcos_etcd._cluster.recover import locks, lost_keys, past
 from dcos_etcd._cluster.recover.export import Holder, export_member
 from dcos_etcd._cluster.recover.member import LocalMember
 from dcos_etcd._cluster.replace import calls as replace_calls
@@ -142,6 +142,7 @@ class Agent:
             recover_calls.journal.bind(self.on_journal),
             recover_calls.export.bind(self.on_export),
             recover_calls.moved_locks.bind(self.on_moved_locks),
+            recover_calls.count_written.bind(self.on_count_written),
             recover_calls.past.bind(self.on_past),
             recover_calls.open.bind(self.on_open),
             recover_calls.stage.bind(self.on_stage),
@@ -365,6 +366,9 @@ class Agent:
     def on_moved_locks(self, setup: MemberSetup, holders: tuple[Holder, ...]) -> list[str]:
         moved = self._keys.ask(partial(locks.find_moved, holders=holders))
         return locks.read_member(setup, holders) if moved is None else moved
+
+    def on_count_written(self, setup: MemberSetup, after: int | None) -> dict[str, int]:
+        return self._keys.ask(partial(lost_keys.count_written, after=after)) or lost_keys.read_member(setup, after)
 
     def on_past(self, setup: MemberSetup, revision: int) -> recover_calls.Past | None:
         return self._keys.ask(partial(past.find_past, revision=revision)) or past.read_member(setup, revision)

@@ -47,6 +47,7 @@ if TYPE_CHECKING:
         UnansweredWrites,
     )
     from dcos_etcd.models.recovery import (
+        LostKeys,
         RecoveryMember,
         RecoveryProgress,
         RecoveryReport,
@@ -122,6 +123,7 @@ __all__ = [
     "Lease",
     "LeasedKeys",
     "LoggedChange",
+    "LostKeys",
     "Member",
     "MemberList",
     "MemberListHeader",
@@ -206,7 +208,14 @@ _NAMES_OF_MODULE = {
         "PutBackReport",
         "UnansweredWrites",
     ),
-    "models.recovery": ("RecoveryMember", "RecoveryProgress", "RecoveryReport", "RecoveryRisk", "ReplacementReport"),
+    "models.recovery": (
+        "LostKeys",
+        "RecoveryMember",
+        "RecoveryProgress",
+        "RecoveryReport",
+        "RecoveryRisk",
+        "ReplacementReport",
+    ),
     "models.repository": (
         "BackupList",
         "DamagedChangeFile",

@@ -6,9 +6,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Literal
 
-from dcos_etcd._base.output.formats import (
-    to_json_value,
-)
+from dcos_etcd._base.output.formats import format_count, to_json_value
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.exceptions import Risk
@@ -79,6 +77,27 @@ class RecoveryRisk(Risk):
         "second-cluster",
     ]
     message: str
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LostKeys:
+    """Keys below one prefix whose last writes a plan drops.
+
+    Attributes:
+        host: The member on which they were counted.
+        prefix: Their first two folders, as escaped text. After 20 prefixes, the other keys count for the empty one.
+        count: The number of keys that were put or deleted. Deletions that etcd has compacted are missing.
+        is_other_timeline: True if the member's whole timeline is replaced. Then all of its keys are counted.
+    """
+
+    host: str
+    prefix: str
+    count: int
+    is_other_timeline: bool
+
+    def _field(self) -> tuple[str, object]:
+        keys = f"{format_count(self.count, 'key')}{f' below {self.prefix}' * bool(self.prefix)}"
+        return ("replaced keys" if self.is_other_timeline else "lost writes to", f"{keys} on {self.host}")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -11,11 +11,8 @@ use super::locks::Holder;
 use super::options::RewriteOptions;
 use crate::base::error::Result;
 use crate::snapshot::extend::read_bucket;
-use crate::snapshot::schema::{Lease, UNKNOWN_LEASE_TTL, buckets, folder};
+use crate::snapshot::schema::{Lease, Prefixes, UNKNOWN_LEASE_TTL, buckets};
 use crate::snapshot::verify::{LeasedPut, VerifiedSnapshot};
-
-/// Number of prefixes that are counted apart. The keys of further ones count for the empty prefix.
-const MAX_PREFIXES: usize = 20;
 
 /// Number of keys whose lease is kept by name.
 const MAX_HOLDERS: usize = 1000;
@@ -51,19 +48,14 @@ impl Leased {
         if options.removals.drop_leases || !(is_earlier || snapshot.contents().leases > 0) {
             return Ok(found);
         }
-        let (mut keys, mut holders, mut prefixes) = (HashMap::new(), HashMap::new(), vec![Vec::new()]);
+        let (mut keys, mut holders, mut prefixes) = (HashMap::new(), HashMap::new(), Prefixes::default());
         snapshot.visit_leases(revision, &mut |hash, put| match put {
             None => {
                 keys.remove(&hash);
                 holders.remove(&hash);
             }
             Some(LeasedPut { key, lease, lock_crc }) if options.includes(key) => {
-                let prefix = folder(key, 0, 2);
-                if prefixes.len() <= MAX_PREFIXES && !prefixes.iter().any(|known| known == prefix) {
-                    prefixes.push(prefix.to_vec());
-                }
-                let position = prefixes.iter().position(|known| known == prefix).unwrap_or_default();
-                keys.insert(hash, (position, lease));
+                keys.insert(hash, (prefixes.position(key), lease));
                 if let Some(crc) = lock_crc.filter(|_| holders.len() < MAX_HOLDERS || holders.contains_key(&hash)) {
                     holders.insert(hash, (key.to_vec(), (lease, crc)));
                 }
@@ -71,13 +63,11 @@ impl Leased {
             Some(_) => {}
         })?;
         found.holders = holders.into_values().collect();
-        let (stored, mut counts) = (read_bucket(snapshot, buckets::LEASE)?, BTreeMap::<_, u64>::new());
-        for (position, lease) in keys.into_values() {
-            *counts.entry(prefixes.get(position).cloned().unwrap_or_default()).or_default() += 1;
-            found.ended.extend((is_earlier && !stored.contains_key(&lease.to_be_bytes()[..])).then_some(lease));
-        }
-        let describe = |(prefix, count): (Vec<u8>, _)| LeasedKeys { prefix: prefix.escape_ascii().to_string(), count };
-        Ok(Self { counts: counts.into_iter().map(describe).collect(), ..found })
+        let stored = read_bucket(snapshot, buckets::LEASE)?;
+        let has_ended = |lease: &i64| is_earlier && !stored.contains_key(&lease.to_be_bytes()[..]);
+        found.ended = keys.values().map(|(_, lease)| *lease).filter(has_ended).collect();
+        let counts = prefixes.count(keys.into_values().map(|(position, _)| position));
+        Ok(Self { counts: counts.into_iter().map(|(prefix, count)| LeasedKeys { prefix, count }).collect(), ..found })
     }
 
     /// Returns the bucket of the leases with the ended ones. Without them, their keys would stay for ever.

@@ -41,6 +41,7 @@ mod storage;
 mod store;
 #[cfg(test)]
 mod tests;
+mod written;
 
 pub use facts::LeaseWithKeys;
 pub use hash_kv::{HashKvVariant, KeySpaceHash};
@@ -49,3 +50,4 @@ pub use keys::{KeyCursor, VersionDigest};
 pub use scan::RevisionScan;
 pub use stats::{KeyGroupStats, KeySpaceStats, RevisionSpanStats, TopKey};
 pub use store::SnapshotReader;
+pub use written::count_written;

@@ -13,6 +13,7 @@ mod cluster_data;
 mod encrypted;
 mod key_bucket;
 mod meta;
+mod prefixes;
 pub mod proto;
 
 pub use cluster_data::{
@@ -22,6 +23,7 @@ pub use cluster_data::{
 pub use encrypted::Encrypted;
 pub use key_bucket::{KeyBucketEntry, KeyValue, KeyVersion, Revision, RevisionKey, folder};
 pub use meta::{KeySpace, MetaBucketContents, NEWEST_STORAGE_VERSION, conf_state_json, open_key_space, parse_u64};
+pub use prefixes::Prefixes;
 
 /// Maximum database size of etcd in bytes if `--quota-backend-bytes` is not set. A larger cluster rejects writes.
 pub const DEFAULT_QUOTA: i64 = 2 * 1024 * 1024 * 1024;

@@ -106,8 +106,8 @@ def describe_copies(members: Iterable[Evidence]) -> str:
     texts = []
     for member in members:
         revision = f"revision {member.revision}" if isinstance(member.revision, int) else "an unknown revision"
-        keys = format_count(member.key_count, "key") if isinstance(member.key_count, int) else "uncounted keys"
-        texts.append(f"{member.name} has {revision} and {keys}")
+        keys = f" and {format_count(member.key_count, 'key')}" if isinstance(member.key_count, int) else ""
+        texts.append(f"{member.name} has {revision}{keys}")
     return "; ".join(texts)
 
 

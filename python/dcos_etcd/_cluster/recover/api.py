@@ -5,13 +5,15 @@ from __future__ import annotations
 import os
 import weakref
 from dataclasses import dataclass, field, replace
+from datetime import datetime, timezone
 from functools import partial
 from typing import TYPE_CHECKING, Literal
 
+from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
-from dcos_etcd._calls.arguments import check_salvage, to_list
+from dcos_etcd._calls.arguments import as_local_path, check_salvage, to_list
 from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.rewrite import Rewrite, choose_prefixes
 from dcos_etcd._calls.risks import check_risks, read_accepted
@@ -20,7 +22,7 @@ from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check
 from dcos_etcd._cluster.fleet.membership import find_own_member, refuse_server
 from dcos_etcd._cluster.fleet.progress import open_progress
 from dcos_etcd._cluster.fleet.target import check_members
-from dcos_etcd._cluster.recover import changes, coordinator, loss, past
+from dcos_etcd._cluster.recover import changes, coordinator, loss, lost_keys, past
 from dcos_etcd._cluster.recover.forward import warn_about_left_out
 from dcos_etcd._cluster.recover.pending import find_pending
 from dcos_etcd._cluster.recover.planning import Request, make_draft
@@ -34,12 +36,18 @@ from dcos_etcd.models.advice import (
     join,
 )
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
-from dcos_etcd.models.recovery import RecoveryMember, RecoveryRisk, lost_field, recovery_fields, recovery_table
+from dcos_etcd.models.recovery import (
+    LostKeys,
+    RecoveryMember,
+    RecoveryRisk,
+    lost_field,
+    recovery_fields,
+    recovery_table,
+)
 from dcos_etcd.models.restore import LeasedKeys, leased_fields
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-    from datetime import datetime
 
     from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, StrPath
     from dcos_etcd._calls.moments import Revision, Time
@@ -67,6 +75,9 @@ class RecoveryPlan(TabularReport):
             another timeline.
         gives_up_writes: True if the cluster serves, and its writes until the stop are lost too. The report counts them.
             Otherwise a write after the plan stops `apply`.
+        lost_keys: The keys of the lost revisions by prefix, as far as the members' data can be read.
+        keys: The number of keys in the data of a new recovery. `None` for an earlier revision within a backup.
+        file_time: When a local snapshot was last modified, if `time` is unknown. Its data can be older.
         new_revision: The revision at which the new cluster starts. It is higher than any that clients have seen.
         members: The members of the new cluster.
         warnings: The warnings, which begin with the messages of `risks`. Read them before you apply the plan.
@@ -98,6 +109,9 @@ class RecoveryPlan(TabularReport):
     dropped_keys: int = 0
     needs: RestoreNeeds | None = None
     gives_up_writes: bool = False
+    lost_keys: tuple[LostKeys, ...] = ()
+    keys: int | None = None
+    file_time: datetime | None = None
     _work: Callable[[Caller], RecoveryReport] = field(repr=False, compare=False, metadata={"json": False})
 
     @property
@@ -131,8 +145,11 @@ class RecoveryPlan(TabularReport):
         pairs = [
             *(("risk", risk.message if is_complete else risk.code) for risk in self.risks),
             *([fields[0], ("was from", self.source)] if self.action == "undo" else fields),
+            *([("file modified", to_json_value(self.file_time))] if self.file_time else []),
+            *([("keys in the data", self.keys)] if self.replaced and self.keys is not None else []),
             lost_field(self.lost_revisions, self.replaced, is_exact=is_exact),
             *([("also lost", "all writes from now until etcd is stopped")] if self.gives_up_writes else []),
+            *(lost._field() for lost in self.lost_keys),
             *(("change", line) for line in self.changes),
             *([("dropped keys", self.dropped_keys)] if self.dropped_keys else []),
             *leased_fields(self.leased_keys),
@@ -415,6 +432,7 @@ def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
     with planning(access, caller, request.unit) as fleet:
         draft = make_draft(fleet, request)
         draft.recovery = past.check_timeline(fleet, draft)
+        lost = lost_keys.find(fleet, draft.recovery, draft.surveys, is_undo=False)
         selection = changes.count_keys(request.changes, draft.data)
         draft.risks += changes.check_prefixes(request.changes, selection)
         draft.risks += access.transport.list_risks(draft.surveys)
@@ -430,10 +448,19 @@ def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
         warnings=tuple(warnings),
         changes=tuple(changes.describe(request.changes)),
         dropped_keys=selection.dropped,
+        lost_keys=lost,
+        keys=draft.data.export.key_count,
+        file_time=None if draft.recovery.time else _read_file_time(request.path),
         salvage=draft.data.export.salvage,
         needs=draft.data.export.needs,
         leased_keys=draft.data.export.leased_keys,
     )
+
+
+def _read_file_time(path: StrPath | None) -> datetime | None:
+    """A snapshot of another tool has no manifest, so only its file has a date."""
+    local = None if path is None else as_local_path(path)
+    return datetime.fromtimestamp(int(local.stat().st_mtime), timezone.utc) if local and local.is_file() else None
 
 
 def _prepare(
@@ -453,6 +480,7 @@ def _prepare(
             pending = find_pending(fleet, access.choose_hosts(listed), skipped, recovery_id, unit, is_undo=is_undo)
             surveys = pending.surveys or pending.released
             risks = (*check_members(access.named, surveys), *access.transport.list_risks(surveys))
+            lost = lost_keys.find(fleet, pending.recovery, surveys, is_undo=not pending.is_forward)
         work = partial(coordinator.go_on, access, pending)
         warnings = [*(risk.message for risk in risks), *pending.warnings]
         warnings += [pending.describe_released()] * bool(pending.released) + warn_about_absent(pending.absent)
@@ -460,7 +488,11 @@ def _prepare(
             setups = (survey.setup for survey in surveys.values())
             warnings += loss.warn_about_dropped(pending.recovery, surveys, setups, is_undo=False)
         action: Literal["resume", "undo"] = "resume" if pending.is_forward else "undo"
-        return replace(_build_plan(action, pending.summarize(), pending.recovery, surveys, warnings, work), risks=risks)
+        return replace(
+            _build_plan(action, pending.summarize(), pending.recovery, surveys, warnings, work),
+            risks=risks,
+            lost_keys=lost,
+        )
 
     return plan
 

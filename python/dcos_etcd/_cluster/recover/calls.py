@@ -49,6 +49,11 @@ def moved_locks(*, setup: MemberSetup, holders: tuple[Holder, ...]) -> list[str]
 
 
 @Call
+def count_written(*, setup: MemberSetup, after: int | None) -> dict[str, int]:
+    """Count the keys that the member has written after a revision, or else all of its keys, by prefix."""
+
+
+@Call
 def past(*, setup: MemberSetup, revision: int) -> Past | None:
     """Read the member's data at an earlier revision, if possible. Fails on an agent of version 0.3.0 or older."""
 

@@ -104,6 +104,17 @@ def count_planned(recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo:
     return _count(recovery, surveys, logs, is_undo=is_undo)
 
 
+def find_bases(recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bool) -> dict[str, int | None]:
+    """Return the hosts that lose writes, each with the revision after which it does, or `None` for another timeline."""
+    bases: dict[str, int | None] = {}
+    for host, survey in surveys.items():
+        if (log := survey.present_log) is not None and is_replaced(recovery, survey, is_undo=is_undo):
+            count = log.revision - recovery.new_revision if is_undo else _count_member(recovery, survey.setup.name, log)
+            if count is None or count > 0:
+                bases[host] = None if count is None else log.revision - count
+    return bases
+
+
 def is_replaced(recovery: Recovery, survey: Survey, *, is_undo: bool) -> bool:
     """An interrupted run leaves some members with the wanted data. They keep it, so their writes are no loss."""
     return survey.has_data_of(recovery) == is_undo

@@ -1,0 +1,49 @@
+"""Counts the keys whose writes a recovery or its undo drops, by prefix."""
+
+from __future__ import annotations
+
+import warnings
+from typing import TYPE_CHECKING
+
+from dcos_etcd._calls.tasks import run_raw
+from dcos_etcd._cluster.recover import calls, loss
+from dcos_etcd._commands import read
+from dcos_etcd.exceptions import SnapshotWarning
+from dcos_etcd.models import LostKeys
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from dcos_etcd._cluster.examine.survey import Survey
+    from dcos_etcd._cluster.fleet.hosts import Fleet, Host
+    from dcos_etcd._machine.journal import Recovery
+    from dcos_etcd.models import MemberSetup
+
+
+def find(fleet: Fleet, recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bool) -> tuple[LostKeys, ...]:
+    """Ask the member with the highest revision of each timeline. Data that can't be read is left out."""
+    bases = loss.find_bases(recovery, surveys, is_undo=is_undo)
+    by_revision = sorted(bases, key=lambda host: (surveys[host].revision or 0, -list(surveys).index(host)))
+    hosts = {(surveys[host].cluster_id, bases[host]): host for host in by_revision}.values()
+
+    def ask(host: Host) -> dict[str, int]:
+        return host.call(calls.count_written, setup=surveys[host.name].setup, after=bases[host.name])
+
+    answers, _ = fleet.attempt(hosts, ask)
+    return tuple(
+        LostKeys(host=host, prefix=prefix, count=count, is_other_timeline=bases[host] is None)
+        for host in surveys
+        for prefix, count in answers.get(host, {}).items()
+    )
+
+
+def read_member(setup: MemberSetup, after: int | None) -> dict[str, int]:
+    """Read the database in place. A count is not worth a copy, so it lacks writes that are only in the WAL."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", SnapshotWarning)
+        with read.open(setup.data_dir / "member/snap/db") as snapshot:
+            return count_written(snapshot, after)
+
+
+def count_written(snapshot: read.Snapshot, after: int | None) -> dict[str, int]:
+    return run_raw(snapshot._core.count_written(after))
