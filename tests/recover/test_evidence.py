@@ -210,5 +210,6 @@ def test_cluster_that_starts_empty_after_a_recovery_is_no_survivor(new_site: Sit
     check_error(site.recover("--from-member=m2", site.hosts, "--yes"), "started without data", "--from-member m1")
     plan = site.succeed("--from-member=m1", site.hosts, "--yes")["plan"]
 
-    assert (list_risks(plan), plan["lost_revisions"]) == (["loss-unknown"], None)
+    assert (list_risks(plan), plan["lost_revisions"]) == ([], None)
+    assert "are lost, or could not be compared" in "".join(plan["warnings"])
     site.check_new()
