@@ -109,7 +109,7 @@ pub struct Label {
 /// Recognizes the keys of a program.
 pub trait Namer {
     /// Returns the group of a change, or `None` for other keys. Gets all changes in order, also those that the window
-    /// and the filter have not chosen.
+    /// and the filter have not chosen. A chosen change that is not wanted is what a compaction has left of a key.
     fn label(&mut self, change: &Change<'_>, is_chosen: bool) -> Option<&Label>;
 
     /// Returns the keys whose value from before the changes that were read would have mattered, by history.
@@ -342,6 +342,7 @@ fn collect(
 ) -> Result<Log> {
     let undone = source.notes().map(Notes::list_undone).unwrap_or_default();
     let (mut entries, mut activity, mut starts) = (EntryMaker::new(leases), Activity::default(), Vec::<Stamp>::new());
+    let is_snapshot = source.snapshot().is_some();
     namer.reset(lead);
     let log = group_changes(options, undone, |add_entry| {
         source.scan(options.window, lead, progress, &mut |change| {
@@ -349,7 +350,8 @@ fn collect(
                 starts.push(change.stamp);
             }
             let is_chosen = options.filter.contains(change.kv.key);
-            let label = namer.label(change, is_chosen && change.is_wanted);
+            let is_inside = change.is_wanted || (is_snapshot && change.stamp.revision >= options.window.first);
+            let label = namer.label(change, is_chosen && is_inside);
             if !is_chosen {
                 return Ok(());
             }

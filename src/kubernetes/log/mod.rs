@@ -314,7 +314,8 @@ impl Namer for ObjectNamer {
             id: hash(whole),
             tag,
             is_wanted: change.is_wanted,
-            is_listed: is_chosen,
+            is_listed: is_chosen && change.is_wanted,
+            is_chosen,
             release: None,
         };
         let metadata = (!is_routine).then(|| self.read_metadata(change, &key)).flatten();

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd._base.output.formats import escape_line, format_large_count, list_some
 from dcos_etcd._base.output.options import option
+from dcos_etcd._calls.arguments import is_repository
 from dcos_etcd._commands.log import keys, objects
 from dcos_etcd._commands.log.request import to_time
 from dcos_etcd.models import Mistake
@@ -143,6 +144,9 @@ def _of_keys(found: FoundOperation, request: Request) -> Mistake:
 def _of_objects(found: FoundMistake, subjects: list[Subject], request: Request) -> Mistake:
     mistake = found["objects"]
     teardowns = [(subjects[tag], teardown) for tag in mistake["teardowns"] if (teardown := subjects[tag]["teardown"])]
+    disks = _list_disks(mistake["pending"], subjects)
+    if disks and found["obstacle"] and not teardowns and not is_repository(request.path):
+        return _of_disks(found, disks, subjects, request)
     counts = {"deleted": 0, "changed": 0, mistake["sort"]: sum(mistake["counts"].values())}
     counts["deleted"] += sum(mistake["dropped_counts"].values())
     counts["deleted"] += sum(teardown["objects"] + teardown["is_finished"] for _, teardown in teardowns)
@@ -161,6 +165,32 @@ def _of_objects(found: FoundMistake, subjects: list[Subject], request: Request) 
         **counts,
         manager=None if mistake["sort"] == "deleted" else mistake["author"],
         note=escape_line("; ".join(notes)) or None,
+    )
+
+
+def _list_disks(names: list[ObjectName], subjects: list[Subject]) -> list[ObjectName]:
+    return [name for name in names if subjects[name[0]]["kind"] in ("PersistentVolumeClaim", "PersistentVolume")]
+
+
+def _of_disks(found: FoundMistake, disks: list[ObjectName], subjects: list[Subject], request: Request) -> Mistake:
+    """Describe the volumes and claims whose deletion began before the compaction. Their rescue needs no history."""
+    mistake = found["objects"]
+    arguments = request.choose(found["first_revision"], found, deleted=False) | {
+        "revisions": None,
+        "object": sorted(objects.format_found(name, subjects) for name in disks),
+        **objects.choose(None, mistake["root"], request),
+    }
+    notes = [*_warn(disks, [], subjects, request)]
+    if mistake["counts"] or len(disks) < len(mistake["pending"]):
+        notes.append(f"it rescues only PVCs and volumes, because {found['obstacle']}")
+    return _build(
+        {**found, "obstacle": None},
+        arguments,
+        request,
+        summary=escape_line("; ".join(_summarize(mistake, [], subjects))),
+        deleted=sum(mistake["counts"].values()),
+        changed=0,
+        note=escape_line("; ".join(notes)),
     )
 
 
@@ -247,7 +277,7 @@ def _list_objects(
 def _warn(
     pending: list[ObjectName], teardowns: list[tuple[Subject, Teardown]], subjects: list[Subject], request: Request
 ) -> Iterator[str]:
-    if any(subjects[tag]["kind"] in ("PersistentVolumeClaim", "PersistentVolume") for tag, _, _ in pending):
+    if _list_disks(pending, subjects):
         yield "URGENT: run it before the pods end, because their disks can be deleted then"
     if pending or not all(teardown["is_finished"] for _, teardown in teardowns):
         yield "with access to etcd it stops the deletion, so do not wait for its end"

@@ -61,7 +61,7 @@ class Request:
 
     def revert(self, arguments: dict[str, Any], found: Found, *more: str) -> str:
         """Return the `revert` command for a result of `choose`."""
-        words = ["--revisions", _span(arguments["revisions"][0], found)]
+        words = ["--revisions", _span(arguments["revisions"][0], found)] if arguments["revisions"] else []
         kind, get = arguments.get("kind"), arguments.get
         words += [f"{kind}/{name}" for name in get("name", ())] or ([kind] if kind else [])
         words += ["--deleted"] * get("deleted", False) + prefix_flags(get("prefix") or ())

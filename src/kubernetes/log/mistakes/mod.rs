@@ -18,6 +18,7 @@ use crate::commands::log::{DELETION_PAUSE, Stamp, WRITE_PAUSE};
 use crate::kubernetes::authors::Manager;
 use crate::kubernetes::layout::cluster_root;
 use crate::kubernetes::metadata::hash;
+use crate::kubernetes::rescue::is_disk;
 use crate::kubernetes::{Author, ObjectKey};
 use crate::repository::KeyHash;
 
@@ -224,6 +225,8 @@ pub(super) struct Act<'a> {
     pub(super) tag: usize,
     pub(super) is_wanted: bool,
     pub(super) is_listed: bool,
+    /// True if it is listed, or if only the compaction hides it.
+    pub(super) is_chosen: bool,
     /// The mark of the object's Helm release, if that is being deployed.
     pub(super) release: Option<u64>,
 }
@@ -455,7 +458,10 @@ impl Mistakes {
 
     /// Notes that the deletion of an object is announced.
     pub(super) fn announce(&mut self, position: usize, act: &Act<'_>) {
-        self.all.get_mut(position).into_iter().for_each(|mistake| mistake.list(act, |one| &mut one.pending));
+        let Some(mistake) = self.all.get_mut(position) else { return };
+        mistake.list(act, |one| &mut one.pending);
+        // A volume or claim can be rescued without its compacted versions.
+        mistake.is_listed |= act.is_chosen && !act.is_wanted && is_disk(&act.key);
     }
 
     /// Notes that a deletion has ended: the object is gone, or was put back.
