@@ -268,10 +268,77 @@ def test_a_dying_volume_that_is_not_rescued_is_reported(day):
 
     assert f"held by the PVC {day.space}/data. Only a run with access to etcd" in find(left, volume).detail
     older, day.backup = day.backup, day.plane.backup(day.backup.with_suffix(".later.db"))
-    with pytest.raises(dcos_etcd.ObjectNotFoundError, match="needs an older backup"):
-        day.plan(object=f"pv/{day.space}-data")
+    plan = day.plan(object=f"pv/{day.space}-data", endpoints="http://127.0.0.1:1")
+    assert [(step.action, step.code) for step in plan.steps] == [("blocked", "needs-etcd")]
     day.backup = older
     assert (day.plan().apply().ok, is_dying(day, volume)) == (True, False)
+
+
+@pytest.mark.parametrize("kind", ["pvc", "pv"])
+def test_a_disk_that_is_terminating_in_the_backup_is_rescued_only_by_its_name(day, kind):
+    hold(day, claim := day.add_claim("data"))
+    found = claim if kind == "pvc" else day.find_volume(claim)
+    start_deletion(day, found)
+    day.add_map("later")
+    day.plane.etcd.etcdctl("compact", "--physical", str(day.plane.read_revision()))
+    day.begin()
+    day.patch(found, metadata={"labels": {"tier": "new"}})
+
+    wider = day.plan().apply()
+
+    assert (wider.ok, is_dying(day, found)) == (False, True)
+    log = dcos_etcd.log(day.backup, deleted=True, encryption_config=day.plane.encryption_config)
+    [mistake] = (one for one in log.mistakes if f"{day.space}{'/' if kind == 'pvc' else '-'}data" in str(one.revert))
+    assert find(dcos_etcd.plan_revert(mistake, **day.plane.etcd.access).steps, found).action == "rescue"
+    assert "rescue" in follow(f": {mistake.revert}", "--dry-run", *day.plane.flags).stdout
+    for _ in range(2):
+        assert follow(find(wider.left, found).detail, "--yes", *day.plane.flags).returncode == 0
+    live = day.read(found)
+    assert (is_dying(day, found), live["spec"], live["status"]["phase"]) == (False, found["spec"], "Bound")
+    assert (live["metadata"]["uid"], live["metadata"]["labels"]) == (found["metadata"]["uid"], {"tier": "new"})
+    assert day.plan().apply().ok
+
+
+def test_a_claim_that_is_terminating_in_the_backup_is_never_created(day):
+    pod = hold(day, claim := day.add_claim("data", day.add_volume("disk", "Retain")))
+    start_deletion(day, claim)
+    day.begin()
+    early = day.plan(object=f"pvc/{day.space}/data")
+    day.delete(pod)
+    wait_until(lambda: not day.has(claim))
+
+    for plan in (early, day.plan(object=f"pvc/{day.space}/data")):
+        assert "older backup" in find(plan.apply().left, claim).detail
+    assert (day.plan(kind="pvc").apply().ok, day.has(claim)) == (True, False)
+
+
+def test_a_terminating_claim_is_not_rescued_for_the_garbage_collector(day):
+    hold(day, claim := day.add_claim("data", owner=(owner := day.add_map("owner"))))
+    day.delete(owner)
+    wait_until(lambda: is_dying(day, claim))
+    day.begin()
+
+    [step] = day.plan(object=f"pvc/{day.space}/data").apply().left
+
+    patch, _, revert = step.detail.partition("run: ")[2].partition(" && ")
+    day.plane.kubectl(*shlex.split(patch)[1:])
+    assert (follow(f": {revert}", "--yes", *day.plane.flags).returncode, is_dying(day, claim)) == (0, False)
+
+
+def test_a_rescue_overwrites_no_change_after_the_plan(day):
+    hold(day, claim := day.add_claim("data"))
+    day.patch(held := day.add_map("held"), metadata={"finalizers": ["shop.example/hold"]})
+    day.begin()
+    start_deletion(day, claim, held)
+    plan = day.plan(timeout=0)
+    for found in (claim, held):
+        day.patch(found, metadata={"labels": {"tier": "new"}})
+
+    report = plan.apply()
+
+    assert ({step.name for step in report.left}, is_dying(day, claim)) == ({"data", "held"}, False)
+    assert [day.read(found)["metadata"].get("labels") for found in (claim, held)] == [{"tier": "new"}] * 2
+    assert (day.plan().apply().ok, is_dying(day, held)) == (True, False)
 
 
 def test_put_back_checks_the_live_value_of_a_rescue(day):
@@ -304,6 +371,8 @@ def test_an_encrypted_volume_is_rescued_only_with_its_live_spec(staging, day):
     assert "no rescue is safe" in find(report.left, changed).detail
     assert [is_dying(day, found) for found in (same, changed)] == [False, True]
     assert day.read(changed)["spec"].items() >= RETAIN.items()
+    day.backup = day.plane.backup(day.backup.with_suffix(".later.db"))
+    assert "needs an older backup" in find(day.plan(object=f"pv/{day.space}-changed").steps, changed).detail
 
 
 def test_the_dying_successor_of_a_claim_is_not_rescued_and_its_pod_is_named(day):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -10,7 +11,7 @@ from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._commands.read import SnapshotAtRevision
 from dcos_etcd._commands.revert import fields, state
-from dcos_etcd._commands.revert.cases import Case
+from dcos_etcd._commands.revert.cases import DISKS, Case
 from dcos_etcd._commands.revert.choice import Choice
 from dcos_etcd._commands.revert.dependents import is_expected
 from dcos_etcd._commands.revert.kubectl import Api, Ref
@@ -98,7 +99,7 @@ class Casebook:
             and advice.has_selector(self.store, namespace, parts["name"])
         ):
             found |= {"reason": "managed by a Service", "code": "routine"}
-        return Case(
+        case = Case(
             **{
                 name: found[name]
                 for name in ("key", "revision", "is_deleted", "is_recreated", "is_touched", "reason", "code", "owner")
@@ -110,6 +111,10 @@ class Casebook:
             request=self._request,
             kept=_ADDRESSES * (self._request.new_addresses and resource.name == "services" and found["is_deleted"]),
         )
+        if self._request.state is not None and resource.name in DISKS:
+            with suppress(ObjectDecodeError):  # the plan says so
+                return replace(case, was_terminating=bool(Field(case.read(case.old))["metadata.deletionTimestamp"]))
+        return case
 
     def _add(self, case: Case) -> None:
         if case.reason and not case.is_default_account:

@@ -36,6 +36,7 @@ class Case:
         is_recreated: True if it was created again after its deletion.
         is_touched: False if only the deletion of its namespace or its CRD has brought it here.
         is_named: True if it was chosen by its own name or key.
+        was_terminating: True for a volume or claim whose deletion had begun before the state.
         reason: Why it is left out.
         code: The same for programs.
         owner: The kind and the name of its owner, if it is left out, or if a deletion has orphaned it.
@@ -53,6 +54,7 @@ class Case:
     is_recreated: bool = False
     is_touched: bool = True
     is_named: bool = False
+    was_terminating: bool = False
     reason: str | None = None
     code: Code = ""
     owner: tuple[str, str] | None = None

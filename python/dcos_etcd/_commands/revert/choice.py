@@ -75,7 +75,8 @@ class Choice:
             chosen |= {one for one in self._cases if one.is_deleted and not parents.isdisjoint(_list_parents(one))}
         chosen |= self._find_storage(chosen)
         owners = {(one.ref.namespace, one.resource.kind, one.ref.name) for one in chosen}
-        needed = {parent for one in chosen if one.old and one.is_deleted for parent in _list_parents(one, claims=False)}
+        returning = (one for one in chosen if one.old and one.is_deleted and not one.was_terminating)
+        needed = {parent for one in returning for parent in _list_parents(one, claims=False)}
         for case in self._cases:
             is_needed = case.is_deleted and (case.resource.name, case.ref.name) in needed
             if case in chosen or is_needed or not owners.isdisjoint(_list_owners(case)):

@@ -46,7 +46,7 @@ def check_selectors(request: Request, steps: Sequence[RevertStep], book: Caseboo
         else:
             names.append(name)
     if names and is_strict:
-        older = ". An object that was already being deleted in it needs an older backup"
+        older = ". Except for PVCs and volumes, an object that was already being deleted in it needs an older backup"
         raise ObjectNotFoundError(
             f"the backup has no {list_some(names)} to restore; 'keys' and 'objects' list what it has"
             + older * bool(request.objects or request.names)

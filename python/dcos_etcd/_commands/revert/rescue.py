@@ -35,7 +35,8 @@ class Rescue:
         plan: The writes for `cases`, or `None` if there are none.
         obstacle: Why no deletion can be stopped.
         lacks_etcd: The objects that a run with access to etcd would try to rescue.
-        outdated: The volumes and claims whose live value can't be edited, and whose stored one has another spec.
+        outdated: The volumes and claims whose live value can't be edited, and whose stored one has another spec,
+            or is being deleted too.
     """
 
     plan: PutBackPlan | None = None
@@ -91,16 +92,18 @@ def _plan(span: _core.Span, request: Request, caller: Caller, chosen: dict[Case,
 
 
 def _find_outdated(caller: Caller, plan: PutBackPlan, disks: list[Case]) -> set[Case]:
-    """Return those whose spec the plan would change, or may change."""
+    """Return those whose spec the plan would or may change, or whose deletion it would not end."""
     if not disks:
         return set()
     live, written = map(dict, run_core(plan._core.read_values(), caller))
 
-    def keeps_spec(case: Case) -> bool:
+    def is_safe(case: Case) -> bool:
+        if case.key not in live or case.key not in written:
+            return not case.was_terminating  # its stored value can equal the live one, with the mark
         try:
-            now, afterwards = (case.read((side[case.key], 0)).get("spec") for side in (live, written))
+            now, afterwards = (Field(case.read((side[case.key], 0))) for side in (live, written))
         except ObjectDecodeError:
             return False
-        return now == afterwards
+        return now["spec"].value == afterwards["spec"].value and not afterwards["metadata.deletionTimestamp"]
 
-    return {case for case in disks if case.key in live and case.key in written and not keeps_spec(case)}
+    return {case for case in disks if not is_safe(case)}

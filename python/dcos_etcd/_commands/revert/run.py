@@ -117,6 +117,13 @@ class Run:
 
     def _rescue(self, dying: dict[Case, Object]) -> bool:
         scene = self._scene
+        # The stored value would replace the change. A volume or claim keeps its live value.
+        changed = [one for one in dying if one.resource.name not in DISKS and scene.has_changed(one, dying[one])]
+        self._ledger.warnings += (
+            f"{name_step(one.step('wait'))} was changed after the plan was made, so only a new plan can rescue it"
+            for one in changed
+        )
+        dying = {case: live for case, live in dying.items() if case not in changed}
         rescue = plan_rescue(scene.span, scene.request, scene.book, scene.caller, dying)
         if (plan := rescue.plan) is None:
             self._ledger.warnings += filter(None, [rescue.obstacle])
@@ -326,6 +333,8 @@ class Run:
         return f"{step.detail}. {way}"
 
     def _note(self, case: Case, step: RevertStep) -> None:
+        if not (step.action == "rescue" and case in self._scene.rescued):
+            self._scene.seen.pop(case, None)
         is_sequel = step.action == "update" and case in self._scene.rescued
         self._ledger.written[case.key] = replace(step, action="rescue") if is_sequel else step
         count = format_large_count(len(self._ledger.written), "object")

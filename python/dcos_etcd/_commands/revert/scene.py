@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -19,6 +20,8 @@ from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
 from dcos_etcd._commands.revert.request import run_core
 from dcos_etcd._commands.revert.rescue import Rescue, plan_rescue
 from dcos_etcd._commands.revert.served import choose_versions
+from dcos_etcd._commands.revert.state import to_version
+from dcos_etcd._commands.revert.terminating import judge_terminating, plan_terminating
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests import advice, rules
@@ -30,7 +33,7 @@ if TYPE_CHECKING:
     from dcos_etcd import _core
     from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._commands.revert.casebook import Casebook
-    from dcos_etcd._commands.revert.cases import Case
+    from dcos_etcd._commands.revert.cases import Case, Version
     from dcos_etcd._commands.revert.kubectl import Api
     from dcos_etcd._commands.revert.request import Request
     from dcos_etcd.kubernetes._resources import Object
@@ -39,6 +42,7 @@ if TYPE_CHECKING:
 
 _COMING = ("create", "rescue", "wait")
 _URGENT = "URGENT: its disk can be deleted as soon as its pod ends"
+_CHANGED = "it was changed after the plan was made; run this again for a new plan"
 _OUTDATED = "no rescue is safe, because its spec has changed, and its value in etcd is encrypted or no protobuf"
 
 
@@ -48,6 +52,7 @@ class Scene:
 
     Attributes:
         rescued: The volumes and claims whose deletion this run has ended. An update undoes their other changes.
+        seen: The live versions that the plan has read, of the objects that are not written yet.
     """
 
     span: _core.Span
@@ -56,6 +61,7 @@ class Scene:
     api: Api
     caller: Caller
     rescued: set[Case] = field(default_factory=set)
+    seen: dict[Case, Version] = field(default_factory=dict)
     _heartbeats: dict[bytes, bool] = field(default_factory=dict)
     _doomed: set[Ref] = field(default_factory=set)
 
@@ -115,13 +121,31 @@ class Scene:
             step = hold_back(case, needed, Field(live), imports, is_other_cluster=self.is_other_cluster)
             if step.action == "update" and case.resource.name in DISKS:
                 step = volumes.check_binding(self.api, self.book.store, self.narrow(case, live), live) or step
+            if step.action == "update" and self.has_changed(case, live):
+                step = case.step("blocked", _CHANGED)
             yield case, guard.check(self.narrow(case, live) if live else case, step, Field(live)), live
+
+    def has_changed(self, case: Case, live: Object) -> bool:
+        """Return whether a write would overwrite a change that was made after the plan.
+
+        Finalizers do not count, because a deletion in progress removes them.
+        """
+        if case not in self.seen or self.seen[case][1] == int(live["metadata"]["resourceVersion"]):
+            return False
+        seen = json.loads(self.seen[case][0])
+        changes = self.narrow(case, live).find_changes(seen, live) if uid(seen) == uid(live) else []
+        return any("finalizers" not in one.new_at[:2] for one in changes)
 
     def _compare(self, cases: Iterable[Case]) -> Iterator[tuple[Case, RevertStep, Object]]:
         by_ref, conflicts = {case.ref: case for case in cases}, {}
         for ref, live in self.api.read(by_ref):
             case = by_ref[ref]
-            step = judge(case.after_rescue(), live, is_rescued=True) if case in self.rescued else judge(case, live)
+            if case.was_terminating:
+                step = judge_terminating(self, case, live)
+            elif case in self.rescued:
+                step = judge(case.after_rescue(), live, is_rescued=True)
+            else:
+                step = judge(case, live)
             if step.action == "conflict" and case.old and case.new and isinstance(live, dict):
                 conflicts[case] = live
             else:
@@ -168,6 +192,9 @@ class Scene:
             [*(case for case in served if case not in steps), *self._find_definitions()]
         ):
             steps[case] = step
+            # An update that is judged by `new` has a version to compare with already.
+            if live and not (case.new and step.action == "update"):
+                self.seen[case] = to_version(live)
             if step.action == "wait":
                 dying[case] = live
         rescue = plan_rescue(self.span, self.request, self.book, self.caller, dying)
@@ -177,13 +204,15 @@ class Scene:
         for case, step in steps.items():
             if case.ref in self._doomed and step.action == "keep":
                 steps[case] = case.step("skip", "KUBERNETES CAN DELETE THESE, because their owner was named")
-        waiting = [case for case in dying if case not in rescue.cases]
+        waiting = [case for case in dying if case not in rescue.cases and not case.was_terminating]
         protected = [step for step, _ in volumes.list_endangered(self.api, self.book.store, steps, waiting)]
         return steps, protected, [*filter(None, [rescue.obstacle]), *self._check_templates(steps)]
 
     def _plan_dying(self, case: Case, step: RevertStep, live: Object, rescue: Rescue) -> RevertStep:
         is_disk = case.resource.name in DISKS
         detail = "; ".join([*[_URGENT] * is_disk, step.detail])
+        if case.was_terminating:
+            return plan_terminating(case, detail, rescue)
         if case in rescue.outdated:
             detail += f"; {_OUTDATED}"
             if case.resource.name == VOLUMES:

@@ -33,12 +33,12 @@ def compare(api: Api, store: Store, request: Request, stored: list[Case], warnin
 
 def _compare_live(api: Api, cases: list[Case]) -> list[Case]:
     stored = []
-    for case in (case for case in cases if case.old):
+    for case in (case for case in cases if case.old and not case.was_terminating):
         with suppress(ObjectDecodeError):  # the plan says so
             stored.append(replace(case, ref=case.ref._replace(api_version=case.read(case.old)["apiVersion"])))
     keys = {case.ref: case.key for case, _ in choose_versions(api, stored)}
     versions = {
-        keys[ref]: _to_version(live)
+        keys[ref]: to_version(live)
         for ref, live in api.read(keys)
         if isinstance(live, dict) and not Field(live)["metadata.deletionTimestamp"]
     }
@@ -69,7 +69,7 @@ def _describe_created(store: Store, request: Request, resource: Resource, live: 
     ref = Ref(resource.api_version, resource.plural, live["metadata"].get("namespace"), live["metadata"]["name"])
     key = store.key(resource, ref.namespace, ref.name or "")
     if (key.startswith(request.prefixes) or key in request.exact_keys) and not store.snapshot.get(key):
-        version = _to_version(live)
+        version = to_version(live)
         if not store.decoder.decode(key, *version).find_omission(
             resource.name, is_custom=resource.definition is not None
         ):
@@ -85,5 +85,5 @@ def _describe_created(store: Store, request: Request, resource: Resource, live: 
             )
 
 
-def _to_version(live: Object) -> Version:
+def to_version(live: Object) -> Version:
     return json.dumps(live).encode(), int(live["metadata"]["resourceVersion"])

@@ -64,11 +64,11 @@ def _replace(scene: Scene, case: Case) -> str | None:
     if case.resource.name in (*DISKS, NAMESPACES, DEFINITIONS) or case.resource.definition:
         return None
     orphan = ["--cascade=orphan"] * (case.resource.name == "statefulsets.apps")
-    delete = Command("kubectl", "delete", *_locate(case), *orphan, *scene.request.kubectl.flags)
+    delete = Command("kubectl", "delete", *locate(case), *orphan, *scene.request.kubectl.flags)
     return f"If it can't be changed, replace it: {delete} && {case.widen()}"
 
 
-def _locate(case: Case) -> list[str]:
+def locate(case: Case) -> list[str]:
     return [f"{case.resource.name}/{case.ref.name}", *[f"--namespace={case.ref.namespace}"] * bool(case.ref.namespace)]
 
 
@@ -111,7 +111,7 @@ def explain_wait(scene: Scene, case: Case, live: Field, *, lacks_etcd: bool) -> 
     if case.resource.name == "nodes":
         return f"Run this again {'with access to etcd, or ' * lacks_etcd}when its finalizers have ended"
     patch = ("--type=merge", "--patch", dump_json({"metadata": {"finalizers": None}}))
-    command = Command("kubectl", "patch", *_locate(case), *patch, *scene.request.kubectl.flags)
+    command = Command("kubectl", "patch", *locate(case), *patch, *scene.request.kubectl.flags)
     return f"If their controller is gone, this ends the deletion without their clean-up: {command}"
 
 

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd._commands.revert.cases import Case
+    from dcos_etcd._commands.revert.cases import Case, Version
     from dcos_etcd._commands.revert.changes import Changes
     from dcos_etcd._commands.revert.keys import KeyPlan
     from dcos_etcd._commands.revert.kubectl import Api
@@ -53,6 +53,7 @@ class Work:
     """The parts of a plan.
 
     Attributes:
+        seen: The live versions that the plan has read.
         cluster: The UID of `kube-system`, if objects are written.
         revision: The revision of the live cluster, if it was read.
         gap: Which changes of the span are not recorded.
@@ -67,6 +68,7 @@ class Work:
     keys: KeyPlan | None = None
     book: Casebook | None = None
     objects: dict[Case, RevertStep] = field(default_factory=dict)
+    seen: dict[Case, Version] = field(default_factory=dict)
     cluster: str | None = None
     revision: int | None = None
     gap: str | None = None
@@ -122,7 +124,7 @@ class Work:
         book = self.book = Casebook(span, self.request, lambda revision: run_core(span.open(revision), caller), connect)
         self.warnings += book.warnings
         if book.cases:
-            scene = Scene(span, self.request, book, connect(), caller)
+            scene = Scene(span, self.request, book, connect(), caller, seen=self.seen)
             self.cluster, doubts = scene.identify()
             self.revision = scene.read_revision() if span.properties()["is_open"] else None
             self.objects, protected, obstacles = scene.plan()
@@ -164,7 +166,7 @@ class Work:
             ledger.refuse(case.step("blocked"), "its owner does not seem to have recreated it")
         if self.book and (self.objects or expected):
             with self.request.kubectl.connect(caller.check) as api:
-                scene = Scene(self.span, self.request, self.book, api, caller)
+                scene = Scene(self.span, self.request, self.book, api, caller, seen=dict(self.seen))
                 if self.cluster not in (scene.identify()[0], None):
                     raise InvalidArgumentError("kubectl now reaches another cluster than for the plan")
                 Run.carry_out(scene, self.objects, ledger)
