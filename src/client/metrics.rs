@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::access::EndpointUrl;
 use super::connect::EndpointConnector;
 use super::peer::{http_client, read_body};
+use crate::base::version::EtcdVersion;
 
 /// The text of a member's page `/metrics`.
 pub(super) struct Metrics(String);
@@ -46,6 +47,19 @@ impl Metrics {
         active.filter_map(|(labels, _)| u64::from_str_radix(label(labels, "Remote")?, 16).ok())
     }
 
+    /// Returns the number of heartbeats that have arrived on the raft streams. They are the only messages without a
+    /// sender, and their size depends on the release that receives them.
+    fn heartbeats(&self) -> Option<i64> {
+        let version = self.samples("etcd_server_version").find_map(|(labels, _)| label(labels, "server_version"));
+        let size = match EtcdVersion::parse(version?)?.minor {
+            ..=5 => 30,
+            6 => 20,
+            _ => 2,
+        };
+        let mut received = self.samples("etcd_network_peer_received_bytes_total");
+        Some(received.find(|(labels, _)| label(labels, "From") == Some("0")).map_or(0, |(_, bytes)| bytes / size))
+    }
+
     /// Returns the labels and the value of each sample of a metric.
     #[expect(clippy::cast_possible_truncation, reason = "Prometheus prints whole numbers as floats")]
     fn samples(&self, name: &'static str) -> impl Iterator<Item = (&str, i64)> {
@@ -57,16 +71,25 @@ impl Metrics {
     }
 }
 
-/// Returns the ids of the members to which a member is connected. `None` if the endpoint does not serve its metrics.
-pub(crate) async fn active_peers(
+/// What the metrics of a member show about its peers.
+pub(crate) struct PeerMetrics {
+    /// Ids of the members that it counts as active.
+    pub active: BTreeSet<u64>,
+    /// Number of heartbeats that it has received from all peers since its start.
+    pub heartbeats: Option<i64>,
+}
+
+/// Returns `None` if the endpoint does not serve the metrics of this member.
+pub(crate) async fn peer_metrics(
     connector: &EndpointConnector,
     endpoint: &EndpointUrl,
     member_id: u64,
-) -> Option<BTreeSet<u64>> {
+) -> Option<PeerMetrics> {
     let metrics = Metrics::read(connector, endpoint).await?;
     // A load balancer can return the page of another member. The id follows the peers, so a cut page lacks it too.
     let mut ids = metrics.samples("etcd_server_id").filter_map(|(labels, _)| label(labels, "server_id"));
-    ids.any(|id| u64::from_str_radix(id, 16) == Ok(member_id)).then(|| metrics.peers().collect())
+    ids.any(|id| u64::from_str_radix(id, 16) == Ok(member_id))
+        .then(|| PeerMetrics { active: metrics.peers().collect(), heartbeats: metrics.heartbeats() })
 }
 
 fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {

@@ -28,7 +28,7 @@ pub use connect::{Connection, EndpointConnector};
 pub use failure::{FailureKind, RequestFailure, RequestResult};
 pub use keys::ClusterKeyReader;
 pub use membership::{MemberChange, change_members};
-pub(crate) use metrics::active_peers;
+pub(crate) use metrics::peer_metrics;
 pub use peer::{PeerProbe, Reach, probe_peer};
 pub(crate) use peer::{is_loopback_alias, open_port};
 pub use probe::{MemberProbe, probe_member};

@@ -530,5 +530,6 @@ def test_advice_repairs_the_cluster(
 def test_each_finding_has_a_scenario() -> None:
     # A private member needs a network of its own. k0s in `test_healthy_setups.py` has one.
     # So do the links in `test_peer_links.py`. `test_grpc_proxy.py` has links that can't be checked.
-    elsewhere = {"member-private", "peer-link-broken", "peer-links-not-checked"}
+    # `test_diagnose_keys.py` has the user without rights.
+    elsewhere = {"member-private", "peer-link-broken", "peer-gauge-stale", "peer-links-not-checked", "key-space-denied"}
     assert SCENARIOS.finding_ids | elsewhere == list_core_finding_ids()

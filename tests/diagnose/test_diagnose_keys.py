@@ -109,20 +109,25 @@ def test_a_voter_that_never_started_is_unhealthy(etcd_cluster: ClusterFactory) -
     assert str(diagnosis).splitlines()[0].endswith("[member-unstarted]")
 
 
-def test_each_report_says_that_the_keys_were_not_compared(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
+@each_line
+def test_a_user_who_may_not_compare_the_keys_fails(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
     cluster = etcd_cluster(2, auth=("root", "password"), extra_args=["--bcrypt-cost=4"])
     cluster.start()
     cluster.etcdctl("user", "add", "nobody:password")
     wait_until_writes_are_applied(cluster)
     flags = [f"--endpoints={','.join(cluster.endpoints)}", "--user=nobody:password", *LONG_TIMEOUT_FLAGS]
-    verdict = "healthy, but the keys of the members were not compared"
+    verdict = "unhealthy: the keys of the members were not compared, because this user lacks the role root"
 
     text = call_main("diagnostic", *flags, "--html", tmp_path / "report.html")
     document = json.loads(call_main("diagnostic", *flags, "-w", "json").stdout)
 
-    assert (text.returncode, text.stdout.splitlines()[0]) == (0, verdict)
+    assert (text.returncode, text.stdout.splitlines()[0]) == (1, f"{verdict} [key-space-denied]")
     assert verdict in (tmp_path / "report.html").read_text()
-    assert (document["healthy"], document["keys_compared"]) == (True, False)
+    assert (document["healthy"], document["keys_compared"]) == (False, False)
+    assert call_main("diagnostic", *flags, "--user=root:password").returncode == 0
+    for more in ([], ["--compact"]):
+        refusal = call_main("defrag", "--dry-run", *more, *flags).stderr
+        assert "a defragmentation needs a user with the role root" in refusal
 
 
 def test_finds_an_alarm_without_the_right_to_list_alarms(etcd_cluster: ClusterFactory) -> None:

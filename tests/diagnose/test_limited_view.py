@@ -20,7 +20,7 @@ def test_a_denied_status_is_not_taken_for_a_member_that_has_stopped(etcd_cluster
 
     diagnosis = diagnose_cluster(cluster, endpoints=cluster.endpoints, user=("app", "secret"))
 
-    assert diagnosis.healthy, diagnosis
+    assert [one.id for one in diagnosis.findings if one.severity == "critical"] == ["key-space-denied"], diagnosis
     assert get_finding(diagnosis, "peer-links-not-checked").evidence.count("may not read its status") == 2
 
 

@@ -12,7 +12,7 @@ use futures::future::{BoxFuture, FutureExt, join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::key_probe::probe_keys;
-use super::link_probe::{Voter, probe_links};
+use super::link_probe::{Node, probe_links};
 use super::rules::{MIN_INDEX_LAG, are_two_servers, count_drops, is_reachable, known_members};
 use super::{DiagnoseOptions, EndpointFacts, StatusSample, TestReadResult};
 use crate::base::facts::{Alarm, Member, MemberList, MemberStatus, is_local};
@@ -47,8 +47,9 @@ pub(super) async fn gather_facts(connector: &EndpointConnector, options: &Diagno
     prefer_advertised(&mut answers);
     let mut answers = dedup_servers(answers);
     recheck_lagging(&mut answers).await;
-    let voters: Vec<Voter> =
-        answers.iter().filter_map(|answer| Voter::new(answer.connection.as_ref()?, &answer.facts)).collect();
+    let lists: Vec<&MemberList> = answers.iter().filter_map(|answer| answer.facts.member_list.as_ref()).collect();
+    let nodes: Vec<Node> =
+        answers.iter().filter_map(|answer| Node::new(answer.connection.as_ref()?, &answer.facts, &lists)).collect();
     let compare_keys = async {
         if options.compares_keys {
             let members =
@@ -56,7 +57,7 @@ pub(super) async fn gather_facts(connector: &EndpointConnector, options: &Diagno
             probe_keys(members.collect(), options.access.command_timeout).await;
         }
     };
-    let (mut links, ()) = tokio::join!(Box::pin(probe_links(&voters, connector)), Box::pin(compare_keys));
+    let (mut links, ()) = tokio::join!(Box::pin(probe_links(&nodes, connector)), Box::pin(compare_keys));
     let mut endpoints: Vec<EndpointFacts> = answers.into_iter().map(|answer| answer.facts).collect();
     for facts in &mut endpoints {
         facts.links = links.remove(&facts.endpoint).unwrap_or_default();
@@ -250,6 +251,7 @@ async fn request_facts(connection: &Connection, facts: &mut EndpointFacts) {
         facts.raft_term = Some(list.header.raft_term);
         facts.member_list = Some(list);
     }
+    facts.lacks_rights = status.as_ref().is_err_and(|failure| failure.kind == FailureKind::PermissionDenied);
     if let Ok(status) = status {
         store_status(facts, status);
     }

@@ -111,6 +111,7 @@ async fn request_hashes(members: &mut [ProbedMember<'_>]) -> bool {
         let hashes = join_all(members.iter().map(|(connection, _)| connection.hash_kv(revision))).await;
         for ((_, facts), hash) in members.iter_mut().zip(&hashes) {
             (facts.hash_kv, facts.hash_kv_error) = (hash.clone().ok(), hash.as_ref().err().map(ToString::to_string));
+            facts.lacks_rights |= hash.as_ref().is_err_and(|failure| failure.kind == FailureKind::PermissionDenied);
         }
         let failures = || hashes.iter().filter_map(|hash| hash.as_ref().err());
         if failures().any(|failure| failure.kind == FailureKind::TimedOut) {

@@ -4,6 +4,7 @@
 //! answers. The rules need no connection, so each rule can be tested without a server.
 
 mod gather;
+mod heartbeats;
 mod key_probe;
 mod link_probe;
 mod rules;
@@ -112,6 +113,9 @@ pub struct EndpointFacts {
     pub hash_kv: Option<HashKv>,
     /// Reason why the hash of the member's keys is missing.
     pub hash_kv_error: Option<String>,
+    /// True if the user may not read the status or the hash of the member.
+    #[serde(skip)]
+    pub lacks_rights: bool,
     /// Member list that this endpoint returned. The JSON form contains only the hexadecimal ids of the members.
     #[serde(rename = "members", serialize_with = "serialize_ids")]
     pub member_list: Option<MemberList>,
@@ -146,7 +150,7 @@ pub struct EndpointFacts {
     /// Ids of the members that serve clients only on their own machines, and whose peer URL accepts a connection.
     #[serde(skip)]
     pub private_peers: BTreeSet<u64>,
-    /// State of the member's connections to the other voting members.
+    /// State of the member's connections to the other members.
     #[serde(skip)]
     pub links: LinkFacts,
 }
@@ -154,10 +158,10 @@ pub struct EndpointFacts {
 /// What shows that a member can't connect to other members that serve.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LinkFacts {
-    /// Ids of the members that its metrics list as active peers.
-    pub active_peers: BTreeSet<u64>,
     /// Ids of the members that serve, and that its metrics don't list as active peers.
     pub inactive_peers: BTreeSet<u64>,
+    /// Whether the heartbeats of all its peers arrive. They are counted only at the ends of a link that is not active.
+    pub hears_all: Option<bool>,
     /// Id of the leader, if a lease request times out at this member, but not at the leader.
     pub unreached_leader: Option<u64>,
     /// Reason why one of the two checks has no result.

@@ -259,6 +259,7 @@ FOLLOWED_BY_OTHER_TESTS = {"certificate-unreadable", "data-dir-unreadable", "mas
 
 SAME_AS_ON_OTHER_CLUSTERS = {
     "member-private",
+    "peer-gauge-stale",
     "peer-link-broken",
     "peer-links-not-checked",
     "access-denied",
@@ -274,6 +275,7 @@ SAME_AS_ON_OTHER_CLUSTERS = {
     "endpoint-unreachable",
     "even-voter-count",
     "facts-incomplete",
+    "key-space-denied",
     "key-space-not-compared",
     "linearizable-read-failed",
     "member-is-learner",

@@ -207,9 +207,13 @@ pub(super) fn check_failed_reads(endpoints: &[EndpointFacts], findings: &mut Vec
                         "This endpoint is etcd grpc-proxy. The cluster behind it is down, or the proxy can't reach \
                          it. Run this diagnosis with the addresses of the members ({ENDPOINTS})."
                     )
+                } else if entry.member_list.as_ref().is_some_and(|list| list.members.len() == 1) {
+                    "This is the only member, so its disk may have stalled: check the disk, its latency \
+                     (etcd_disk_wal_fsync_duration_seconds), and the log of etcd."
+                        .to_owned()
                 } else {
                     "This read needs a leader and a majority of the members. If they all run, check the network between \
-                     the members, and the log of this member."
+                     the members, their disks (etcd_disk_wal_fsync_duration_seconds), and the log of this member."
                         .to_owned()
                 },
             ));

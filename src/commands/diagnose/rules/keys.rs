@@ -30,15 +30,34 @@ pub(super) fn compare_keys(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
     }
     // Members that are down or deny access have their own findings, and the keys can be compared after their repair.
     let has_cause = findings.iter().any(|finding| finding.severity == Severity::Critical);
-    if !has_cause {
-        let (evidence, advice) = explain_uncompared(endpoints);
-        findings.push(Severity::Warning.for_cluster(
-            "key-space-not-compared",
-            "the keys of some members could not be compared with the other members",
-            evidence,
-            advice,
-        ));
+    if has_cause {
+        return;
     }
+    let (evidence, advice) = explain_uncompared(endpoints);
+    findings.push(
+        if clusters.iter().any(|members| members.len() > 1 && members.iter().any(|entry| is_denied(entry))) {
+            Severity::Critical.for_cluster(
+                "key-space-denied",
+                "the keys of the members were not compared, because this user lacks the role root",
+                evidence,
+                format!(
+                    "The members may have different keys. Run this diagnosis as a user with the role root ({USER})."
+                ),
+            )
+        } else {
+            Severity::Warning.for_cluster(
+                "key-space-not-compared",
+                "the keys of some members could not be compared with the other members",
+                evidence,
+                advice,
+            )
+        },
+    );
+}
+
+/// Returns whether the user may neither hash nor read the keys of a voter. A learner refuses even the password of root.
+fn is_denied(entry: &EndpointFacts) -> bool {
+    entry.lacks_rights && entry.is_learner != Some(true) && !matches!(entry.key_digest, Some(Ok(_)))
 }
 
 /// Returns true if the keys of all members were compared, whatever the result is. A single member needs no comparison.
