@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.defrag.cluster import Cluster, Space
     from dcos_etcd.models import Diagnosis, Finding
 
-_TOLERATED = ("alarm-nospace", "database-near-quota", "peer-link-broken")
-"""The critical findings that are no reason to refuse."""
+_TOLERATED = ("alarm-nospace", "database-near-quota", "key-space-denied", "peer-link-broken")
+"""The critical findings that are no reason to refuse. Missing rights have a check of their own."""
 
 _SILENT = ("member-unreachable", "member-unstarted", "endpoint-unreachable", "name-unresolved")
 """The critical findings about a member that does not answer here, while the others may serve."""
