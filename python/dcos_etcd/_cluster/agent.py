@@ -54,7 +54,7 @@ from dcos_etcd._cluster.fleet.wire import (
 from dcos_etcd._cluster.recover import calls as recover_calls
 from dcos_etcd._cluster.recover import locks, lost_keys, past
 from dcos_etcd._cluster.recover.export import Holder, export_member
-from dcos_etcd._cluster.recover.member import LocalMember
+from dcos_etcd._cluster.recover.member import LocalMember, retire_learner
 from dcos_etcd._cluster.replace import calls as replace_calls
 from dcos_etcd._cluster.replace.seed import Seed, take_seed
 from dcos_etcd._cluster.replace.steps import Steps
@@ -71,7 +71,7 @@ from dcos_etcd._machine.discovery.hosted import (
 )
 from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.hosting import Container
-from dcos_etcd._machine.journal import Recovery, read_journal
+from dcos_etcd._machine.journal import Learner, Recovery, State, read_journal
 from dcos_etcd._machine.lock import SILENCE
 from dcos_etcd._machine.member_files import open_view
 from dcos_etcd._machine.platforms.registry import find_platform
@@ -148,6 +148,9 @@ class Agent:
             recover_calls.stage.bind(self.on_stage),
             recover_calls.begin.bind(self.on_begin),
             recover_calls.reverse.bind(self.on_reverse),
+            recover_calls.hold.bind(self.on_hold),
+            recover_calls.call_off.bind(self.on_call_off),
+            recover_calls.retire.bind(self.on_retire),
             recover_calls.release.bind(self.on_release),
             recover_calls.discard.bind(self.on_discard),
             recover_calls.log.bind(self.on_log),
@@ -264,13 +267,15 @@ class Agent:
             lock.wait_until_free(self._pause)
         return read_journal(recovery_id)
 
-    def on_survey(self, unit: str | None, recovery_id: str | None, *, as_is: bool = False) -> Survey:
+    def on_survey(
+        self, unit: str | None, recovery_id: str | None, *, as_is: bool = False, is_deep: bool = False
+    ) -> Survey:
         """Look at the member. For the recovery in the journal, the settings come from there."""
         self._keys.close()
         journal = self.on_journal(recovery_id)
         if journal is not None and journal.recovery.id == recovery_id:
             obstacle = find_platform(journal.setup).find_obstacle() if as_is else None
-            return replace(take_survey(journal.setup, journal, self._user), obstacle=obstacle)
+            return replace(take_survey(journal.setup, journal, self._user, is_for_plan=is_deep), obstacle=obstacle)
         setup, obstacle = _find_member(unit), None
         try:
             check_setup(setup, journal)
@@ -439,6 +444,16 @@ class Agent:
         self._close_file()
         self._member.reverse(failure)
         return self._describe_stop(is_leader=self._member.needs_exchange() and self._status().is_leader)
+
+    def on_hold(self) -> None:
+        self._own_member().hold(self._pause, self._timeout)
+
+    def on_call_off(self, state: State, *, was_started: bool) -> None:
+        self._own_member().call_off(state, was_started=was_started)
+
+    def on_retire(self, learner: Learner, recovery_id: str) -> None:
+        self._lock = self._lock or lock.MemberLock(self._pause)
+        retire_learner(learner, recovery_id, self._pause, self._timeout)
 
     def on_release(self) -> None:
         self._own_member().release(self._status(), self._pause, self._timeout)

@@ -12,6 +12,9 @@
 
 Which data is in place is never taken from the state, but from the inode of the directory, and the cluster id in it.
 So each step can be repeated, whenever it was interrupted.
+
+An undo that raises the revision ends with a second recovery, from the old data, which has `Recovery.undoes`. If that
+one goes back, the journal of the undo takes its place again.
 """
 
 from __future__ import annotations
@@ -100,6 +103,28 @@ class Span:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class Undo:
+    """A recovery that is being undone, as in `Recovery`, and the number of its revisions that this drops."""
+
+    id: str
+    source: str
+    revision: int
+    time: datetime | None
+    lost_revisions: int | None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Learner:
+    """A learner of the old cluster. `host`, `setup` and `cluster_id` are known if the plan has reached its machine."""
+
+    name: str
+    peer_urls: tuple[str, ...]
+    host: str | None = None
+    setup: MemberSetup | None = None
+    cluster_id: str | None = None
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Recovery:
     """The decisions of a plan, which are the same on all members.
 
@@ -113,6 +138,8 @@ class Recovery:
         source_ids: The ids of the cluster and of the members from which the new data comes.
         former_ids: The ids that this cluster and its members have had before.
         uncompared: The old members that may have had more writes than the logs that were compared.
+        learners: Those of `left_out` that had no vote.
+        undoes: The recovery whose undo this one completes, by raising the revision of the old data.
         given_up: The old logs that this plan and those of earlier recoveries have seen. A write outside of them was
             neither restored nor given up, whichever member has it.
     """
@@ -135,6 +162,13 @@ class Recovery:
     former_ids: tuple[str, ...] = ()
     uncompared: tuple[str, ...] = ()
     given_up: tuple[Span, ...] = ()
+    learners: tuple[Learner, ...] = ()
+    undoes: Undo | None = None
+
+    @property
+    def shown_id(self) -> str:
+        """The id by which the operator knows this work."""
+        return self.undoes.id if self.undoes else self.id
 
     def lacks_write_of_survivor(self, log: Log) -> bool:
         return log.write[1] > (self.last_write_index or 0)
@@ -224,6 +258,11 @@ class Journal:
     def is_finished(self) -> bool:
         return self.state in ("done", "undone")
 
+    @property
+    def is_undone(self) -> bool:
+        """True if an undo has ended, with or without a raised revision."""
+        return self.state == ("done" if self.recovery.undoes else "undone")
+
     def is_of(self, setup: MemberSetup) -> bool:
         """Return whether this is the journal of a member. A machine with two clusters has one journal for both."""
         return self.setup.unit == setup.unit or self.setup.data_dir == setup.data_dir
@@ -267,10 +306,25 @@ def newest_journals(journals: Mapping[str, Journal | None]) -> dict[str, Journal
 def read_journal(recovery_id: str | None = None) -> Journal | None:
     """Return the last journal. After an undo, `recovery_id` can choose the one before."""
     journal = _read(PATH)
-    if journal and journal.state == "undone" and recovery_id and recovery_id == journal.recovery.earlier:
+    if journal and journal.is_undone and recovery_id and recovery_id == journal.recovery.earlier:
         earlier = _read(_archive_path(recovery_id)) or _read(_EARLIER_PATH)
-        return earlier if earlier and earlier.recovery.id == recovery_id else journal
+        return _follow_raise(earlier, journal) if earlier and earlier.recovery.id == recovery_id else journal
     return journal
+
+
+def _follow_raise(earlier: Journal, last: Journal) -> Journal:
+    """Let the raised copy of an earlier recovery's data stand for that data, so that this recovery can be undone."""
+    raising = last.recovery
+    if not (raising.undoes and earlier.staged and earlier.staged.cluster_id in raising.source_ids):
+        return earlier
+    # The revisions that were skipped must not count as lost.
+    start = earlier.recovery.new_revision + raising.new_revision - raising.revision
+    return replace(earlier, recovery=replace(earlier.recovery, new_revision=start), staged=last.staged)
+
+
+def read_undo(recovery: Recovery) -> Journal | None:
+    """Return the journal of the undo that a recovery completes."""
+    return _read(_archive_path(recovery.undoes.id)) if recovery.undoes else None
 
 
 def _archive_path(recovery_id: str) -> Path:
@@ -294,9 +348,10 @@ def _read(path: Path) -> Journal | None:
 
 
 def begin_journal(journal: Journal) -> None:
-    """Write the journal of a new recovery, and keep that of the recovery whose data it replaces."""
-    if (earlier := read_journal()) and earlier.recovery.id == journal.recovery.earlier:
-        write_journal(earlier, _archive_path(earlier.recovery.id))
+    """Write the journal of a new recovery, and keep that of the recovery whose data it replaces, or which it undoes."""
+    kept_id = journal.recovery.undoes.id if journal.recovery.undoes else journal.recovery.earlier
+    if (kept := read_journal(kept_id)) and kept.recovery.id == kept_id:
+        write_journal(kept, _archive_path(kept.recovery.id))
     write_journal(journal)
 
 

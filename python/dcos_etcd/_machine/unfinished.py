@@ -80,7 +80,7 @@ def _add_recovery(diagnosis: Diagnosis) -> Diagnosis:
     finding = Finding(
         id="recovery-unfinished",
         severity="warning" if healthy else "critical",
-        message=f"the recovery {journal.recovery.id} is unfinished",
+        message=f"the recovery {journal.recovery.shown_id} is unfinished",
         evidence=f"{locate(PATH)}: {journal.setup.name} is in the state {journal.state}; the data is from "
         f"{journal.recovery.source}, and was chosen on {journal.recovery.planned_at:%Y-%m-%d}",
         **advise(
@@ -105,8 +105,8 @@ def recovery_warnings() -> tuple[str, ...]:
     if journal is None or journal.is_finished:
         return ()
     warning = (
-        f"the recovery {journal.recovery.id} is unfinished on this machine, and can't be resumed or undone after a "
-        f"restore to {journal.setup.data_dir}; {advise_ending(journal)}"
+        f"the recovery {journal.recovery.shown_id} is unfinished on this machine, and can't be resumed or undone "
+        f"after a restore to {journal.setup.data_dir}; {advise_ending(journal)}"
     )
     return (warning,)
 
@@ -117,7 +117,7 @@ def advise_ending(journal: Journal) -> str:
 
 def _command(action: str, journal: Journal) -> Command:
     hosts = hosts_flag(member.host for member in journal.recovery.members)
-    return Command(PROGRAM, "recover", action, *hosts, "--id", journal.recovery.id, Need.MEMBERS)
+    return Command(PROGRAM, "recover", action, *hosts, "--id", journal.recovery.shown_id, Need.MEMBERS)
 
 
 def _is_other_cluster(diagnosis: Diagnosis, journal: Journal) -> bool:

@@ -129,10 +129,11 @@ class RecoveryReport(TabularReport):
         source: The backup, the repository or the member from which the new data came.
         revision: The revision of the new data.
         time: When the cluster had the new data, or `None` if this is unknown.
-        new_revision: The revision at which the recovered cluster has started.
+        new_revision: The revision at which the recovered cluster has started, or the raised one of an undo.
         cluster_id: The id with which the members have answered, in hexadecimal. `None` after an undo that led back to a
             cluster without a quorum.
-        hash: The hash of the key space that every member has reported. `None` after an undo.
+        hash: The hash of the key space that every member has reported. `None` after an undo that has not raised the
+            revision.
         proof: What was checked, as text.
         members: The members.
         warnings: The warnings.

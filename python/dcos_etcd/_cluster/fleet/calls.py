@@ -29,8 +29,8 @@ class Forwarding:
 
 
 @Call
-def survey(*, unit: str | None, recovery_id: str | None, as_is: bool = False) -> Survey:
-    """Look at the member. `as_is` needs level 3."""
+def survey(*, unit: str | None, recovery_id: str | None, as_is: bool = False, is_deep: bool = False) -> Survey:
+    """Look at the member. `as_is` needs level 3. `is_deep` checks all pages and keys even during a recovery."""
 
 
 @Call

@@ -208,6 +208,11 @@ class Host:
         owner = self.call(session.lock, recovery_id=recovery_id)
         self._lock = self._lock or (recovery_id, {owner, coordinator})
 
+    def turn_to(self, recovery_id: str) -> None:
+        """Keep the lock, and let the next calls act on another recovery."""
+        self._lock = self._lock and (recovery_id, self._lock[1])
+        self.call(session.lock, recovery_id=recovery_id)
+
     def close(self) -> None:
         self._channel = None
         self._resources.close()

@@ -141,6 +141,12 @@ def find_old_members(surveys: Mapping[str, Survey], in_backup: Sequence[Member])
     return members
 
 
+def find_learners(surveys: Mapping[str, Survey], in_backup: Sequence[Member]) -> list[Member]:
+    """Return the old members that have no vote. A running member has the last word about itself."""
+    voters = {one.status.member_id for one in surveys.values() if one.status.has_quorum and not one.status.is_learner}
+    return [one for one in find_old_members(surveys, in_backup) if one.is_learner and one.id not in voters]
+
+
 def is_covered(member: Member, surveys: Mapping[str, Survey]) -> bool:
     """Return whether a member of the old cluster runs on one of the hosts."""
     return any(survey.holds(member) for survey in surveys.values())

@@ -330,6 +330,9 @@ def undo_recovery(
     >>> dcos_etcd.undo_recovery(hosts=["m1", "m2", "m3"]).outcome
     'undone'
 
+    If clients may have used the recovered cluster, the old data gets new ids, and a revision above all that they have
+    seen. If that is impossible or could lose writes, it is put back as it was, and a warning says why.
+
     The arguments are those of `resume_recovery`. After an undo, `recovery_id` can also name the recovery before.
 
     Raises:
@@ -480,14 +483,15 @@ def _prepare(
             pending = find_pending(fleet, access.choose_hosts(listed), skipped, recovery_id, unit, is_undo=is_undo)
             surveys = pending.surveys or pending.released
             risks = (*check_members(access.named, surveys), *access.transport.list_risks(surveys))
-            lost = lost_keys.find(fleet, pending.recovery, surveys, is_undo=not pending.is_forward)
+            replaced = {} if pending.recovery.undoes else surveys
+            lost = lost_keys.find(fleet, pending.recovery, replaced, is_undo=pending.is_undo)
         work = partial(coordinator.go_on, access, pending)
         warnings = [*(risk.message for risk in risks), *pending.warnings]
         warnings += [pending.describe_released()] * bool(pending.released) + warn_about_absent(pending.absent)
-        if pending.is_forward:
+        if not pending.is_undo:
             setups = (survey.setup for survey in surveys.values())
             warnings += loss.warn_about_dropped(pending.recovery, surveys, setups, is_undo=False)
-        action: Literal["resume", "undo"] = "resume" if pending.is_forward else "undo"
+        action: Literal["resume", "undo"] = "undo" if pending.is_undo else "resume"
         return replace(
             _build_plan(action, pending.summarize(), pending.recovery, surveys, warnings, work),
             risks=risks,
@@ -505,17 +509,19 @@ def _build_plan(
     warnings: Iterable[str],
     work: Callable[[Caller], RecoveryReport],
 ) -> RecoveryPlan:
-    lost = loss.count_planned(recovery, surveys, is_undo=action == "undo")
+    # An undo that only has its raise left has already dropped the recovered data.
+    shown = recovery.undoes or recovery
+    lost = loss.Loss(0) if recovery.undoes else loss.count_planned(recovery, surveys, is_undo=action == "undo")
     return RecoveryPlan(
         action=action,
         summary=summary,
-        id=recovery.id,
-        source=recovery.source,
-        revision=recovery.revision,
-        time=recovery.time,
+        id=shown.id,
+        source=shown.source,
+        revision=shown.revision,
+        time=shown.time,
         lost_revisions=lost.revisions,
         replaced=lost.replaced,
-        gives_up_writes=loss.gives_up_writes(recovery, surveys, is_undo=action == "undo"),
+        gives_up_writes=not recovery.undoes and loss.gives_up_writes(recovery, surveys, is_undo=action == "undo"),
         new_revision=recovery.new_revision,
         members=tuple(survey.describe(host, recovery.id) for host, survey in surveys.items()),
         warnings=tuple(warnings),

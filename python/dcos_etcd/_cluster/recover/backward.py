@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dcos_etcd._base.output.commands import PROGRAM, Command
 from dcos_etcd._base.output.options import either, option
 from dcos_etcd._cluster.fleet.hosts import describe_failures
 from dcos_etcd._cluster.fleet.proof import wait_for_quorum
@@ -12,35 +11,76 @@ from dcos_etcd._cluster.fleet.surveys import ask_peer, survey_hosts
 from dcos_etcd._cluster.recover import calls, loss
 from dcos_etcd._cluster.recover.loss import Loss
 from dcos_etcd._cluster.recover.run import exchange_step, stop_steps
-from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import RecoveryError
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
     from dcos_etcd._cluster.examine.survey import Survey
+    from dcos_etcd._cluster.fleet.hosts import Host
     from dcos_etcd._cluster.recover.run import Run
+    from dcos_etcd._machine.journal import Recovery
     from dcos_etcd.models import RecoveryReport
 
 
-_AFTER_UNDO = "/root/etcd-after-undo/"
+def go_back(run: Run, failure: str) -> RecoveryReport:
+    """Undo a recovery that has failed before a client could use its cluster."""
+    with run.fleet.caller.shield():
+        surveys = start_old(run, swap_back(run, failure))
+    return report_undo(run, surveys, [])
 
 
-def go_back(run: Run, failure: str | None) -> RecoveryReport:
-    """Undo a recovery. `failure` is the reason, or `None` if the operator has asked for it."""
+def abandon(run: Run, failure: str | None) -> None:
+    """Take back a recovery that was to raise the revision. Its undo goes on, so etcd stays stopped."""
+    with run.fleet.caller.shield():
+        if failures := swap_back(run, failure):
+            raise RecoveryError(describe_failures(failures))
+        run.fleet.run(run.hosts, lambda host: host.call(calls.finish))
+    run.set_outcome("undone")
+
+
+def swap_back(run: Run, failure: str | None) -> dict[str, str]:
+    """Put the old data in place, and return the failures. `failure` is `None` if the operator has asked for this."""
     fleet = run.fleet
     run.set_outcome("unfinished")
-    with fleet.caller.shield():
-        answers, failures = fleet.attempt(run.hosts, lambda host: host.call(calls.reverse, failure=failure))
-        needs = {host: answer for host, answer in answers.items() if answer is not None}
-        for hosts, step in (*stop_steps(needs), (list(needs), exchange_step(needs))):
-            failures |= fleet.attempt((host for host in hosts if host not in failures), step)[1]
-        # After a recovery to more members, the others can be a quorum of the old cluster.
-        if len(failures) + len(run.absent) < run.recovery.quorum or not _serves_on(run, failures):
-            failures |= run.start(host for host in run.hosts if host not in failures)
-            started = [host for host in run.hosts if host not in failures]
-            failures |= fleet.attempt(started, lambda host: host.call(calls.finish))[1]
-        surveys, unread = survey_hosts(fleet, (one for one in run.hosts if one not in failures), None, run.recovery.id)
+    answers, failures = fleet.attempt(run.hosts, lambda host: host.call(calls.reverse, failure=failure))
+    needs = {host: answer for host, answer in answers.items() if answer is not None}
+    for hosts, step in stop_steps(needs):
+        failures |= fleet.attempt((host for host in hosts if host not in failures), step)[1]
+    if failure is None and not run.gives_up_writes:
+        _refuse_late_writes(run, [host for host in needs if host not in failures])
+    return failures | fleet.attempt((host for host in needs if host not in failures), exchange_step(needs))[1]
+
+
+def _refuse_late_writes(run: Run, hosts: Collection[str]) -> None:
+    """Call the undo off if the recovered cluster has got a write that the plan has not given up."""
+    recovered = {host: run.planned[host] for host in hosts if run.planned[host].has_new_data}
+    logs, _ = run.fleet.attempt(recovered, lambda host: host.call(calls.log))
+    late = [host for host, log in logs.items() if log and loss.has_unseen_writes(log, run.planned.values())]
+    if not late:
+        return
+
+    def call_off(host: Host) -> None:
+        then = run.planned[host.name]
+        if then.journal is not None:
+            host.call(calls.call_off, state=then.journal.state, was_started=then.is_started and then.has_new_data)
+
+    _, failures = run.fleet.attempt(run.hosts, call_off)
+    if not failures and all(one.journal and one.journal.is_finished for one in run.planned.values()):
+        run.set_outcome("unchanged", "the members have kept the recovered data")
+    reason = "etcd has got writes since the plan was made, and they would be lost; make a new plan"
+    raise RecoveryError(describe_failures(dict.fromkeys(late, reason) | failures))
+
+
+def start_old(run: Run, failures: dict[str, str]) -> dict[str, Survey]:
+    """Start the members that have their old data again, and end their journals. Raises the `failures` of the others."""
+    fleet = run.fleet
+    # After a recovery to more members, the others can be a quorum of the old cluster.
+    if len(failures) + len(run.absent) < run.recovery.quorum or not _serves_on(run, failures):
+        failures |= run.start(host for host in run.hosts if host not in failures)
+        started = [host for host in run.hosts if host not in failures]
+        failures |= fleet.attempt(started, lambda host: host.call(calls.finish))[1]
+    surveys, unread = survey_hosts(fleet, (one for one in run.hosts if one not in failures), None, run.recovery.id)
     failures |= unread
     failures |= {host: "its data is not the old data" for host, one in surveys.items() if not one.has_old_data}
     if failures:
@@ -52,18 +92,41 @@ def go_back(run: Run, failure: str | None) -> RecoveryReport:
             )
         raise RecoveryError(describe_failures(failures))
     run.set_outcome("undone")
+    return surveys
+
+
+def report_undo(run: Run, surveys: dict[str, Survey], warnings: list[str]) -> RecoveryReport:
+    """Prove that the old cluster serves again, as far as it did before."""
     cluster_id, proof = _prove(run, surveys)
     if cluster_id is not None:
-        surveys |= survey_hosts(fleet, run.hosts, None, run.recovery.id)[0]
-    warnings = []
-    if any(survey.has_new_data for survey in run.planned.values()):
-        warnings.append("the revision is back too: restart the clients that have used the recovered cluster")
-        warnings += _warn_about_watches(run.planned)
-    warnings += _warn_about_empty(surveys)
-    if run.recovery.earlier is not None and failure is None:
-        earlier = either(option("id", run.recovery.earlier), option("recovery_id", run.recovery.earlier))
-        warnings.append(f"the recovery before this one stays; to undo it too, add {earlier}")
+        surveys |= survey_hosts(run.fleet, run.hosts, None, run.recovery.id)[0]
+    warnings = [*_warn_about_empty(surveys), *warnings]
     return run.report("undone", surveys, cluster_id=cluster_id, proof=proof, warnings=warnings)
+
+
+def warn_about_earlier(recovery: Recovery) -> list[str]:
+    if recovery.earlier is None:
+        return []
+    earlier = either(option("id", recovery.earlier), option("recovery_id", recovery.earlier))
+    return [f"the recovery before this one stays; to undo it too, add {earlier}"]
+
+
+def needs_raise(surveys: Collection[Survey]) -> bool:
+    """Return whether clients may have seen the revisions of the recovered cluster, which the old data lacks."""
+    journals = [survey.journal for survey in surveys if survey.journal]
+    if all(journal.state == "undone" and journal.recovery.is_old for journal in journals):
+        return False  # the clients have long been using the low revision
+    return any(journal.recovery.undoes or journal.state == "done" for journal in journals) or any(
+        map(_has_led, surveys)
+    )
+
+
+def _has_led(survey: Survey) -> bool:
+    """Return whether a leader has added to the recovered data, be it in place or aside."""
+    staged, kept = survey.journal and survey.journal.staged, survey.side_log
+    return survey.has_led or bool(
+        staged and kept and kept.cluster_id == staged.cluster_id and kept.end[1] > staged.last_index
+    )
 
 
 def add_warnings(cause: str, report: RecoveryReport) -> str:
@@ -78,26 +141,10 @@ def warn_about_undo(surveys: Mapping[str, Survey]) -> list[str]:
     befores = [survey.before for survey in surveys.values() if survey.before]
     is_serving = any(survey.status.has_quorum and not survey.has_new_data for survey in surveys.values())
     if not befores or is_serving or any(before.had_quorum for before in befores):
-        return _warn_about_watches(surveys)
-    warning = "the old cluster had no quorum, so after the undo etcd will probably serve no client"
-    return [warning] if any(survey.has_new_data for survey in surveys.values()) else []
-
-
-def _warn_about_watches(surveys: Mapping[str, Survey]) -> list[str]:
-    """Return what a lower revision does to Kubernetes."""
-    journals = {host: one.journal for host, one in surveys.items() if one.journal and one.has_new_data}
-    nodes = [host for host, journal in journals.items() if find_platform(journal.setup).restarts_kubelet]
-    hosts = [host for host, one in journals.items() if host in nodes or (one.staged and one.staged.api_servers)]
-    if not hosts:
         return []
-    backup, recover = (Command(PROGRAM, verb, _AFTER_UNDO) for verb in ("backup", "recover"))
-    restarted = "an undo restarts the kubelet only on the members, and " if nodes else ""
-    warning = (
-        f"{restarted}every other kubelet and every controller then sees no change until it is restarted, because it "
-        "waits for a higher revision. To end this for all at once, raise the revision after the undo. That is a "
-        f"recovery, which loses the writes of a few seconds. Run this on {hosts[0]}: {backup} && {recover} --yes"
-    )
-    return [warning]
+    unless = ", unless its revision can be raised" if needs_raise(surveys.values()) else ""
+    warning = f"the old cluster had no quorum, so after the undo etcd will probably serve no client{unless}"
+    return [warning] if any(survey.has_new_data for survey in surveys.values()) else []
 
 
 def _warn_about_empty(surveys: Mapping[str, Survey]) -> list[str]:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._cluster.fleet.signatures import Call
 from dcos_etcd._cluster.recover.export import Export, Holder
-from dcos_etcd._machine.journal import Journal, Log, Recovery, Staged
+from dcos_etcd._machine.journal import Journal, Learner, Log, Recovery, Staged, State
 from dcos_etcd.models import MemberSetup
 
 
@@ -79,6 +79,21 @@ def begin(*, absent: tuple[str, ...]) -> StopNeeds:
 @Call
 def reverse(*, failure: str | None) -> StopNeeds | None:
     """Choose the way back. A member that never got the journal has nothing to undo, and returns `None`."""
+
+
+@Call
+def hold() -> None:
+    """Stop etcd, and keep the undo unfinished, until the old data has its raised revision."""
+
+
+@Call
+def call_off(*, state: State, was_started: bool) -> None:
+    """Give up an undo that has swapped nothing, and start what it has stopped."""
+
+
+@Call
+def retire(*, learner: Learner, recovery_id: str) -> None:
+    """Stop a learner of the old cluster, and move its data aside."""
 
 
 @Call

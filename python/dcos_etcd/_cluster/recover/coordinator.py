@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING
 from dcos_etcd._cluster.fleet.hosts import Fleet
 from dcos_etcd._cluster.fleet.signatures import OTHER_RELEASE
 from dcos_etcd._cluster.recover import calls
-from dcos_etcd._cluster.recover.backward import add_warnings, go_back
+from dcos_etcd._cluster.recover.backward import abandon, add_warnings, go_back
 from dcos_etcd._cluster.recover.forward import compare_staged, go_forward, stage
-from dcos_etcd._cluster.recover.pending import recheck_skipped
+from dcos_etcd._cluster.recover.pending import find_pending, recheck_skipped
 from dcos_etcd._cluster.recover.planning import refuse_rivals
 from dcos_etcd._cluster.recover.run import Outcome, Run
+from dcos_etcd._cluster.recover.undo import report_raised, undo
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 
 if TYPE_CHECKING:
@@ -36,6 +37,8 @@ def carry_out(access: Access, draft: Draft, caller: Caller) -> RecoveryReport:
 
 
 def go_on(access: Access, pending: Pending, caller: Caller) -> RecoveryReport:
+    if pending.recovery.undoes and not pending.is_forward and pending.surveys:
+        pending = _return_to_undo(access, pending, caller)
     with Fleet(access, caller) as fleet:
         run = Run(
             fleet, pending.recovery, pending.surveys, pending.absent, pending.released, is_undo=not pending.is_forward
@@ -56,6 +59,20 @@ def go_on(access: Access, pending: Pending, caller: Caller) -> RecoveryReport:
             return report
 
 
+def _return_to_undo(access: Access, pending: Pending, caller: Caller) -> Pending:
+    """Take back an interrupted raise of the revision, which no client has seen, and plan the rest of its undo."""
+    recovery = pending.recovery
+    with Fleet(access, caller) as fleet:
+        run = Run(fleet, recovery, pending.surveys, pending.absent, is_undo=True)
+        run.set_outcome("unfinished")
+        with run.explaining():
+            run.take_over()
+            abandon(run, None)
+            run.set_outcome("unfinished")
+            without = (*pending.absent, *recovery.left_out)
+            return find_pending(fleet, run.hosts, without, recovery.shown_id, None, is_undo=True)
+
+
 def _release(host: Host) -> None:
     if not host.is_current:
         raise RecoveryError(OTHER_RELEASE)
@@ -65,9 +82,9 @@ def _release(host: Host) -> None:
 def _end(run: Run, pending: Pending) -> RecoveryReport:
     if pending.is_forward:
         staged = {host: journal.staged for host, journal in pending.journals.items() if journal.staged}
-        return go_forward(run, compare_staged(staged), may_undo=not pending.is_begun)
-    report = go_back(run, pending.failure)
-    if pending.failure is not None:
-        cause = f"this recovery can only be run again from its start, because it has failed: {pending.failure}"
-        raise RecoveryError(add_warnings(cause, report))
-    return report
+        report = go_forward(run, compare_staged(staged), may_undo=not (pending.is_begun or run.recovery.undoes))
+        return report_raised(run.recovery, report)
+    if pending.failure is None:
+        return undo(run)
+    cause = f"this recovery can only be run again from its start, because it has failed: {pending.failure}"
+    raise RecoveryError(add_warnings(cause, go_back(run, pending.failure)))

@@ -12,8 +12,8 @@ from dcos_etcd._cluster.fleet.hosts import TakenOverError, announce, describe_fa
 from dcos_etcd._cluster.fleet.membership import host_of
 from dcos_etcd._cluster.fleet.proof import Proof, prove_hash, wait_for_quorum
 from dcos_etcd._cluster.fleet.surveys import survey_hosts
-from dcos_etcd._cluster.recover import calls, loss
-from dcos_etcd._cluster.recover.backward import add_warnings, discard, go_back
+from dcos_etcd._cluster.recover import calls, learners, loss
+from dcos_etcd._cluster.recover.backward import abandon, add_warnings, discard, go_back
 from dcos_etcd._cluster.recover.risks import warn_about_v2_keys
 from dcos_etcd._cluster.recover.run import exchange_step, stop_steps
 from dcos_etcd._machine.journal import Staged
@@ -92,6 +92,8 @@ def go_forward(run: Run, staged: Staged, *, may_undo: bool) -> RecoveryReport:
         failures |= run.start(exchanged)
     started = [host for host in run.hosts if host not in failures]
     found = wait_for_quorum(fleet, started, staged.cluster_id, quorum, patience=_PATIENCE)
+    # Only now is the old cluster given up, and the journals are still unfinished, so that a kill repeats this.
+    unretired = learners.retire(run) if found.ready else {}
     if found.late:
         _confirm(run, found.ready, staged)
         found = wait_for_quorum(fleet, started, staged.cluster_id, quorum)
@@ -106,19 +108,23 @@ def go_forward(run: Run, staged: Staged, *, may_undo: bool) -> RecoveryReport:
         proven = ", ".join(host for host in found.ready if host not in failures)
         raise RecoveryError(describe_failures(failures) + (proven and f". The new cluster is serving on {proven}"))
     run.set_outcome("unfinished", "the recovery is complete")
-    return _report(run, staged.cluster_id, proof.key_space)
+    return _report(run, staged.cluster_id, proof.key_space, unretired)
 
 
-def warn_about_left_out(recovery: Recovery, surveys: Mapping[str, Survey]) -> list[str]:
+def warn_about_left_out(
+    recovery: Recovery, surveys: Mapping[str, Survey], unretired: Mapping[str, str] | None = None
+) -> list[str]:
+    """Name the old members that the new cluster lacks. `unretired` has the learners that could not be stopped."""
+    voters = [name for name in recovery.left_out if name not in {learner.name for learner in recovery.learners}]
     warning = (
-        f"the new cluster is without {', '.join(recovery.left_out)}. etcd must never start there with its old data: it "
+        f"the new cluster is without {', '.join(voters)}. etcd must never start there with its old data: it "
         "would serve outdated keys, or form a second cluster. Keep it off until its data is moved away"
     )
     hosts = {member.name or member.id: host_of(member) for survey in surveys.values() for member in survey.members}
-    lost = [hosts.get(name) or name for name in recovery.left_out]
+    lost = [hosts.get(name) or name for name in voters]
     for step in {find_platform(survey.setup).wording.forget_machine(*lost) for survey in surveys.values()} - {""}:
         warning += f". {step}"
-    return [warning] if recovery.left_out else []
+    return [*([warning] if voters else []), *learners.describe(recovery, unretired or {})]
 
 
 def _stop(run: Run, answers: Mapping[str, calls.StopNeeds], *, may_undo: bool) -> None:
@@ -173,17 +179,20 @@ def _has_never_led(run: Run) -> bool:
 def _fail_back(run: Run, cause: str) -> NoReturn:
     """Undo the recovery, and raise the error that has caused this."""
     try:
-        report = go_back(run, cause)
+        if run.recovery.undoes:
+            abandon(run, cause)
+        else:
+            cause = add_warnings(cause, go_back(run, cause))
     except TakenOverError:
         raise
     except RecoveryError as error:
         raise RecoveryError(f"{cause}. During the undo: {error}") from None
-    raise RecoveryError(add_warnings(cause, report))
+    raise RecoveryError(cause)
 
 
-def _report(run: Run, cluster_id: str, key_space: HashKv) -> RecoveryReport:
+def _report(run: Run, cluster_id: str, key_space: HashKv, unretired: Mapping[str, str]) -> RecoveryReport:
     recovery = run.recovery
-    warnings = warn_about_left_out(recovery, run.planned)
+    warnings = warn_about_left_out(recovery, run.planned, unretired)
     warnings += warn_about_v2_keys(run.planned)
     who = "every member that was not skipped" if run.absent else "every member"
     proof = f"{who} answers with the new cluster id and the hash of the chosen data"

@@ -25,11 +25,13 @@ from dcos_etcd._machine.dcos import start_files
 from dcos_etcd._machine.hosting import locate
 from dcos_etcd._machine.journal import (
     GONE,
+    SIDE_PREFIX,
     Before,
     Journal,
     Staged,
     begin_journal,
     place_member,
+    read_undo,
     side_root,
     write_journal,
 )
@@ -43,7 +45,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from dcos_etcd._cluster.examine.survey import Status
-    from dcos_etcd._machine.journal import Recovery
+    from dcos_etcd._machine.journal import Learner, Recovery, State
     from dcos_etcd.models import DataDirInspection, MemberSetup
 
 _API_SERVERS = b"/registry/masterleases/"
@@ -68,6 +70,22 @@ def _hash_file(path: Path, progress: Callable[[Progress], object], *, blake3: bo
             digest.update(block)
             progress(Progress(stage="check", done=file.tell(), total=size))
     return digest.hexdigest()
+
+
+def retire_learner(learner: Learner, recovery_id: str, pause: Callable[[], None], timeout: float) -> None:
+    """Stop a learner of the old cluster, and move its data aside. Without a leader, it would still answer reads."""
+    setup = learner.setup
+    data = setup and inspect(setup.data_dir, setup.wal_dir)
+    # A repeated step must not touch a member that has joined the new cluster since.
+    if setup is None or data is None or data.cluster_id != learner.cluster_id:
+        return
+    halt(find_service(setup), setup.data_dir, pause, timeout)
+    find_platform(setup).forbid_new_cluster(setup)
+    separate_wal.pack(setup)
+    side_name = f"{SIDE_PREFIX}{recovery_id}"
+    (side_root(setup) / side_name).mkdir(mode=0o700, parents=True, exist_ok=True)
+    place_member(setup, side_name, None)
+    separate_wal.unpack(setup)
 
 
 class LocalMember:
@@ -149,13 +167,14 @@ class LocalMember:
             self._check_survivor()
         before = journal.before
         if before is None or journal.state == "undone":
+            undo = read_undo(journal.recovery)
             before = Before(
                 inode=GONE if self._is_new() else self._inode(),
                 cluster_id=data.cluster_id if data and not self._is_new() else None,
                 was_started=self.service.is_started(),
                 had_quorum=status.has_quorum,
                 voters=sum(not member.is_learner for member in data.members_at_start) if data else 0,
-                dependents=(),
+                dependents=undo.before.dependents if undo and undo.before else (),
                 committed=min(log.committed, log.end[1]) if log else 0,
             )
         state = journal.state if journal.state in ("starting", "done") and self._is_new() else "switching"
@@ -168,6 +187,22 @@ class LocalMember:
         self._add_dependents()
         state = "undone" if self.journal.state == "undone" else "undoing"
         self._update(state=state, absent=(), failure=failure and failure[:_MAX_FAILURE_LENGTH])
+
+    def hold(self, pause: Callable[[], None], timeout: float) -> None:
+        """Keep an undo unfinished, and etcd stopped, so that the old data gets no write while it is copied."""
+        if (before := self.journal.before) is not None:
+            was_started = before.was_started or self.service.is_started()
+            self._update(state="undoing", before=replace(before, was_started=was_started))
+        if self.service.is_started():
+            self.stop_dependents(pause, timeout)
+        self.halt(pause, timeout)
+
+    def call_off(self, state: State, *, was_started: bool) -> None:
+        """Return to the state before an undo that has swapped nothing."""
+        if was_started:
+            self.service.start()
+            self.service.start_dependents(self.journal.before.dependents if self.journal.before else ())
+        self._update(state=state)
 
     def discard(self, failure: str) -> None:
         """End a recovery that has stopped no member, and delete its data."""
@@ -260,7 +295,10 @@ class LocalMember:
             self.service.start_dependents({*before.dependents, *self.service.parked()})
         elif self._may_run(before):
             self.service.start_dependents(before.dependents)
-        self._update(state="undone" if journal.is_reversed else "done")
+        if journal.is_reversed and (undo := read_undo(journal.recovery)):
+            write_journal(undo)
+        else:
+            self._update(state="undone" if journal.is_reversed else "done")
 
     def needs_exchange(self) -> bool:
         """Return whether the wanted data is not in place."""

@@ -14,7 +14,7 @@ from dcos_etcd._cluster.fleet.hosts import describe_failures
 from dcos_etcd._cluster.fleet.surveys import ask_peer, survey_hosts
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.recover import calls
-from dcos_etcd._cluster.recover.backward import warn_about_undo
+from dcos_etcd._cluster.recover.backward import needs_raise, warn_about_undo
 from dcos_etcd._cluster.recover.risks import warn_about_members
 from dcos_etcd._machine.journal import PATH, Journal, newest_journals
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
@@ -63,6 +63,11 @@ class Pending:
     def is_finished(self) -> bool:
         return all(journal.is_finished for journal in self.journals.values())
 
+    @property
+    def is_undo(self) -> bool:
+        """True if the members end with their old data, raised or not."""
+        return not self.is_forward or self.recovery.undoes is not None
+
     def describe_released(self) -> str:
         hosts, wanted = ", ".join(self.released), "new" if self.is_forward else "old"
         if self.successor:
@@ -73,15 +78,24 @@ class Pending:
         """Say what the plan does."""
         if not self.surveys:
             return f"end this recovery on {', '.join(self.released)}, and stop etcd there"
-        if all(journal.state == ("done" if self.is_forward else "undone") for journal in self.journals.values()):
-            return f"this recovery is already {'finished' if self.is_forward else 'undone'}; check the members again"
-        if self.is_forward:
-            return "finish this recovery"
+        raises = not self.is_forward and self.failure is None and needs_raise(self.surveys.values())
+        is_ended = all(one.state == ("done" if self.is_forward else "undone") for one in self.journals.values())
+        if is_ended and not raises:
+            return f"this recovery is already {'undone' if self.is_undo else 'finished'}; check the members again"
+        if self.is_forward or self.recovery.undoes:
+            return "finish the undo, and raise the old data's revision" if self.is_undo else "finish this recovery"
         if not self.is_begun:
             return "remove the data of this recovery; etcd keeps running"
         old = [one.side_revision if one.has_new_data else one.revision for one in self.surveys.values()]
         revision = max(filter(None, old), default=None)
-        return f"undo this recovery; the old data has {f'up to revision {revision}' if revision else 'no revision'}"
+        summary = f"undo this recovery; the old data has {f'up to revision {revision}' if revision else 'no revision'}"
+        if not raises:
+            return summary
+        without = f", without {', '.join(self.absent)}" if self.absent else ""
+        return (
+            f"{summary}. While etcd is stopped, raise that above all revisions that clients have seen, in a cluster "
+            f"with new ids{without}. If that is impossible or could lose writes, put the old data back as it was"
+        )
 
 
 def find_pending(
@@ -96,12 +110,13 @@ def find_pending(
     recovery, journals, found = _collect(fleet, hosts or _default_hosts(without), without, recovery_id)
     # The undo of the recovery before may have reached only some members.
     is_passed = any(one.recovery.id == recovery.earlier and one.is_reversed for one in found.values())
-    if recovery_id is None and is_passed and all(one.state == "undone" for one in journals.values()):
+    if recovery_id is None and is_passed and all(one.is_undone for one in journals.values()):
         return find_pending(fleet, hosts, without, recovery.earlier, unit, is_undo=is_undo)
     if recovery_id not in (None, recovery.id):
-        if stale := {
-            host: one for host, one in found.items() if one.recovery.id == recovery_id and not one.is_finished
-        }:
+        stale = {host: one for host, one in found.items() if one.recovery.id == recovery_id and not one.is_finished}
+        if recovery_id == recovery.shown_id and not (stale and all(one.is_undone for one in journals.values())):
+            return find_pending(fleet, hosts, without, recovery.id, unit, is_undo=is_undo)
+        if stale:
             earlier, released = next(iter(stale.values())).recovery, _survey(fleet, stale, without, recovery_id)
             return Pending(
                 recovery=earlier,
@@ -112,7 +127,7 @@ def find_pending(
                 released=released,
                 successor=recovery.id,
             )
-        raise InvalidArgumentError(f"{_name_id(recovery_id)}: the last recovery is {recovery.id}")
+        raise InvalidArgumentError(f"{_name_id(recovery_id)}: the last recovery is {recovery.shown_id}")
     setup = next(iter(journals.values())).setup
     if unit is not None and setup.unit not in (unit, f"{unit}.service"):
         raise InvalidArgumentError(f"{option('unit', unit)}: the last recovery was of {setup.unit or setup.source}")
@@ -125,14 +140,16 @@ def find_pending(
     absent = tuple(one.name for one in recovery.members if one.name not in present and _is_named(one, without))
     is_begun = any(journal.before for journal in journals.values())
     blank = [target for target in recovery.members if target.name not in (*present, *absent)]
-    if blank and is_begun:
+    # A member has the journal of the undo again as soon as it has given up the raise.
+    is_abandoned = recovery.undoes is not None and any(one.is_reversed for one in journals.values())
+    if blank and is_begun and not is_abandoned:
         skip = option("without", ",".join([*without, *(target.name for target in blank)]))
         raise RecoveryError(
             f"{', '.join(target.host for target in blank)} has no journal of the recovery {recovery.id} in {PATH}: "
             f"give all machines with {option('hosts')}, or add {skip} if it was reinstalled"
         )
     surveys = _survey(fleet, journals, without, recovery.id)
-    is_forward, failure = (False, None) if is_undo else _choose_way(recovery, surveys, is_complete=not blank)
+    is_forward, failure = _choose_way(recovery, surveys, is_complete=not blank, is_undo=is_undo)
     pending = Pending(recovery=recovery, is_forward=is_forward, failure=failure, surveys=surveys, absent=absent)
     if recovery_id is None and (is_forward or is_undo):
         _check_age(pending)
@@ -224,7 +241,18 @@ def _is_named(target: Target, names: Collection[str]) -> bool:
     )
 
 
-def _choose_way(recovery: Recovery, surveys: Mapping[str, Survey], *, is_complete: bool) -> tuple[bool, str | None]:
+def _choose_way(
+    recovery: Recovery, surveys: Mapping[str, Survey], *, is_complete: bool, is_undo: bool
+) -> tuple[bool, str | None]:
+    """Return whether the run goes forward, and the failure that prevents it."""
+    if recovery.undoes is None:
+        return (False, None) if is_undo else _choose_resume(recovery, surveys, is_complete=is_complete)
+    # Once clients may have used the raised data, the undo can only be finished. Until then, `--undo` begins it again.
+    is_used = any(one.has_led or (one.journal and one.journal.state == "done") for one in surveys.values())
+    return (is_used or not is_undo) and _choose_resume(recovery, surveys, is_complete=is_complete)[0], None
+
+
+def _choose_resume(recovery: Recovery, surveys: Mapping[str, Survey], *, is_complete: bool) -> tuple[bool, str | None]:
     """Return whether `--resume` goes forward, and the failure that prevents it."""
     journals = [survey.journal for survey in surveys.values() if survey.journal]
     # A member that the others have gone on without does not decide, because they may have served clients since.
@@ -328,7 +356,7 @@ def _check_age(pending: Pending) -> None:
     if (is_used or pending.is_forward) and recovery.is_old:
         raise RecoveryError(
             f"the last recovery is from {recovery.planned_at:%Y-%m-%d %H:%M} UTC, and the cluster may have been in use "
-            f"since then; if you mean this one, add {_name_id(recovery.id)}"
+            f"since then; if you mean this one, add {_name_id(recovery.shown_id)}"
         )
 
 
@@ -352,4 +380,10 @@ def _check_back(fleet: Fleet, pending: Pending, without: Collection[str]) -> Pen
             "member remove', or recover from a backup"
         )
     _check_skipped_back(fleet, pending)
+    needs_login = any(survey.status.denied and survey.status.has_quorum for survey in surveys.values())
+    if needs_login and fleet.access.login is None and pending.failure is None and needs_raise(surveys.values()):
+        raise RecoveryError(
+            f"etcd needs a user to check the old data after its revision is raised; give {option('user')} with the "
+            "role root, and the password that the old data has"
+        )
     return replace(_release(pending, lost), warnings=tuple(warn_about_undo(surveys)))

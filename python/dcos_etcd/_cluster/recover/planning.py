@@ -23,11 +23,11 @@ from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd._cluster.judge.steps import judge
-from dcos_etcd._cluster.recover import calls, identity, locks, loss, risks
+from dcos_etcd._cluster.recover import calls, identity, learners, locks, loss, risks
 from dcos_etcd._cluster.recover.export import ChosenData, Export, export_snapshot
 from dcos_etcd._cluster.recover.reading import Reading
 from dcos_etcd._machine.data_dir import WAL_SPACE
-from dcos_etcd._machine.journal import Journal, Recovery, newest_journals
+from dcos_etcd._machine.journal import Journal, Learner, Recovery, Undo, newest_journals
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import RecoveryRisk
 
@@ -50,6 +50,7 @@ class Request:
         choice: The arguments of `export_snapshot` that choose the data.
         changes: The arguments of `restore` that change it.
         dry_run: True if the plan is only shown, so that no archive is needed.
+        undoes: As in `Recovery`.
     """
 
     path: StrPath | None
@@ -62,6 +63,7 @@ class Request:
     skip_peer_check: bool
     salvage: bool | str
     dry_run: bool = False
+    undoes: Undo | None = None
 
 
 @dataclass(kw_only=True, slots=True)
@@ -104,19 +106,26 @@ def _doubt_older_salvage(export: Export, host: str) -> Export:
     return replace(export, salvage=salvage, salvage_warning=report, warnings=(*others, report))
 
 
-def make_draft(fleet: Fleet, request: Request) -> Draft:
+def _may_have_host(member: Member) -> bool:
+    """A learner that has never started has no data, and maybe no machine."""
+    return bool(member.name) or not member.is_learner
+
+
+def make_draft(fleet: Fleet, request: Request, surveys: Mapping[str, Survey] | None = None) -> Draft:
+    """Make the plan. An undo gives the `surveys`, because stopped members can't always be discovered."""
     file = tempfile.TemporaryFile()  # noqa: SIM115 - the plan closes it
     try:
-        return _Planner(fleet, request, file).plan()
+        return _Planner(fleet, request, file, surveys or {}).plan()
     except BaseException:
         file.close()
         raise
 
 
 class _Planner:
-    def __init__(self, fleet: Fleet, request: Request, file: IO[bytes]) -> None:
+    def __init__(self, fleet: Fleet, request: Request, file: IO[bytes], surveys: Mapping[str, Survey]) -> None:
         self._fleet, self._request, self._file = fleet, request, file
-        self._surveys: dict[str, Survey] = {}
+        self._surveys = dict(surveys)
+        self._in_backup: Sequence[Member] = ()
         self._warnings: list[str] = []
         self._known_names: set[str] = {*(request.hosts or ())}
         self._masters = membership.find_masters(request.without)
@@ -135,13 +144,17 @@ class _Planner:
             data = self._export_survivor(survivor)
         export = data.export
         target_risks = check_members(self._fleet.access.named, self._surveys)
-        targets = membership.choose_targets(self._surveys)
-        self._surveys = {target.host: self._surveys[target.host] for target in targets}
-        left_out, rivals = self._leave_out(export.members)
+        standbys = learners.locate(membership.find_learners(self._surveys, export.members), self._surveys)
+        voters = {host: one for host, one in self._surveys.items() if host not in {one.host for one in standbys}}
+        targets = membership.choose_targets(voters)
+        voters = {target.host: voters[target.host] for target in targets}
+        # The data of a learner is still compared, and can be the source.
+        self._surveys = voters | self._surveys
+        left_out, rivals = self._leave_out(export.members, standbys)
         refuse_rivals(self._fleet, self._surveys, rivals)
-        self._check_members(data)
+        self._check_members(data, voters)
         if not request.skip_peer_check:
-            check_peers(self._fleet, self._surveys, {one.host: one.peer_urls for one in targets}, "the new cluster")
+            check_peers(self._fleet, voters, {one.host: one.peer_urls for one in targets}, "the new cluster")
         verdict = self._judge()
         source = next((one for one in verdict.members if one.host == survivor), None)
         uncompared = loss.find_uncompared(verdict, source)
@@ -162,11 +175,14 @@ class _Planner:
             new_revision=seen + _core.USUAL_BUMP,
             token=f"recovery-{secrets.token_hex(16)}",
             members=targets,
-            earlier=None if last is None else last.recovery.earlier if last.is_reversed else last.recovery.id,
-            left_out=tuple(member.name or member.id for member in left_out),
+            earlier=last and (last.recovery.earlier if last.is_reversed or last.recovery.undoes else last.recovery.id),
+            left_out=tuple(dict.fromkeys([*(one.name or one.id for one in left_out), *(one.name for one in standbys)])),
+            learners=standbys,
+            undoes=request.undoes,
             survivor=None if survivor is None else self._surveys[survivor].setup.name,
             last_write_index=export.last_write_index,
-            survivor_log=None if survivor is None else self._surveys[survivor].log,
+            # No step checks a learner for writes since its copy, so its log must not vouch for those of the voters.
+            survivor_log=voters[survivor].log if survivor in voters else None,
             source_ids=export.ids,
             uncompared=uncompared or loss.find_wiped(verdict, self._surveys, export),
             former_ids=identity.list_former_ids(export, self._surveys),
@@ -181,7 +197,7 @@ class _Planner:
             request=request,
             recovery=recovery,
             data=data,
-            surveys=self._surveys,
+            surveys=voters,
             risks=found,
             warnings=warnings,
             rivals=rivals,
@@ -192,6 +208,8 @@ class _Planner:
 
     def _add_hosts(self, hosts: Iterable[str]) -> None:
         request, hosts = self._request, list(hosts)
+        if request.undoes:
+            return
         if request.hosts is None and not self._surveys:
             refuse_hosts(self._fleet.access.named, hosts, are_peer_addresses=request.survivor is None)
         self._fleet.report(hosts, "checking")
@@ -201,6 +219,7 @@ class _Planner:
         gone = [
             one for survey in surveys.values() for one in survey.members if membership.is_named(one, request.without)
         ]
+        gone += membership.find_learners(self._surveys, self._in_backup)
         failures = {
             host: message
             for host, message in failures.items()
@@ -229,7 +248,7 @@ class _Planner:
             return
         without = self._request.without
         old = (one for one in membership.find_old_members(self._surveys, ()) if not membership.is_named(one, without))
-        if others := [member for member in old if not self._has_host(member)]:
+        if others := [member for member in old if _may_have_host(member) and not self._has_host(member)]:
             self._add_hosts(membership.default_hosts(others, without, "the data of the members"))
 
     def _has_host(self, member: Member) -> bool:
@@ -244,13 +263,16 @@ class _Planner:
     def _refuse_unfinished(self) -> None:
         """Refuse to bury an unfinished recovery, as long as it can be undone, and has not lost its new data."""
         journals = self._last_journals()
+        # An undo whose raised data has had a leader can't go back.
+        if any(one.recovery.undoes and self._surveys[host].has_led for host, one in journals.items()):
+            return
         if any(one.before and not self._surveys[host].has_staged for host, one in journals.items()):
             return
         if not journals or any(
             one.is_finished or not self._surveys[host].can_go_back for host, one in journals.items()
         ):
             return
-        recovery_id = next(iter(journals.values())).recovery.id
+        recovery_id = next(iter(journals.values())).recovery.shown_id
         is_begun = any(journal.before for journal in journals.values())
         action, other = ("--resume", ", or with --undo instead of --resume") if is_begun else ("--undo", "")
         command = self._fleet.access.command(action, self._surveys, self._request.without, recovery_id)
@@ -262,8 +284,8 @@ class _Planner:
 
     def _add_members(self, source: str, members: Sequence[Member]) -> None:
         """Survey the members of a backup, in place of those of another one."""
-        self._surveys = {}
-        self._add_hosts(membership.default_hosts(members, self._request.without, source))
+        self._surveys, self._in_backup = {}, members
+        self._add_hosts(membership.default_hosts(filter(_may_have_host, members), self._request.without, source))
         self._add_listed()
 
     def _read_backup(self, hosts: list[str] | None) -> ChosenData:
@@ -364,7 +386,7 @@ class _Planner:
 
         return None if self._fleet.attempt([lender.host], fetch)[1] else lender.host
 
-    def _leave_out(self, in_backup: Sequence[Member]) -> tuple[list[Member], list[Member]]:
+    def _leave_out(self, in_backup: Sequence[Member], standbys: Sequence[Learner]) -> tuple[list[Member], list[Member]]:
         """Return the members that the new cluster lacks, and `Draft.rivals`."""
         without = self._request.without
         old = membership.find_old_members(self._surveys, in_backup)
@@ -387,7 +409,10 @@ class _Planner:
                         "it still has data, its etcd must never start with it"
                     )
         left_out = [member for member in old if not self._has_host(member)]
-        membership.refuse_forgotten(left_out, self._surveys, without)
+        # A learner that runs must be among the hosts, so that it can be stopped.
+        silent = {one.peer_urls for one in standbys if one.host is None}
+        needed = [one for one in left_out if one.peer_urls not in silent or self._answers(one)]
+        membership.refuse_forgotten(needed, self._surveys, without)
         self._warnings += (
             f"{member.name} was at {', '.join(member.peer_urls)}, which does not answer. If that machine still has "
             "data, its etcd must never start with it"
@@ -400,7 +425,7 @@ class _Planner:
     def _answers(self, member: Member) -> bool:
         return ask_peer(self._fleet, self._surveys, member.peer_urls).is_listening
 
-    def _check_members(self, data: ChosenData) -> None:
+    def _check_members(self, data: ChosenData, voters: Mapping[str, Survey]) -> None:
         """Refuse members that lack space, or credentials for the final proof."""
         export, is_rewritten = data.export, any(self._request.changes._replace(disable_auth=False))
         count = 2 if is_rewritten or export.cut_revision else 1
@@ -415,7 +440,7 @@ class _Planner:
         is_doubted = export.auth_enabled and any(survey.status.cert_names for survey in self._surveys.values())
         roots = data.list_root_users() if is_doubted else set()
         failures: dict[str, str] = {}
-        for host, survey in self._surveys.items():
+        for host, survey in voters.items():
             setup, status = survey.setup, survey.status
             is_accepted = not roots.isdisjoint(status.cert_names) if status.cert_names else not status.denied
             has_name = setup.tls is not None and setup.tls.cert is not None and is_accepted

@@ -185,8 +185,6 @@ def warn_about_members(surveys: Mapping[str, Survey]) -> Iterator[str]:
             f'"{DIAGNOSE}" says how to replace it'
         )
     for host, survey in surveys.items():
-        if survey.own and survey.own.is_learner:
-            yield f"{host} is a learner, and becomes a voting member"
         if survey.moved_urls:
             yield (
                 f"{host} keeps the peer URL {', '.join(survey.moved_urls)} from its data, because "

@@ -32,6 +32,7 @@ class Run:
         planned: The members as the plan has seen them, by host.
         absent: The names of the members that the operator skips.
         released: The members that can't get the wanted data, by host. Only their journals are ended.
+        outcome: What an error would leave behind now.
         gives_up_writes: True if the plan has said that the writes until the stop are lost too.
     """
 
@@ -49,21 +50,25 @@ class Run:
         self.hosts, self.released = list(planned), dict(released or {})
         self.gives_up_writes = loss.gives_up_writes(recovery, planned, is_undo=is_undo)
         self._is_undo = is_undo
-        self._outcome: Outcome = "unchanged"
+        self.outcome: Outcome = "unchanged"
 
     def command(self, action: str) -> str:
         """Return the command that goes on."""
-        return self.fleet.access.command(action, self.hosts, self.absent, self.recovery.id)
+        return self.fleet.access.command(action, self.hosts, self.absent, self.recovery.shown_id)
 
     def set_outcome(self, outcome: Outcome, note: str = "") -> None:
         """Say what an error would leave behind from now on."""
-        self._outcome = outcome
+        self.outcome = outcome
         notes = {
             "unchanged": "nothing was changed",
             "undone": "the recovery was undone, and the members have their old data",
             "unfinished": f'the recovery is unfinished: run "{self.command("--resume")}", or the same with --undo '
             "instead of --resume. --without NAME skips a member that is down or broken",
         }
+        if self.recovery.undoes:
+            lost = loss.Loss(self.recovery.undoes.lost_revisions).describe()
+            state = f"the undo is unfinished{lost and f', and the cluster has lost {lost}'}"
+            notes["unfinished"] = f'{state}: run "{self.command("--undo")}". --without NAME skips a member that is down'
         self.fleet.caller.note = note or notes[outcome]
 
     @contextmanager
@@ -74,7 +79,7 @@ class Run:
         except TakenOverError as error:
             raise RecoveryError(f"{error}, so this one has stopped", outcome="unfinished") from None
         except RecoveryError as error:
-            raise RecoveryError(f"{error}; {self.fleet.caller.note}", outcome=self._outcome) from None
+            raise RecoveryError(f"{error}; {self.fleet.caller.note}", outcome=self.outcome) from None
 
     def take_over(self, unit: str | None = None) -> None:
         """Lock all members, and check that the plan still fits them."""
