@@ -117,7 +117,7 @@ def test_recovers_in_spite_of_a_hook(cluster):
     note = "echo Member 1 removed from cluster 2 >/bitnami/etcd/member_removal.log"
     stateful_set.container["lifecycle"] = {"preStop": {"exec": {"command": ["sh", "-c", note]}}}
     with running(stateful_set):
-        assert "preStop" in stateful_set.run("recover", steps.back_up(stateful_set), "--yes")
+        assert "preStop" in stateful_set.run("recover", steps.back_up(stateful_set), "--yes", "--accept=stop-hook")
 
         [member] = stateful_set.members
         assert stateful_set.read() == {steps.SAVED}

@@ -96,7 +96,7 @@ def test_all_members_shrink_while_a_client_writes(version, start):
 def test_a_full_database_takes_writes_again(version, etcd_cluster):
     cluster = start_full(etcd_cluster, 1, version, VERSIONS, tls=True)
 
-    plan, kept, done = (defrag(cluster, *flags) for flags in ([], ["--yes"], ["--yes", "--compact", "--json"]))
+    plan, kept, done = (defrag(cluster, *flags) for flags in (["--dry-run"], ["-y"], ["-y", "--compact", "--json"]))
 
     assert (plan.returncode, "8.4 MB" in plan.stdout, "nothing was changed" in plan.stdout) == (0, True, True)
     assert (kept.returncode, "repeat this with --compact" in kept.stdout) == (1, True), kept.stdout + kept.stderr

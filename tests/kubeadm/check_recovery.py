@@ -36,7 +36,7 @@ def test_a_backup_and_its_undo(cluster):
     recovered = cluster.add_workload()
     assert is_kept()
 
-    plan, done = (call(first, "recover", "--undo", *flags) for flags in ((), ("--yes",)))
+    plan, done = (call(first, "recover", "--undo", flag) for flag in ("--dry-run", "--yes"))
 
     assert done.returncode == 0, done.stderr
     [command] = {re.search(r"every other kubelet .* Run this on \S+: (.*)", one.stderr)[1] for one in (plan, done)}

@@ -203,7 +203,7 @@ class Round:
         self.log.append(f"$ replace-member {member.name}")
         self.outcome["replace-member"] += 1
         words = [member.name, self.site.hosts, TIMEOUT]
-        if "has writes that the others lack" in (plan := replace(self.site, *words)).stderr:
+        if "has writes that the others lack" in (plan := replace(self.site, *words, "--dry-run")).stderr:
             words.append("--drop-writes")
         elif plan.returncode == 0 and self.dice.random() < 0.5:
             point = Point(self.dice.choice(["begin", "join", "start"]), 1)

@@ -132,6 +132,11 @@ class Operator:
         self.messages.append(done.stderr)
         if is_planned:
             assert done.stdout, self.log[-1]
+            # A person would answer yes to the risks of an advised command.
+            if codes := re.findall(r"--accept (\S+)", done.stderr.partition("if this is intended, run: ")[2]):
+                assert "--accept" not in command, self.log[-1]
+                self._paste(member, " --accept ".join([command, *codes]))
+                return
             self.has_named_loss |= names_loss(json.loads(done.stdout), done.stderr)
         for host, put_back in dict.fromkeys(re.findall(r'old data of (\S+) has, run there: "([^"]+)"', done.stderr)):
             self._paste(self._find(host, member), put_back.replace("--dry-run", "--yes"))

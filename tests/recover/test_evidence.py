@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import pty
-import subprocess
 from contextlib import suppress
 
 import pytest
@@ -16,7 +13,6 @@ from recover.sites import (
     OTHER,
     SAVED,
     Site,
-    build_command,
     check_error,
     list_risks,
     lose_data,
@@ -107,7 +103,7 @@ def test_survivor_that_has_missed_writes_is_behind_by_their_number(site: Site) -
     for number in range(3):
         revision = others[0].connect().put(b"missed", b"%d" % number)
 
-    done = site.succeed("--from-member=m1", site.hosts, "--yes")
+    done = site.succeed("--from-member=m1", site.hosts, "--yes", "--accept=survivor-behind")
 
     assert list_risks(done["plan"]) == ["survivor-behind"]
     assert done["plan"]["lost_revisions"] == done["report"]["lost_revisions"] == revision - site.old.revision
@@ -159,26 +155,15 @@ def test_terminal_asks_about_the_backup_of_an_emptied_cluster(new_site: Site) ->
     first.connect().put(b"after the loss", b"value")
     wait_until(lambda: first.machine.run("dcos-etcdctl", "backup", repository).returncode == 0)
 
-    def answer(text):
-        controller, terminal = pty.openpty()
-        os.write(controller, text)
-        command = first.machine.enter(*build_command(first, "recover", repository, "--yes"))
-        options = {"stdin": terminal, "stderr": terminal, "stdout": subprocess.PIPE, "env": first.machine.environment}
-        try:
-            return subprocess.run(command, check=False, text=True, timeout=120, **options)
-        finally:
-            os.close(terminal)
-            os.close(controller)
-
     assert list_risks(site.plan(repository, on=first)["plan"]) == ["emptied-cluster"]
     newest = max(first.host_path(repository).glob("snapshots/*.zst")).name
     assert list_risks(site.plan(f"{repository}snapshots/{newest}", on=first)["plan"]) == ["emptied-cluster"]
     old = site.plan(BACKUP)["plan"]
     assert (list_risks(old), old["lost_revisions"], old["revision"]) == ([], None, 1 + len(SAVED))
     with site.untouched():
-        refused = answer(b"\n")
+        refused = site.recover(repository, "--yes", on=first)
     assert (refused.returncode, refused.stdout.split()[:2]) == (1, ["risk:", "emptied-cluster"])
-    assert answer(b"y\n").returncode == 0
+    assert site.recover(repository, "--ask", on=first).returncode == 0
     assert site.read().cluster_id != site.old.cluster_id
 
 

@@ -29,7 +29,7 @@ def test_replaces_a_damaged_member_whose_settings_say_new(site):
     with serving(site, [first, second]):
         report = succeed(site, broken.name, on=first)["report"]
 
-    assert (plan.returncode, plan.stdout.endswith("to carry out this plan, replace --dry-run by --ask or --yes\n")) == (
+    assert (plan.returncode, plan.stdout.endswith("replace --dry-run by --ask or --yes\n")) == (
         0,
         True,
     )
@@ -103,7 +103,10 @@ def test_a_repeated_replacement_keeps_the_source_of_the_clone(own_site):
     ids = {entry["name"]: entry["ID"] for entry in list_members(first)}
     run_clone(own_site)
     words = (clone.name, f"--host={clone.ip}")
-    assert f"{int(ids[clone.name]):x} at https://{clone.ip}:2380" in replace(own_site, *words, on=first).stdout
+    assert (
+        f"{int(ids[clone.name]):x} at https://{clone.ip}:2380"
+        in replace(own_site, *words, "--dry-run", on=first).stdout
+    )
     check_error(own_site.recover(BACKUP, "--hosts=m1,m3", "--dry-run"), source.ip, "would keep the old data")
     with Coordinator(own_site, Point("remove", 1), *words, own_site.hosts, command="replace-member") as coordinator:
         coordinator.kill()

@@ -47,7 +47,7 @@ def prepare(command, site, tmp_path):
         return sorted(member.id for member in dcos_etcd.member_list(site.cluster.endpoints[0]).members)
 
     if command == "replace-member":
-        site.members[-1].stop()
+        site.stop(site.members[-1])
     words, observe = {
         "recover": ([old, containers], read_value),
         "replace-member": ([site.members[-1].name, containers], list_ids),
