@@ -48,14 +48,14 @@ CASES = {
         f"backup b.db.age --endpoints {NOWHERE}",
         "--recipient age1...",
     ),
-    "rules": (lambda: Repository("repo").prune(), "`keep_last`", "prune repo", "--keep-last"),
+    "rules": (lambda: Repository("repo").prune(), "`keep_last`", "prune repo --yes", "--keep-last"),
     "times": (
         lambda: dcos_etcd.log("a.db", since="1h"),
         "omit `since` and `until`",
         "log a.db --since 1h",
         "omit --since and --until",
     ),
-    "recover": (lambda: dcos_etcd.plan_recovery(hosts="a"), "`from_member`", "recover --hosts a", "--from-member"),
+    "recover": (lambda: dcos_etcd.plan_recovery(hosts="a"), "`from_member`", "recover --hosts a -y", "--from-member"),
 }
 
 

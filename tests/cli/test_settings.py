@@ -55,7 +55,7 @@ def test_commands_need_only_the_file_of_the_units(tmp_path):
         ["status"],
         ["stats"],
         ["check", "--max-age=1h"],
-        ["prune", "--keep-daily=1"],
+        ["prune", "--keep-daily=1", "--dry-run"],
         ["drill"],
     ):
         succeed(*command, flag)

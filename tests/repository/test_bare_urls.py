@@ -29,7 +29,7 @@ COMMANDS = [
     "revert URL --to now --prefix /key --dry-run CLUSTER",
     "list URL",
     "check URL",
-    "prune URL --keep-last=9",
+    "prune URL --keep-last=9 --dry-run",
     "backup URL --keep-last=9 --dry-run CLUSTER",
     "backup URL --keep-last=9 CLUSTER",
 ]

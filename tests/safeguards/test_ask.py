@@ -108,15 +108,15 @@ def test_the_advice_of_an_agent_asks_too(single):
 
 
 def follow_both_forms(site, verb):
-    """Runs the command in the JSON of `diagnostic`, which is a preview, and then the one in its report."""
+    """Runs the command in the JSON of `diagnostic`, as a preview, and then the one in its report."""
     diagnostic = ("diagnostic", f"--containers={','.join(site.containers)}")
     finding = json.loads(call_main(*diagnostic, "--json").stdout)["findings"][0]
     step = next(step for step in finding["steps"] if step["kind"] == "command")
     assert (step["text"].startswith(f"dcos-etcdctl {verb} "), step["can_ask"]) == (True, True), finding
     assert "--ask" not in json.dumps(finding)
     with site.unchanged():
-        preview = call_main(*shlex.split(step["text"])[1:])
-    assert (preview.returncode, preview.stdout.endswith(", add --yes\n")) == (0, True), preview
+        preview = call_main(*shlex.split(step["text"])[1:], "--dry-run")
+    assert (preview.returncode, preview.stdout.endswith("by --ask or --yes\n")) == (0, True), preview
 
     [printed] = re.findall(rf"run: +(dcos-etcdctl {verb} .*)", call_main(*diagnostic).stdout)
     assert printed == f"{step['text']} --ask"
@@ -175,7 +175,7 @@ def test_a_replacement_drops_no_writes_if_its_plan_has_shown_none(site):
 @pytest.mark.parametrize("command", ["recover", "replace-member"])
 @pytest.mark.parametrize(
     ("flags", "message"),
-    [([], "needs a terminal"), (["--yes"], "cannot be used with --yes"), (["--json"], "cannot be used with JSON")],
+    [([], "not on a terminal"), (["--yes"], "cannot be used with --yes"), (["--json"], "the output is JSON")],
 )
 def test_it_is_refused_before_anything_is_read(command, flags, message):
     done = call_main(command, "missing", "--hosts=m1", "--ssh=false", "--ask", *flags)

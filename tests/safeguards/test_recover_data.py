@@ -97,7 +97,8 @@ def test_a_preview_packs_nothing_unless_space_is_short(single, tmp_path, source)
 
     with mock.patch.object(ChosenData, "pack", side_effect=AssertionError), mock.patch.object(Host, "fetch", None):
         preview = single.plan(dry_run=True, **options)
-        done = call_main("recover", snapshot if source == "snapshot" else "--from-member=a", "--containers=a")
+        data = snapshot if source == "snapshot" else "--from-member=a"
+        done = call_main("recover", data, "--containers=a", "--dry-run")
 
     plan = single.plan(**options)
     assert (done.returncode, preview.risks, preview.lost_revisions) == (0, plan.risks, plan.lost_revisions)

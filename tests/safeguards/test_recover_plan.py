@@ -177,4 +177,4 @@ def test_a_member_needs_space_and_its_peers(single):
 def test_the_command_changes_nothing_without_yes(single):
     done = call_main("recover", single.backup, "--containers=a")
 
-    assert (done.returncode, single.read()) == (0, ["live"])
+    assert (done.returncode, single.read()) == (2, ["live"])
