@@ -65,6 +65,15 @@ def test_lists_of_urls_are_wrapped_after_a_comma() -> None:
     assert [line.split()[-1] for line in lines] == [f"{urls[0]},", f"{urls[1]},", urls[2], long_url]
 
 
+@pytest.mark.parametrize("host", ["", "10.0.0.1:"])
+def test_a_path_stays_in_one_line(host: str) -> None:
+    path = f"{host}/var/lib/{'etcd-' * 15}/before-recovery"
+
+    lines = format_blocks([FieldList([("old data", path)])], terminal.COLUMNS).splitlines()
+
+    assert lines == [f"old data: {path}"]
+
+
 def test_list_prints_one_line_for_each_backup() -> None:
     [backup] = REPORTS["backups"].snapshots
     backup = dataclasses.replace(backup, name="20261217T060000Z-r1234567890-4f2a9c", problem="not-restorable")

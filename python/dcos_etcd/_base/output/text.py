@@ -22,12 +22,18 @@ _COLORS: dict[Highlight, int] = {"good": 32, "info": 34, "warning": 33, "critica
 _MIN_LAST_COLUMN_WIDTH = 16
 _MAX_UNBROKEN_WORD_LENGTH = 64
 _MOVED_CELL_INDENT = "  "
+# A URL, or a path that may follow the name of its host.
+_LOCATION = re.compile(r"(^\W*|:)/")
 
 
 class _LineBreaker(textwrap.TextWrapper):
     """Wraps text at spaces, and also after the commas in a list of URLs such as `http://a:2379,http://b:2379`."""
 
     wordsep_simple_re = re.compile(r"( +)|(?<=,)(?=[^ ,]*://)")
+
+
+def _can_break(word: str) -> bool:
+    return len(word) > _MAX_UNBROKEN_WORD_LENGTH and not _LOCATION.search(word)
 
 
 def format_blocks(blocks: Iterable[ReportBlock], terminal_width: int | None = None) -> str:
@@ -125,15 +131,13 @@ def _wrap_line(
 ) -> str:
     """Wrap a line that is longer than the terminal. Lines after the first begin with `continuation_indent` spaces.
 
-    Without `can_break_words`, URLs and hashes are never broken, so that they can be copied. Other words are
+    Without `can_break_words`, URLs, paths and hashes are never broken, so that they can be copied. Other words are
     broken if they are very long.
     """
     if terminal_width is None or len(line) <= terminal_width:
         return line
     start, rest = line[:continuation_indent], line[continuation_indent:]
     width = max(terminal_width - continuation_indent, _MIN_LAST_COLUMN_WIDTH)
-    can_break_words = can_break_words or any(
-        len(word) > _MAX_UNBROKEN_WORD_LENGTH and "://" not in word for word in rest.split()
-    )
+    can_break_words = can_break_words or any(map(_can_break, rest.split()))
     wrapper = _LineBreaker(width, break_long_words=can_break_words, break_on_hyphens=False)
     return start + f"\n{' ' * continuation_indent}".join(wrapper.wrap(rest))
