@@ -99,6 +99,7 @@ def test_a_full_database_takes_writes_again(version, etcd_cluster):
     plan, kept, done = (defrag(cluster, *flags) for flags in (["--dry-run"], ["-y"], ["-y", "--compact", "--json"]))
 
     assert (plan.returncode, "8.4 MB" in plan.stdout, "nothing was changed" in plan.stdout) == (0, True, True)
+    assert "would free up to 9." in plan.stdout + plan.stderr
     assert (kept.returncode, "repeat this with --compact" in kept.stdout) == (1, True), kept.stdout + kept.stderr
     assert (done.returncode, json.loads(done.stdout)["report"]["alarm"]) == (0, "cleared")
     cluster.put("/app/new", "value")
@@ -113,6 +114,7 @@ def test_the_alarm_stays_if_live_keys_fill_the_quota(etcd_cluster):
     assert (report.ok, report.alarm, len(connect(cluster).list_alarms())) == (False, "active", 1)
     assert [prefix for prefix, _ in report.largest_prefixes] == ["/app/large/", "/app/small/"]
     assert "--quota-backend-bytes" in report.advice
+    assert not any("would free" in text for text in dcos_etcd.defrag(dry_run=True, **cluster.access | PATIENT).warnings)
 
 
 def test_a_member_with_little_to_gain_is_skipped(start):

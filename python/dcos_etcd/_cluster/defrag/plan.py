@@ -15,7 +15,13 @@ from dcos_etcd._cluster.defrag.cluster import DIAGNOSE
 from dcos_etcd._cluster.defrag.members import find_data_dirs, find_quota, list_members
 from dcos_etcd._cluster.examine.answers import ask_cluster
 from dcos_etcd._machine.data_dir import WAL_SEGMENT
-from dcos_etcd.exceptions import AccessDeniedError, DefragError, InvalidArgumentError, NoEndpointAvailableError
+from dcos_etcd.exceptions import (
+    AccessDeniedError,
+    DefragError,
+    EtcdError,
+    InvalidArgumentError,
+    NoEndpointAvailableError,
+)
 from dcos_etcd.models import DefragMember, DefragReport
 
 if TYPE_CHECKING:
@@ -154,12 +160,13 @@ def make_plan(cluster: Cluster, request: Request) -> Plan:
         _choose(member, request, spaces[member.id], data_dirs.get(member.id)) if member in voters else member
         for member in members
     ]
+    history = () if request.compact else _warn_of_history(cluster, voters[0], spaces[voters[0].id])
     report = DefragReport(
         members=tuple(members),
         compact_revision=max(facts.revision or 0 for facts in reached) if request.compact else None,
         alarm="active" if alarmed else "none",
         dry_run=True,
-        warnings=(*_warn_of_pauses(members, spaces), *_warn(members, request, data_dirs)),
+        warnings=(*_warn_of_pauses(members, spaces), *_warn(members, request, data_dirs), *history),
     )
     if request.shown is not None:
         report = _hold_to(request.shown, report)
@@ -262,6 +269,21 @@ def _choose(member: DefragMember, request: Request, space: Space, data_dir: Path
     if not space.alarmed and not request.compact and space.size - space.used < request.min_gain:
         return replace(member, action="little-gain")
     return member
+
+
+def _warn_of_history(cluster: Cluster, member: DefragMember, space: Space) -> Iterator[str]:
+    """Say what a compaction would add, if a full database would otherwise stay more than half full."""
+    if not space.alarmed or 2 * space.used <= space.size:
+        return
+    with suppress(EtcdError):  # an estimate must not keep the cluster full
+        live = cluster.measure_keys(member)
+        # Pages can be half empty, so a smaller difference shows no old versions.
+        if 2 * live < space.used:
+            yield (
+                f"without {option('compact', value=True)}, {member.name} keeps {format_size(space.used)}, and can soon "
+                f"be full again. Its live keys need about {format_size(live)}, so that option would free up to "
+                f"{format_size(space.used - live)} more. It discards the history of all keys, so take a backup first"
+            )
 
 
 def _warn_of_pauses(members: list[DefragMember], spaces: dict[str, Space]) -> Iterator[str]:
