@@ -56,14 +56,6 @@ class NodeOperator(Operator):
         ):
             self._find(host, None).run(start)
 
-    def repair(self, *first):
-        """Also run the command that the last undo has printed for the other kubelets."""
-        super().repair(*first)
-        messages = "\n".join(self.messages)
-        for host, command in re.findall(r"every other kubelet .* Run this on (\S+): (.*)", messages)[-1:]:
-            self.steps.append(("undone", command))
-            self._find(host, None).run(command)
-
 
 class Round:
     def __init__(self, cluster, seed):

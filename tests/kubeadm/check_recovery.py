@@ -1,7 +1,5 @@
 """The emergency page on a real cluster. After each repair, the workloads show whether Kubernetes works."""
 
-import re
-
 from kubeadm.steps import EMERGENCY, call, diagnose, has_etcd, list_commands, lose_data, paste, wait_for_health
 from support.machines.kubeadm.node import wait_until
 
@@ -36,13 +34,11 @@ def test_a_backup_and_its_undo(cluster):
     recovered = cluster.add_workload()
     assert is_kept()
 
-    plan, done = (call(first, "recover", "--undo", flag) for flag in ("--dry-run", "--yes"))
+    done = call(first, "recover", "--undo", "--yes")
 
     assert done.returncode == 0, done.stderr
-    [command] = {re.search(r"every other kubelet .* Run this on \S+: (.*)", one.stderr)[1] for one in (plan, done)}
     for node in cluster.planes:
         wait_until(lambda node=node: later in node.list_workloads() and recovered not in node.list_workloads())
-    first.run(command)
     cluster.wait_for_end(recovered)
     cluster.add_workload()
     assert is_kept()
@@ -66,7 +62,8 @@ def test_a_member_that_crashes_is_replaced(cluster):
 def test_an_undo_onto_damaged_data_ends_after_some_crashes(cluster):
     first = cluster.planes[0]
     first.run("dcos-etcdctl backup /root/crashes.db; dcos-etcdctl recover /root/crashes.db --yes")
-    cluster.planes[2].run("truncate --size=8K $(ls -d /var/lib/etcd/recovery-* | tail -1)/member/snap/db")
+    for node in cluster.planes:
+        node.run("truncate --size=8K $(ls -d /var/lib/etcd/recovery-* | tail -1)/member/snap/db")
 
     done = call(first, "recover", "--undo", "--yes")
     first.run("dcos-etcdctl recover /root/crashes.db --yes")

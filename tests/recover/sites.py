@@ -247,6 +247,12 @@ class Site:
         assert self.read(members) == self.old
         self._check_running(members or self.members)
 
+    def check_raised(self, members: Sequence[Member] | None = None) -> View:
+        """Check that the members have their old keys, above the revisions of the recovery that was undone."""
+        view = self.check_new(self.old.keys, members)
+        assert view.revision >= self.old.revision + 2 * BUMP
+        return view
+
     def _check_running(self, members: Sequence[Member]) -> None:
         for member in members:
             owners = {path.lstat().st_uid for path in member.machine.path(f"{member.data_dir}/member").glob("snap/db")}

@@ -335,7 +335,7 @@ def test_unfinished_recovery_comes_first(site: Site) -> None:
     site.check_new()
     wait_until(lambda: not diagnose(site, member))
     run(member, f"{undo} --yes")
-    site.check_old()
+    site.check_raised()
 
 
 def test_staged_data_leaves_a_working_cluster_healthy(site: Site) -> None:

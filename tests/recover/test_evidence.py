@@ -55,7 +55,7 @@ def test_backups_of_earlier_recoveries_are_ours_but_have_another_history(site: S
     assert (undone["plan"]["lost_revisions"], undone["report"]["lost_revisions"]) == (1, 1)
     assert "has lost up to 1 revision," in undone["report"]["warnings"][0]
     assert (list_risks(plan), plan["lost_revisions"]) == ([], None)
-    assert site.old.cluster_id in plan["replaced"]
+    assert undone["report"]["cluster_id"] in plan["replaced"]
 
 
 def test_deposed_leader_is_behind_although_its_revision_is_higher(own_site: Site) -> None:

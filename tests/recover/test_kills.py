@@ -64,6 +64,8 @@ def test_another_machine_ends_a_killed_recovery(site: Site, point: Point, flag: 
     if flag == "--resume":
         site.check_new()
         assert [len(list_sides(member)) for member in site.members] == [1, 1, 1]
+    elif point.call == "finish":
+        site.check_raised()
     else:
         site.check_old()
 
@@ -72,11 +74,11 @@ def test_another_machine_ends_a_killed_recovery(site: Site, point: Point, flag: 
 def test_resume_ends_an_undo_that_is_killed_at_every_step(site: Site) -> None:
     site.succeed(BACKUP, "--yes")
 
-    for call in ("reverse", "stop", "exchange", "start", "finish"):
+    for call in ("reverse", "stop", "exchange", "hold", "open", "begin", "start", "finish"):
         kill_at(site, Point(call, 1), "--undo", site.hosts)
 
     assert site.succeed("--resume", "--yes", on=site.members[2])["report"]["outcome"] == "undone"
-    site.check_old()
+    site.check_raised()
 
 
 def test_undo_of_a_killed_recovery_keeps_the_one_before(site: Site) -> None:
@@ -112,4 +114,4 @@ def test_resume_and_undo_can_be_repeated_without_an_outage(site: Site) -> None:
     site.succeed("--undo", "--yes", site.hosts)
     with site.untouched():
         site.succeed("--undo", "--yes", site.hosts)
-    site.check_old()
+    site.check_raised()

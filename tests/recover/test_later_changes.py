@@ -15,7 +15,7 @@ def test_failed_recovery_leaves_the_undo_of_the_one_before(site: Site) -> None:
     assert warning.endswith(f"--id {first}")
     site.succeed("--undo", "--yes", site.hosts, "--id", first)
 
-    site.check_old()
+    site.check_raised()
 
 
 def test_old_recovery_needs_its_id(site: Site) -> None:
@@ -75,7 +75,7 @@ def test_undo_skips_a_member_that_has_lost_its_volume(own_site: Site) -> None:
         check_error(site.recover("--undo", "--yes", site.hosts), "old data is no longer", "add --without m3")
     site.succeed("--undo", "--yes", site.hosts, "--without=m3")
 
-    site.check_old(site.members[:2])
+    site.check_raised(site.members[:2])
 
 
 def test_member_with_a_failing_disk_does_not_keep_the_others_stopped(own_site: Site) -> None:
@@ -122,4 +122,4 @@ def test_undo_of_a_member_with_several_peer_urls(own_site: Site) -> None:
     site.check_new()
     site.succeed("--undo", "--yes", site.hosts)
 
-    site.check_old()
+    site.check_raised()

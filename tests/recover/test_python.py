@@ -88,13 +88,13 @@ def test_functions_resume_and_undo(site: Site) -> None:
     site.members[0].connect().put(b"after the recovery", b"")
     assert run_python(site, "import dcos_etcd\nresult = dcos_etcd.plan_undo('m1').lost_revisions") == 1
     assert run_python(site, "import dcos_etcd\nresult = dcos_etcd.undo_recovery('m1').outcome") == "undone"
-    site.check_old()
+    site.check_raised()
 
 
 def test_coroutines_recover_and_undo(site: Site) -> None:
     assert run_python(site, COROUTINES) == ["recovered", "undone"]
 
-    site.check_old()
+    site.check_raised()
 
 
 def test_cancelled_coroutine_changes_nothing(site: Site) -> None:

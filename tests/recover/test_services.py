@@ -37,10 +37,9 @@ def test_recovers_and_undoes_without_flags(own_site: Site) -> None:
     site.succeed(BACKUP, "--yes", on=first)
     site.check_new(site.old.keys)
     first.run("dcos-etcdctl diagnostic")
-    report = site.succeed("--undo", "--yes", on=first)["report"]
+    site.succeed("--undo", "--yes", on=first)
 
-    site.check_old(site.members[:2])
-    assert any("etcd must stay stopped on" in warning for warning in report["warnings"])
+    site.check_raised()
 
 
 @on_sites("kubespray")

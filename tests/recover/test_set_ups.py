@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 
 from dcos.machines.procedures import check_members, wait_until_healthy
+from recover.coordinators import Point, kill_at
 from recover.sites import BACKUP, SAVED, Site, check_error, each_release, is_stopped, list_sides, lose_data, on_sites
 from support.machines.bed import CLUSTER_STATE, NODES
 from support.waiting import wait_until
@@ -46,8 +47,7 @@ def test_recovers_and_undoes(site: Site) -> None:
 
     report = site.succeed("--undo", "--yes", on=site.members[1])["report"]
 
-    site.check_old()
-    assert (report["outcome"], report["cluster_id"]) == ("undone", site.old.cluster_id)
+    assert (report["outcome"], report["cluster_id"]) == ("undone", site.check_raised().cluster_id)
     # The undo deletes nothing either.
     database = site.members[2].machine.path(f"{report['members'][2]['kept']}/member/snap/db")
     assert b"life" in database.read_bytes()
@@ -63,7 +63,7 @@ def test_recovers_on_a_mount_point(own_site: Site) -> None:
     site.check_new()
     site.succeed("--undo", "--yes", site.hosts)
 
-    site.check_old()
+    site.check_raised()
     assert member.machine.path(f"{member.data_dir}/lost+found").is_dir()
 
 
@@ -78,7 +78,7 @@ def test_recovers_machines_without_data_and_undo_keeps_them_stopped(own_site: Si
 
     assert done.returncode == 0, done.stderr
     assert site.read().keys == SAVED
-    site.succeed("--undo", "--yes", site.hosts)
+    assert "etcd must stay stopped on" in " ".join(site.succeed("--undo", "--yes", site.hosts)["report"]["warnings"])
     for member in site.members:
         assert is_stopped(member)
         assert not member.host_path(f"{member.data_dir}/member").exists()
@@ -94,6 +94,11 @@ def test_master_needs_no_flags(site: Site) -> None:
     old_files = read_start_files()
     shutil.copy(site.workstation.host_path(BACKUP), second.host_path(BACKUP))
 
+    kill_at(site, Point("start"), BACKUP)
+    site.succeed("--undo", "--yes", on=first)
+    site.check_old()
+    assert read_start_files() == old_files
+
     done = site.recover(BACKUP, "--yes", on=second)
 
     assert done.returncode == 0, done.stderr
@@ -101,11 +106,11 @@ def test_master_needs_no_flags(site: Site) -> None:
     check_members(site.members)
     nodes = ",".join(f"{master.name}={master.peer_url}" for master in site.members)
     assert read_start_files() == [nodes, "new"] * 3
-    assert list_sides(first)[0].name in done.stdout
+    assert max(list_sides(first)).name in done.stdout
 
     site.succeed("--undo", "--yes", on=first)
-    site.check_old()
-    assert read_start_files() == old_files
+    site.check_raised()
+    assert read_start_files() == [nodes, "new"] * 3
 
 
 @on_sites("dcos")

@@ -67,7 +67,7 @@ def test_revision_never_goes_back_at_a_later_recovery(site: Site) -> None:
 
     # Clients may have seen the revisions of a recovery that was undone.
     site.succeed("--undo", "--yes", site.hosts)
-    site.check_old()
+    site.check_raised()
 
     assert site.plan(BACKUP)["plan"]["new_revision"] >= seen + BUMP
 
@@ -216,7 +216,8 @@ def test_authentication_needs_a_user_before_anything_stops(own_site: Site) -> No
         gateway.user = ("root", "secret")
         assert gateway.read_keys()[b"marker"].value == b"live"
         assert "secret" not in member.host_path("/var/lib/dcos-etcd/recovery.json").read_text()
-    assert site.succeed("--undo", "--yes", site.hosts)["report"]["cluster_id"] == site.old.cluster_id
+    check_error(site.recover("--undo", "--yes", site.hosts), "--user")
+    assert site.succeed("--undo", "--yes", site.hosts, "--user=root:changed")["report"]["hash"] is not None
 
 
 def test_a_lock_with_another_holder_is_a_risk(site: Site) -> None:

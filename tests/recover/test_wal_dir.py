@@ -26,7 +26,7 @@ def test_recovers_undoes_and_replaces(own_site):
     site.succeed(BACKUP, "--yes")
     site.check_new()
     site.succeed("--undo", "--yes", site.hosts)
-    site.check_old()
+    site.old = site.check_raised()
 
     lose_data(third)
     site.wait([first, second])

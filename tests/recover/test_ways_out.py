@@ -96,13 +96,13 @@ def test_a_new_recovery_names_the_loss_of_an_unfinished_one(new_site: Site) -> N
 def test_undo_ends_the_part_of_a_member_whose_old_data_was_moved_away(own_site: Site) -> None:
     site, member = own_site, own_site.members[2]
     site.succeed(BACKUP, "--yes")
-    kill_at(site, Point("start"), "--undo", site.hosts)
+    kill_at(site, Point("hold"), "--undo", site.hosts)
     member.run(f"mv {member.data_dir}/member /root")
 
     check_error(site.recover("--undo", "--yes", site.hosts), "m3 has lost its old data", "members are undone")
 
     assert read_advice(member) == []
-    site.check_old(site.members[:2])
+    site.check_raised(site.members[:2])
 
 
 def test_resume_does_not_skip_a_quorum_of_the_old_cluster(own_site: Site) -> None:
@@ -143,7 +143,7 @@ def test_three_recoveries_are_undone_in_turn_although_an_undo_is_killed(site: Si
     assert (report["id"], report["outcome"], report["warnings"][-1].split()[-1]) == (ids[1], "undone", ids[0])
     site.succeed("--undo", "--yes", site.hosts, "--id", ids[0])
 
-    site.check_old()
+    site.check_raised()
 
 
 def test_old_journals_never_replace_data_without_their_id(site: Site) -> None:

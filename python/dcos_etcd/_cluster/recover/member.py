@@ -75,7 +75,7 @@ def _hash_file(path: Path, progress: Callable[[Progress], object], *, blake3: bo
 def retire_learner(learner: Learner, recovery_id: str, pause: Callable[[], None], timeout: float) -> None:
     """Stop a learner of the old cluster, and move its data aside. Without a leader, it would still answer reads."""
     setup = learner.setup
-    data = setup and inspect(setup.data_dir, setup.wal_dir)
+    data = inspect(setup.data_dir, setup.wal_dir) if setup else None
     # A repeated step must not touch a member that has joined the new cluster since.
     if setup is None or data is None or data.cluster_id != learner.cluster_id:
         return

@@ -165,6 +165,7 @@ class _Planner:
             export.revision, export.highest_revision or 0, *(one.seen_revision for one in self._surveys.values())
         )
         last = next(iter(self._last_journals().values()), None)
+        is_undo = last is not None and (last.is_reversed or last.recovery.undoes is not None)
         recovery = Recovery(
             id=f"{_core.now_stamp()}-{secrets.token_hex(2)}",
             number=last.recovery.number + 1 if last else 1,
@@ -175,7 +176,7 @@ class _Planner:
             new_revision=seen + _core.USUAL_BUMP,
             token=f"recovery-{secrets.token_hex(16)}",
             members=targets,
-            earlier=last and (last.recovery.earlier if last.is_reversed or last.recovery.undoes else last.recovery.id),
+            earlier=None if last is None else last.recovery.earlier if is_undo else last.recovery.id,
             left_out=tuple(dict.fromkeys([*(one.name or one.id for one in left_out), *(one.name for one in standbys)])),
             learners=standbys,
             undoes=request.undoes,
