@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from dcos_etcd._base.output.options import either
 from dcos_etcd._cluster.advice.adviser import Adviser
 from dcos_etcd._cluster.examine.sources import Answers, from_answers
 from dcos_etcd._cluster.judge import resizing
@@ -35,7 +36,7 @@ _SPLIT = ("cluster-id-mismatch", "duplicate-member-id")
 
 def add_repairs(answers: Answers) -> Diagnosis:
     """Complete a diagnosis for which no machine was examined. Its findings keep their severity."""
-    verdict = judge(_list_members(answers))
+    verdict = hold_promotions(judge(_list_members(answers)), answers)
     adviser = Adviser(verdict=verdict, controls={}, here=None, is_local=True, hint=_find_hint(verdict))
     pairs = list(zip(answers.diagnosis.findings, answers.subjects, strict=True))
     repairs: dict[int, Advice] = {}
@@ -57,6 +58,17 @@ def add_repairs(answers: Answers) -> Diagnosis:
     return replace(answers.diagnosis, findings=tuple(put_outage_first(verdict, findings)))
 
 
+def hold_promotions(verdict: Verdict, answers: Answers) -> Verdict:
+    """A promotion raises the quorum, and etcd accepts it even if the other members can't connect to the learner."""
+    if not has_broken_link(answers):
+        return verdict
+    return replace(verdict, steps=[step for step in verdict.steps if step.problem.id != "member-is-learner"])
+
+
+def has_broken_link(answers: Answers) -> bool:
+    return any(finding.id == "peer-link-broken" for finding in answers.diagnosis.findings)
+
+
 def put_outage_first(verdict: Verdict, findings: list[Finding]) -> list[Finding]:
     """A full database rejects all writes, and is repaired without a member that is away, which can take days."""
     are_only_away = all(problem.id == "member-unreachable" for problem in verdict.problems)
@@ -68,10 +80,14 @@ def put_outage_first(verdict: Verdict, findings: list[Finding]) -> list[Finding]
 
 def complete(adviser: Adviser, answers: Answers, finding: Finding, subject: str | None) -> Finding:
     """Complete a finding for which the verdict has no step. `subject` is the id of its member."""
-    # The endpoint of a member that was removed is no typo, and its finding comes first.
-    is_member_wanted = any(other.id in _MEMBER_WANTED for other in answers.diagnosis.findings)
-    if finding.id == "endpoint-unreachable" and finding.severity == "critical" and is_member_wanted:
-        return _append(finding, "If its member was removed, leave this endpoint out, and run this diagnosis again.")
+    if finding.id == "endpoint-unreachable" and finding.severity == "critical":
+        return _append(
+            finding,
+            "If its member was removed, leave this endpoint out, and run this diagnosis again. To check that no member "
+            f"is missing, name all of them with {either('--expect', '`expected_members`')}.",
+        )
+    if finding.id == "member-is-learner" and has_broken_link(answers):
+        return replace(finding, advice=LATER)
     if finding.id in _MEMBER_WANTED:
         addition = resizing.plan_addition(adviser.verdict)
         wait = "A member can be added when the listed members work again, or were removed."

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd._cluster.advice.causes import describe_newer_files
-from dcos_etcd._cluster.diagnose.repairs import complete, put_outage_first
+from dcos_etcd._cluster.diagnose.repairs import complete, has_broken_link, hold_promotions, put_outage_first
 from dcos_etcd._cluster.findings import FINDINGS, SEVERITIES, traits_of
 from dcos_etcd._cluster.judge.evidence import Ids, Settings, Unknown
 from dcos_etcd._cluster.judge.problems import Problem
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.advice.adviser import Adviser
     from dcos_etcd._cluster.examine.sources import Answers
     from dcos_etcd._cluster.judge.evidence import Evidence
-    from dcos_etcd._cluster.judge.verdict import Step
+    from dcos_etcd._cluster.judge.verdict import Step, Verdict
     from dcos_etcd.models import Diagnosis
 
 _CHECK_LISTENER = (
@@ -40,7 +40,8 @@ class Report:
     """
 
     def __init__(self, adviser: Adviser, answers: Answers, *, lists_endpoint_errors: bool = False) -> None:
-        self._adviser, self._answers, self._lists_endpoint_errors = adviser, answers, lists_endpoint_errors
+        self._adviser = replace(adviser, verdict=hold_promotions(adviser.verdict, answers))
+        self._answers, self._lists_endpoint_errors = answers, lists_endpoint_errors
         self._core = list(zip(answers.diagnosis.findings, answers.subjects, strict=True))
         self._told: set[tuple[str, Evidence | None]] = set()
 
@@ -49,12 +50,17 @@ class Report:
         verdict = self._adviser.verdict
         findings = list(filter(None, map(self._tell_step, verdict.steps)))
         later = LATER if verdict.steps else "Run this diagnosis again."
+        unsaid = {"no-leader"}
+        if has_expired_certificate(verdict):
+            unsaid.add("partition")
+        if has_broken_link(self._answers):
+            unsaid.add("member-is-learner")  # the finding of the core follows that about the link
         for member in self._adviser.controls:
             faults = member.settings.faults if isinstance(member.settings, Settings) else ()
             findings += [self._place(fault, member) for fault in faults if (fault.id, member) not in self._told]
             problems = [found for found in verdict.problems if found.member is member]
             for problem in (*problems, *_list_symptoms(member)):
-                if (problem.id, member) not in self._told and problem.id != "no-leader":
+                if (problem.id, member) not in self._told and problem.id not in unsaid:
                     findings.append(replace(self._describe(problem), advice=later))
             if member.empty_start and member.is_running and not member.elsewhere:
                 findings.append(self._describe_empty_start(member))
@@ -210,6 +216,12 @@ def place_finding(finding: Finding, member: Evidence, here: Evidence | None) -> 
     return replace(
         finding, message=f"on {member.name}, {finding.message}", host=None if member is here else member.host
     )
+
+
+def has_expired_certificate(verdict: Verdict) -> bool:
+    """Such a certificate fails the connections between the members, so they show no partition."""
+    settings = (member.settings for member in verdict.members if isinstance(member.settings, Settings))
+    return any(fault.id == "certificate-expired" for found in settings for fault in found.faults)
 
 
 def _list_symptoms(member: Evidence) -> Iterator[Problem]:

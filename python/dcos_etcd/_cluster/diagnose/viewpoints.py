@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd._cluster.diagnose.repairs import complete
-from dcos_etcd._cluster.diagnose.report import place_finding
+from dcos_etcd._cluster.diagnose.report import has_expired_certificate, place_finding
 from dcos_etcd._cluster.findings import SEVERITIES, traits_of
 from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd._machine.system import is_remote
@@ -82,7 +82,7 @@ def _advise(adviser: Adviser, observer: Evidence, answers: Answers, finding: Fin
     verdict = adviser.verdict
     serving = (member for member in verdict.members if member.answer == "serves" and member is not observer)
     target = next((member for member in serving if subject and _find_id(verdict, member) == subject), None)
-    if finding.id == "member-unreachable" and target:
+    if finding.id == "member-unreachable" and target and not has_expired_certificate(verdict):
         is_cut_off = not set(target.peer_urls).isdisjoint(observer.unreached)
         finding = replace(finding, id="partition" if is_cut_off else finding.id, advice=_CHECK_NETWORK)
     return replace(finding, advice=LATER) if verdict.steps else complete(adviser, answers, finding, subject)
