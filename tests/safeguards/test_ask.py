@@ -81,13 +81,13 @@ def test_what_was_typed_before_the_plan_is_no_answer(single):
         assert answer(dialog, "n\n") == 1
 
 
-@pytest.mark.parametrize("flags", [[], ["--ask", "--dry-run"]])
-def test_a_terminal_alone_asks_nothing(single, flags):
+@pytest.mark.parametrize("flags", [["--dry-run"], ["--ask", "--dry-run"]])
+def test_a_dry_run_asks_nothing(single, flags):
     with single.unchanged(), open_dialog([*PROGRAM, "recover", single.backup, "--containers=a", *flags]) as dialog:
         dialog.type("y\n")
         assert (dialog.finish(), QUESTION in dialog.output) == (0, False)
 
-    assert dialog.output.endswith("omit --dry-run\n" if flags else "add --ask or --yes\n")
+    assert dialog.output.endswith("replace --dry-run by --ask or --yes\n")
 
 
 def test_only_the_advice_for_people_asks(site):
