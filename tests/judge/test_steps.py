@@ -11,7 +11,7 @@ import pytest
 from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd._cluster.advice.adviser import Adviser
 from dcos_etcd._cluster.judge import copies
-from dcos_etcd._cluster.judge.evidence import Evidence, Keys, Log, Run, Settings, Unknown
+from dcos_etcd._cluster.judge.evidence import Evidence, Keys, Log, Run, Seen, Settings, Unknown
 from dcos_etcd._cluster.judge.steps import can_replace, judge
 from dcos_etcd._cluster.judge.with_quorum import OTHER_DATABASE
 from dcos_etcd._machine.platforms.controls import Controls
@@ -294,6 +294,7 @@ def test_a_member_that_runs_without_an_answer_gets_time_and_keeps_its_data():
 def test_a_member_that_returns_after_a_recovery_names_what_the_survivor_lacked(missed, is_named):
     *others, old = see("running", "running", "stopped")
     origin = {"cluster": "new", "former": (old.ids.cluster,), "survivor_revision": old.revision - missed}
+    origin["given_up"] = tuple(Seen(old.ids.cluster, run) for run in old.log.runs)
     recovered = [replace(one, ids=replace(one.ids, **origin)) for one in others]
 
     [step] = judge([*recovered, old]).steps

@@ -50,10 +50,12 @@ def test_keys_that_only_the_database_of_a_follower_has_can_be_put_back(site, tmp
     site.put("later")
     site.cluster.restart()  # writes the last revisions to the databases
 
-    plan = site.plan_replacement()
+    with site.refuses("m3 has writes that the others lack"):
+        site.plan_replacement()
+    plan = site.plan_replacement(drop_writes=True)
     report = plan.apply()
 
-    assert "it is unknown whether m3 has writes that the others lack" in " ".join(plan.warnings)
+    assert "writes that only m3 has stay in its old data" in " ".join(plan.warnings)
     assert site.cluster.get("only here") is None
     [advice] = re.findall(r'(put-back [^"]+) --dry-run', " ".join(report.warnings))
     put_back = call_main(*shlex.split(advice), "--yes")
@@ -136,6 +138,8 @@ def test_a_new_member_with_other_keys_is_no_success(site):
     with (
         answering("prove", ["c"], hash=1),
         intercept("probe", lose_revisions, ["c"]),
-        fails("serves other keys", "unfinished"),
+        fails("has other keys than the others.*is stopped and removed", "unfinished"),
     ):
         plan.apply()
+
+    assert (site.members[2].running, len(list_ids(site))) == (False, 2)

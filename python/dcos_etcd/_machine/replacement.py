@@ -34,6 +34,7 @@ class Replacement:
         side_name: The directory in the data directory that has the new WAL, and then the replaced data.
         inode: The inode of the new `member`.
         kept: The directory with the data from before the first attempt.
+        has_failed_proof: True on a member that stays, if the new one got other keys and was removed again.
     """
 
     name: str
@@ -45,6 +46,7 @@ class Replacement:
     side_name: str = ""
     inode: int | None = None
     kept: Path | None = None
+    has_failed_proof: bool = False
 
     @property
     def is_finished(self) -> bool:

@@ -339,6 +339,12 @@ class Adviser(Situation):
         text = f"{survivor.name} has the best copy of the data. Give it to all members."
         if step.rival is not None:
             text = "Give them to all members."
+        elif step.action == "salvage" and (logless := copies.find_logless(self.verdict.serving)):
+            sign = f"On {logless.name}, {logless.lost_log}" if logless.lost_log else "A new member has got other keys"
+            text = (
+                f"{sign}. So the log of this cluster does not lead to its keys, and a replaced member would lack the "
+                f"older ones. Give the database of {survivor.name} to all members instead."
+            )
         elif step.action == "salvage":
             text = f"{survivor.name} has the best copy of the data, but it is corrupt. Save what is left."
         if isinstance(step.loss, Gap):
@@ -354,7 +360,8 @@ class Adviser(Situation):
             steps = join(
                 f"First check that the data volume is mounted on {empty}, where etcd has started empty.", steps
             )
-        return Placed(steps, place=self._place_by_hand(survivor))
+        otherwise = self._word_fallback(step, "the machine of the new member was at fault")
+        return Placed(steps, otherwise, place=self._place_by_hand(survivor))
 
     def _restore(self, _: Step) -> Advice:
         checks = join(

@@ -101,7 +101,8 @@ class WithAgents:
         return flags
 
     def _recovery(self, source: Evidence) -> Command:
-        salvage = ["--salvage"] if source.is_damaged else []
+        # Without it, the recovery refuses a database that does not fit its log.
+        salvage = ["--salvage"] if source.is_damaged or source.lost_log or source.has_failed_proof else []
         return Command(PROGRAM, "recover", "--from-member", source.host, *salvage, *self._hosts(), Need.MEMBERS)
 
 

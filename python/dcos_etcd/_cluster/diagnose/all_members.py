@@ -270,7 +270,7 @@ class _Cluster:
                 owns[host] = replace(one, process="starting")
             elif one.answer in ("serves", "follows") and isinstance(now.log, Log):
                 ids = (
-                    replace(one.ids, former=now.ids.former, survivor_revision=now.ids.survivor_revision)
+                    replace(now.ids, members=one.ids.members, unstarted=one.ids.unstarted)
                     if isinstance(one.ids, Ids) and isinstance(now.ids, Ids)
                     else one.ids
                 )

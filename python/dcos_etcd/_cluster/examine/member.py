@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from dcos_etcd import _core
-from dcos_etcd._cluster.examine import causes, clues, restart, sources
+from dcos_etcd._cluster.examine import causes, clues, lost_log, restart, sources
 from dcos_etcd._cluster.examine.search import Search
 from dcos_etcd._cluster.judge.evidence import Evidence, Process, Settings, Unknown
 from dcos_etcd._machine import data_dir, server_log, system
@@ -63,7 +63,7 @@ class MemberExaminer:
         found = sources.add_data(own, self.data, _read_origin(self.data) if self.is_here else None)
         if found.database == "deleted" and not self.data.exists and data_dir.find_deleted_database() is None:
             return sources.add_data(own, Unknown(f"etcd answers, but does not use {setup.data_dir}"))
-        return found
+        return lost_log.add_signs(found, setup) if self.is_here else found
 
     def add_process(self, own: Evidence, *, is_alone: bool) -> Evidence:
         """Add the state of an etcd that does not serve, and the faults that keep it from starting."""

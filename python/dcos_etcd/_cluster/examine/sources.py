@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from dcos_etcd._cluster.judge.evidence import NOT_ASKED, Evidence, Ids, Keys, Log, Run, Settings, Unknown
+from dcos_etcd._cluster.judge.evidence import NOT_ASKED, Evidence, Ids, Keys, Log, Run, Seen, Settings, Unknown
 from dcos_etcd._machine.system import is_remote, url_hosts
 from dcos_etcd.models import Diagnosis, Member
 
@@ -134,7 +134,12 @@ def choose_peer_urls(own: Evidence, listed: tuple[str, ...]) -> tuple[str, ...]:
 def add_origin(ids: Ids, origin: Recovery | None) -> Ids:
     if origin is None:
         return ids
-    return replace(ids, former=origin.former_ids, survivor_revision=origin.revision if origin.survivor else None)
+    return replace(
+        ids,
+        former=origin.former_ids,
+        survivor_revision=origin.revision if origin.survivor else None,
+        given_up=tuple(Seen(one.cluster_id, Run(one.first, one.last, one.term, one.mark)) for one in origin.given_up),
+    )
 
 
 def add_data(one: Evidence, data: DataDirInspection | Unknown, origin: Recovery | None = None) -> Evidence:

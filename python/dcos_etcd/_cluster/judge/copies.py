@@ -14,7 +14,7 @@ from dcos_etcd.models import HashKv
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from dcos_etcd._cluster.judge.evidence import Evidence, Run
+    from dcos_etcd._cluster.judge.evidence import Evidence
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +26,7 @@ class Gap:
         is_overruled: True if a later leader has dropped them, which raft does only with writes that were not committed.
         is_fork: True if the other copy has other entries in their place.
         is_given_up: True if a recovery has gone on without them.
+        is_hidden: True if the logs agree, and only the database has them.
     """
 
     evidence: str
@@ -33,6 +34,12 @@ class Gap:
     is_overruled: bool = False
     is_fork: bool = False
     is_given_up: bool = False
+    is_hidden: bool = False
+
+
+def needs_consent(loss: Gap | Unknown | None) -> bool:
+    """Return whether a replacement with this loss drops writes that nobody has given up yet."""
+    return isinstance(loss, Gap) and not loss.is_given_up
 
 
 def find_gap(member: Evidence, other: Evidence) -> Gap | Unknown | None:
@@ -76,7 +83,7 @@ def _compare_logs(member: Evidence, log: Log, other: Evidence, other_log: Log) -
                 return by_revision
             doubt = by_revision
             continue
-        if other_run is not None and _are_same(run, other_run):
+        if other_run is not None and run.is_like(other_run):
             doubt = None
             continue
         is_committed = index == log.committed_write
@@ -93,15 +100,6 @@ def _compare_logs(member: Evidence, log: Log, other: Evidence, other_log: Log) -
     return doubt
 
 
-def _are_same(run: Run, other: Run) -> bool:
-    """Members that were set back elect a leader for a term that was used before. Only the marks show this."""
-    if run.term != other.term:
-        return False
-    if run.mark is None or other.mark is None:
-        return True
-    return (run.first, run.mark) == (other.first, other.mark)
-
-
 def find_hidden_fork(member: Evidence, other: Evidence) -> Gap | None:
     """Return the fork that equal logs may hide. It counts for a recovery, which keeps only one of the databases.
 
@@ -110,7 +108,7 @@ def find_hidden_fork(member: Evidence, other: Evidence) -> Gap | None:
     """
     if member.is_blank or is_left_out(member, other) or find_gap(member, other) is not None:
         return None
-    return _find_surplus(member, other) or _find_surplus(other, member) or _compare_samples(member, other)
+    return find_surplus(member, other) or find_surplus(other, member) or _compare_samples(member, other)
 
 
 def _compare_samples(member: Evidence, other: Evidence) -> Gap | None:
@@ -128,7 +126,7 @@ def _compare_samples(member: Evidence, other: Evidence) -> Gap | None:
     return None
 
 
-def _find_surplus(member: Evidence, other: Evidence) -> Gap | None:
+def find_surplus(member: Evidence, other: Evidence) -> Gap | None:
     """Return a gap if `member` has more revisions than the same writes can give `other`."""
     log, theirs = member.log, other.log
     if not (isinstance(log, Log) and isinstance(theirs, Log) and log.write and log.stored and theirs.limit):
@@ -136,7 +134,7 @@ def _find_surplus(member: Evidence, other: Evidence) -> Gap | None:
     if log.stored <= theirs.limit or _compare_logs(member, log, other, theirs) is not None:
         return None
     found = f"{member.name} has revision {log.stored}, but the same log takes {other.name} only to {theirs.limit}"
-    return Gap(found, is_fork=True)
+    return Gap(found, is_fork=True, is_hidden=True)
 
 
 def _is_below(member: Evidence, other: Evidence) -> bool:
@@ -180,16 +178,53 @@ def is_left_out(member: Evidence, other: Evidence) -> bool:
     return has_former_id(member, other) and not began_empty(member, other)
 
 
-def find_given_up(member: Evidence, group: Sequence[Evidence]) -> Gap | None:
-    """Return the writes of a member that was left out of a recovery from a survivor which lacked them."""
-    for other in group:
-        if not (isinstance(other.ids, Ids) and is_left_out(member, other)):
-            continue
-        begin = other.ids.survivor_revision
-        if begin is not None and member.known_revision > begin:
-            reason = f"{member.name} has revision {member.revision}, and the recovery without it has begun from {begin}"
-            return Gap(reason, is_given_up=True)
+def find_missed(member: Evidence, group: Sequence[Evidence]) -> Gap | None:
+    """Return the writes of a member that was left out of a recovery, and that the recovered cluster lacks.
+
+    Its former id proves nothing: left-out members can form a quorum, and a wiped founder gets the same id again.
+    """
+    origins = [other.ids for other in group if isinstance(other.ids, Ids) and is_left_out(member, other)]
+    if not origins or member.is_blank:
+        return None
+    if not any(_was_seen(member, ids) for ids in origins):
+        place = (
+            f"its last write, at index {member.log.write},"
+            if isinstance(member.log, Log) and member.log.write
+            else "its data"
+        )
+        return Gap(f"{member.name} has missed a recovery, and {place} is in no log that this has seen", is_fork=True)
+    begin = origins[0].survivor_revision
+    if begin is not None and member.known_revision > begin:
+        reason = f"{member.name} has revision {member.revision}, and the recovery without it has begun from {begin}"
+        return Gap(reason, is_given_up=True)
     return None
+
+
+def _was_seen(member: Evidence, recovered: Ids) -> bool:
+    """Return whether the last write of a member is in a log that a recovery has given up."""
+    log = member.log
+    if not (isinstance(member.ids, Ids) and isinstance(log, Log)):
+        return False
+    # A snapshot has no mark, and stands for the writes before it.
+    index = log.write or max((run.first for run in log.runs if run.mark is None), default=0)
+    run = log.find_run(index)
+    return run is not None and any(
+        seen.cluster == member.ids.cluster and seen.run.first <= index <= seen.run.last and seen.run.is_like(run)
+        for seen in recovered.given_up
+    )
+
+
+def is_apart(member: Evidence, group: Sequence[Evidence]) -> bool:
+    """Return whether a member lists nobody of a cluster, so that it can have acknowledged writes without it."""
+    ids = member.ids
+    if not (isinstance(ids, Ids) and ids.members and member.has_keys):
+        return False
+    return not any(isinstance(other.ids, Ids) and ids.lists(other.ids) for other in group)
+
+
+def find_logless(group: Sequence[Evidence]) -> Evidence | None:
+    """Return a member which shows that the log of a cluster does not lead to its keys."""
+    return next((member for member in group if member.lost_log or member.has_failed_proof), None)
 
 
 def may_be_empty(member: Evidence) -> bool:

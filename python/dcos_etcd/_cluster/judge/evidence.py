@@ -45,6 +45,14 @@ class Run:
     term: int
     mark: int | None
 
+    def is_like(self, other: Run) -> bool:
+        """Members that were set back elect a leader for a term that was used before. Only the marks show this."""
+        if self.term != other.term:
+            return False
+        if self.mark is None or other.mark is None:
+            return True
+        return (self.first, self.mark) == (other.first, other.mark)
+
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Log:
@@ -73,8 +81,21 @@ class Log:
         """The last term and index. In an election, the higher pair wins."""
         return (self.runs[-1].term, self.runs[-1].last) if self.runs else (0, 0)
 
+    @property
+    def is_complete(self) -> bool:
+        """True if it begins with the first entry. A new member then gets these entries, and not the database."""
+        return bool(self.runs) and self.runs[0].first <= 1
+
     def find_run(self, index: int) -> Run | None:
         return next((run for run in reversed(self.runs) if run.first <= index <= run.last and run.term), None)
+
+
+@dataclass(frozen=True, slots=True)
+class Seen:
+    """Entries in the log of a cluster."""
+
+    cluster: str
+    run: Run
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -85,6 +106,7 @@ class Ids:
         unstarted: The ids of the members that its cluster has never heard from. Only an etcd that runs shows them.
         former: The ids of the clusters that a recovery has replaced by this data.
         survivor_revision: The revision of the survivor from which that recovery has begun.
+        given_up: The entries of former clusters that the plans of the recoveries have seen.
     """
 
     cluster: str
@@ -93,6 +115,7 @@ class Ids:
     unstarted: tuple[str, ...] = ()
     former: tuple[str, ...] = ()
     survivor_revision: int | None = None
+    given_up: tuple[Seen, ...] = ()
 
     @property
     def voters(self) -> tuple[Member, ...]:
@@ -162,6 +185,8 @@ class Evidence:
         key_count: The number of its keys.
         stored_hash: The hash of the keys in its files, at their last revision.
         empty_start: What shows that it has lately started without the data that it had before.
+        lost_log: What shows that it has begun a new log over its database, so that the log does not lead to its keys.
+        has_failed_proof: True if the last new member got other keys from the log of this cluster.
         has_old_peers: True if it serves alone, and members of another cluster still call it as their peer.
         differs_at_start: True if etcd has ended because a peer has another hash. Either side can be the wrong one.
         is_held: True if the members that serve were found to have its last writes.
@@ -198,6 +223,8 @@ class Evidence:
     key_count: int | Unknown = NOT_ASKED
     stored_hash: HashKv | Unknown = NOT_ASKED
     empty_start: str = ""
+    lost_log: str = ""
+    has_failed_proof: bool = False
     has_old_peers: bool = False
     differs_at_start: bool = False
     is_held: bool = False

@@ -50,10 +50,11 @@ def judge(members: Sequence[Evidence], *, replacing: Evidence | None = None) -> 
 
 def can_replace(members: Sequence[Evidence], member: Evidence) -> bool:
     """Return whether a replacement needs no step for another member first, and no choice between two timelines."""
-    if not _decide(members).serving:
+    serving = _decide(members).serving
+    if not serving or copies.find_logless(serving):
         return False
     steps = judge(members, replacing=member).steps
-    is_contested = any(isinstance(step.loss, Gap) and not step.loss.is_given_up for step in steps)
+    is_contested = any(copies.needs_consent(step.loss) for step in steps)
     return bool(steps) and all(step.member is member for step in steps) and not is_contested
 
 
@@ -74,10 +75,23 @@ def _decide(members: Sequence[Evidence], assumed: Sequence[Evidence] = ()) -> Ve
     elif not steps and not (steps := with_quorum.list_steps(verdict)) and _has_false_quorum(verdict):
         verdict = _assess(members, [], assumed)
         steps = without_quorum.list_steps(verdict)
+    steps = _avoid_lost_log(verdict, steps)
     steps = list(_repair(verdict, steps)) or steps or _compare_stuck(verdict)
     return replace(
         verdict, steps=steps if assumed else _relocate(verdict, steps) or _hold_back(verdict, steps) or steps
     )
+
+
+def _avoid_lost_log(verdict: Verdict, steps: list[Step]) -> list[Step]:
+    """A new member would get only the keys that the log leads to. So all members get the database of one instead."""
+    replacement = next((step for step in steps if step.action == "replace"), None)
+    logless = copies.find_logless(verdict.serving)
+    if replacement is None or logless is None:
+        return steps
+    source = verdict.survivor if verdict.survivor in verdict.serving else logless
+    loss = replacement.loss if isinstance(replacement.loss, Gap) else None
+    # A proof can also fail because of the new machine.
+    return [Step("salvage", replacement.problem, source, loss=loss, fallback=None if logless.lost_log else replacement)]
 
 
 def _hold_back(verdict: Verdict, steps: Sequence[Step]) -> list[Step]:

@@ -84,13 +84,19 @@ def _choose_for_examined(verdict: Verdict, problem: Problem, member: Evidence) -
 
 def plan_replacement(problem: Problem, member: Evidence, serving: Sequence[Evidence]) -> Step:
     """Return the step that gives a member the data of the others, with the writes that this drops."""
+    return Step("replace", problem, member, loss=_find_loss(member, serving))
+
+
+def _find_loss(member: Evidence, serving: Sequence[Evidence]) -> Gap | Unknown | None:
     is_live = member.answer in ("serves", "follows")
     # A follower has only what its leader has sent, even if its log was read later and is longer.
     is_follower = is_live and any(copies.are_together(member, other) for other in serving)
-    loss = None if is_follower else copies.find_given_up(member, serving) or copies.find_gap_in(member, serving)
-    if loss is None and any(copies.find_hidden_fork(member, other) for other in serving):
-        loss = OTHER_DATABASE
-    return Step("replace", problem, member, loss=loss)
+    loss = None if is_follower else copies.find_missed(member, serving) or copies.find_gap_in(member, serving)
+    if isinstance(loss, Unknown) and copies.is_apart(member, serving):
+        return Gap(f"{member.name} is in a cluster without the others, and {loss.reason}", is_fork=True)
+    if loss is None and (differing := [other for other in serving if copies.find_hidden_fork(member, other)]):
+        return copies.find_surplus(member, differing[0]) or OTHER_DATABASE
+    return loss
 
 
 def prepare(verdict: Verdict, replacement: Step) -> list[Step]:

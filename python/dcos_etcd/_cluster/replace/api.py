@@ -16,7 +16,7 @@ from dcos_etcd._calls.tasks import Task, make_blocking, task_factory
 from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
 from dcos_etcd._cluster.fleet.membership import find_own_member, host_of
 from dcos_etcd._cluster.fleet.progress import open_progress
-from dcos_etcd._cluster.fleet.target import check_members, refuse_hosts
+from dcos_etcd._cluster.fleet.target import refuse_hosts
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.replace import checks
 from dcos_etcd._cluster.replace.finding import Finder, Request, refuse_managed
@@ -133,7 +133,8 @@ def plan_replacement(
         host: The machine of the new member, on which etcd is set up. By default, it is that of the old one.
         hosts: The machines of the members. By default, they are the masters of DC/OS, or else the members that the data
             of this machine lists.
-        drop_writes: Replace the member even if it has writes that the others lack.
+        drop_writes: Give up the writes that the member has now, and that the others lack. The plan names them. If
+            the member still takes writes, those until its stop are given up too.
         unit: As in `plan_recovery`.
         skip_peer_check: As in `plan_recovery`.
         ssh: See `dcos_etcd.recovering`.
@@ -149,7 +150,7 @@ def plan_replacement(
 
     Raises:
         RecoveryError: The others have no quorum or differ, the new member could not join, or the old one is
-            healthy or has writes that they lack.
+            healthy or has writes that they lack and that nobody has given up.
         InvalidArgumentError: There is no such member.
     """
     if not name:
@@ -227,9 +228,8 @@ def _plan(access: Access, request: Request, caller: Caller) -> ReplacementPlan:
         refuse_hosts(access.named, listed, are_peer_addresses=True)
     with planning(access, caller, request.unit) as fleet:
         scene = Finder(fleet, request).find()
-        target_risks = (*check_members(access.named, scene.surveys), *access.transport.list_risks([scene.host]))
         checked = checks.check(fleet, request, scene)
-    rest = "start it as a learner, promote it, and compare the hashes"
+    rest = "start it as a learner, compare the hashes, and promote it"
     is_joining = checks.is_joining(scene)
     removed = () if is_joining else (*scene.old, *scene.unstarted)
     return ReplacementPlan(
@@ -241,7 +241,7 @@ def _plan(access: Access, request: Request, caller: Caller) -> ReplacementPlan:
         removed_members=removed,
         summary=f"go on with the new member: {rest}" if is_joining else f"stop etcd, and move its data aside; {rest}",
         members=tuple(survey.describe(host, "") for host, survey in scene.surveys.items()),
-        warnings=(*(risk.message for risk in target_risks), *checked.warnings),
-        risks=(*target_risks, *checks.find_risks(scene)),
-        _work=partial(carry_out, access, request, scene, checked.dangers),
+        warnings=tuple(checked.warnings),
+        risks=checked.risks,
+        _work=partial(carry_out, access, request, scene, checked),
     )

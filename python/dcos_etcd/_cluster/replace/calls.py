@@ -9,7 +9,7 @@ from typing import ParamSpec, TypeVar
 from dcos_etcd._cluster.fleet.calls import Startup
 from dcos_etcd._cluster.fleet.signatures import Call, Signature
 from dcos_etcd._cluster.replace.seed import Seed
-from dcos_etcd.models import Member, MemberSetup
+from dcos_etcd.models import HashKv, Member, MemberSetup
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -45,7 +45,7 @@ def replace(*, step: str, setup: MemberSetup, **arguments: object) -> object:
 
 
 @StepCall
-def note(*, name: str, host: str, cluster_id: str) -> None:
+def note(*, name: str, host: str, cluster_id: str, has_failed_proof: bool = False) -> None:
     """Record the replacement on a member that stays."""
 
 
@@ -87,6 +87,14 @@ def start() -> None:
 @StepCall
 def probe() -> ExplainedStartup:
     """Ask etcd for its status."""
+
+
+@StepCall
+def hash_files(*, index: int, revision: int, version: str | None) -> HashKv | None:
+    """Hash the keys in the member's files as this version of etcd would. A learner answers no request for its hash.
+
+    Returns `None` while the member has reached neither this raft index nor this revision.
+    """
 
 
 @StepCall

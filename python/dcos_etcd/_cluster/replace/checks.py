@@ -7,15 +7,16 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, etcdctl, hosts_flag, using
 from dcos_etcd._base.output.formats import format_size
-from dcos_etcd._base.output.options import switch
 from dcos_etcd._cluster.examine.local import to_flags
 from dcos_etcd._cluster.fleet import membership
 from dcos_etcd._cluster.fleet.hosts import describe_failures
 from dcos_etcd._cluster.fleet.proof import compare_members
 from dcos_etcd._cluster.fleet.relatives import refuse_unrelated_containers
 from dcos_etcd._cluster.fleet.surveys import check_agents, check_peers, survey_hosts
+from dcos_etcd._cluster.fleet.target import check_members
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Unknown
+from dcos_etcd._cluster.replace.loss import Loss, check_consent, find_loss
 from dcos_etcd._machine.data_dir import WAL_SPACE
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.system import is_loopback, url_hosts
@@ -33,17 +34,15 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Checked:
-    """A replacement that can be carried out.
+    """A replacement that can be carried out. `warnings` begins with the messages of `risks`."""
 
-    Attributes:
-        dangers: What a person accepts by confirming the plan: the codes of its risks, and the loss of writes.
-    """
-
+    risks: tuple[RecoveryRisk, ...]
+    loss: Loss
     warnings: list[str]
-    dangers: set[str]
 
 
 def check(fleet: Fleet, request: Request, scene: Scene) -> Checked:
+    risks = _find_risks(fleet, scene)
     refuse_unrelated_containers(scene.surveys)
     _check_journals(fleet, scene)
     _check_place(fleet, scene)
@@ -57,20 +56,15 @@ def check(fleet: Fleet, request: Request, scene: Scene) -> Checked:
             "stop its etcd"
         )
     _check_join(fleet, scene)
+    _check_log(scene)
     if not request.skip_peer_check:
         urls = {host: one.own.peer_urls if one.own else one.setup.peer_urls for host, one in scene.others.items()}
         check_peers(fleet, scene.surveys, urls | {scene.host: scene.peer_urls}, "the new member")
-    # The log of a member that follows the leader has no other writes. It is compared after its stop all the same.
-    is_following = scene.target.status.leader is not None and scene.target.status.cluster_id == scene.cluster_id
-    if not is_following and isinstance(find_loss(scene), copies.Gap):
+    if isinstance((loss := find_loss(scene)).gap, copies.Gap):
         scene = survey_again(fleet, request, scene)  # it may be slow, and only ahead of their survey
-    loss = find_loss(scene)
-    writes = () if is_following and not isinstance(loss, Unknown) else check_writes(request, scene)
-    risks = find_risks(scene)
-    dangers: set[str] = {risk.code for risk in risks}
-    if not is_following and isinstance(loss, copies.Gap):
-        dangers.add("writes-dropped")
-    return Checked([*(risk.message for risk in risks), *writes, *_warn(scene)], dangers)
+        loss = find_loss(scene)
+    check_consent(request, scene, loss)
+    return Checked(risks, loss, [*(risk.message for risk in risks), *loss.describe(), *_warn(scene, loss)])
 
 
 def survey_again(fleet: Fleet, request: Request, scene: Scene) -> Scene:
@@ -82,35 +76,30 @@ def survey_again(fleet: Fleet, request: Request, scene: Scene) -> Scene:
     return replace(scene, target=target[scene.host], others=others)
 
 
-def find_risks(scene: Scene) -> tuple[RecoveryRisk, ...]:
+def _find_risks(fleet: Fleet, scene: Scene) -> tuple[RecoveryRisk, ...]:
     unchecked = "whether etcd has the same keys as the other members, and whether it can reach the new member"
-    return tuple(check_agents(scene.others, unchecked))
-
-
-def find_loss(scene: Scene) -> copies.Gap | Unknown | None:
-    """Return what the others lack of the member's writes. They must have been surveyed after it."""
-    return next((step.loss for step in scene.judge().steps if step.action == "replace"), None)
-
-
-def check_writes(request: Request, scene: Scene) -> list[str]:
-    """Refuse a member that has writes which the others lack, unless they may be dropped."""
-    name, gap = scene.target.setup.name, find_loss(scene)
-    if gap is None:
-        return []
-    if isinstance(gap, Unknown):
-        return [f"it is unknown whether {name} has writes that the others lack, because {gap.reason}. Its data is kept"]
-    # A recovery has given up the former cluster. A member that has since started empty has that id too, and may have
-    # new keys. It needs no flag either, because scripts for released versions pass none.
-    own = scene.target.to_evidence(scene.host)
-    is_former = any(copies.has_former_id(own, survey.to_evidence(host)) for host, survey in scene.others.items())
-    if request.drop_writes or is_former:
-        return [f"writes that only {name} has stay in its old data, and are not in the cluster: {gap.evidence}"]
-    recover = Command(PROGRAM, "recover", "--from-member", scene.host, *hosts_flag(scene.surveys), Need.MEMBERS)
-    raise RecoveryError(
-        f'{name} has writes that the others lack: {gap.evidence}. "{DIAGNOSE}" says which timeline to keep. To give '
-        f'its data to all members instead, see the plan of "{recover}". To give up these writes, add '
-        f"{switch('drop_writes')}"
+    return (
+        *check_members(fleet.access.named, scene.surveys),
+        *fleet.access.transport.list_risks([scene.host]),
+        *check_agents(scene.others, unchecked),
     )
+
+
+def advise_salvage(scene: Scene) -> str:
+    """Return the command that repairs a cluster whose log does not lead to its keys."""
+    source = next(iter(scene.helpers))
+    return str(
+        Command(PROGRAM, "recover", "--from-member", source, "--salvage", *hosts_flag(scene.surveys), Need.MEMBERS)
+    )
+
+
+def _check_log(scene: Scene) -> None:
+    for host, survey in scene.others.items():
+        if sign := survey.to_evidence(host).lost_log:
+            raise RecoveryError(
+                f"a new member would lack the older keys, because {host} has started without its log: {sign}. Give "
+                f'its database to all members instead, with "{advise_salvage(scene)}"'
+            )
 
 
 def _check_join(fleet: Fleet, scene: Scene) -> None:
@@ -205,7 +194,7 @@ def _seems_healthy(scene: Scene) -> bool:
     return is_ours and is_listed and has_files and is_finished and target.inode is not None
 
 
-def _warn(scene: Scene) -> list[str]:
+def _warn(scene: Scene, loss: Loss) -> list[str]:
     target, warnings = scene.target, [*scene.target.setup.warnings]
     own = target.to_evidence(scene.host)
     if isinstance(own.version, Unknown):
@@ -217,7 +206,8 @@ def _warn(scene: Scene) -> list[str]:
         "only one"
         for one in scene.unstarted
     ]
-    if any(copies.is_left_out(own, one.to_evidence(host)) for host, one in scene.others.items()):
+    is_left_out = any(copies.is_left_out(own, one.to_evidence(host)) for host, one in scene.others.items())
+    if is_left_out and not copies.needs_consent(loss.gap):
         warnings.append(f"{scene.host} has data from before the last recovery. It is kept, and not used")
     for old in scene.old:
         if not target.holds(old):

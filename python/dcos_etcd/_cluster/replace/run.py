@@ -3,31 +3,34 @@
 from __future__ import annotations
 
 import tempfile
+from contextlib import contextmanager
 from dataclasses import replace
-from typing import IO, TYPE_CHECKING, Literal, ParamSpec, TypeVar
+from typing import IO, TYPE_CHECKING, Literal, NoReturn, ParamSpec, TypeVar
 
 from dcos_etcd._base import clock
-from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, UserFlags, hosts_flag, using
+from dcos_etcd._base.output.commands import DIAGNOSE, UserFlags, using
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._cluster.examine.survey import Status
 from dcos_etcd._cluster.fleet.access import advise_put_back
-from dcos_etcd._cluster.fleet.calls import expect
+from dcos_etcd._cluster.fleet.calls import expect, prove
 from dcos_etcd._cluster.fleet.hosts import Fleet, TakenOverError, describe_failures
 from dcos_etcd._cluster.fleet.proof import compare_members
+from dcos_etcd._cluster.fleet.recheck import find_changed_fact
 from dcos_etcd._cluster.fleet.surveys import survey_hosts
+from dcos_etcd._cluster.judge.copies import Gap
 from dcos_etcd._cluster.judge.with_quorum import OTHER_DATABASE
 from dcos_etcd._cluster.replace import calls, checks
 from dcos_etcd._cluster.replace.finding import Finder, list_members
+from dcos_etcd._cluster.replace.loss import check_consent, find_loss
 from dcos_etcd._cluster.replace.seed import Seed
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import RecoveryProgress, ReplacementReport
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._cluster.fleet.hosts import Access, Host, Step
-    from dcos_etcd._cluster.judge.copies import Gap
     from dcos_etcd._cluster.judge.evidence import Unknown
     from dcos_etcd._cluster.replace.finding import Request, Scene
     from dcos_etcd.models import HashKv, Member, MemberSetup
@@ -40,14 +43,33 @@ _PAUSE = 0.3
 _CHECK_INTERVAL = 15.0
 """The seconds between two checks of the quorum while a step fails. An election takes less."""
 
+_MAX_MISMATCHES = 3
+"""The comparisons that a learner must fail. Its files are read while etcd writes them, so one proves nothing."""
+
 
 class _NotYetError(Exception):
     """A step has not succeeded, but may do so later."""
 
 
-def carry_out(access: Access, request: Request, planned: Scene, dangers: set[str], caller: Caller) -> ReplacementReport:
+class _OtherKeysError(Exception):
+    """The new member has caught up, and has other keys than the others."""
+
+
+@contextmanager
+def _retrying(subject: str = "") -> Iterator[None]:
+    try:
+        yield
+    except TakenOverError:
+        raise
+    except RecoveryError as error:
+        raise _NotYetError(f"{subject}{error}") from None
+
+
+def carry_out(
+    access: Access, request: Request, planned: Scene, checked: checks.Checked, caller: Caller
+) -> ReplacementReport:
     with Fleet(access, caller) as fleet, using(UserFlags(members=access.flags())):
-        run = _Run(fleet, request, planned, dangers)
+        run = _Run(fleet, request, planned, checked)
         try:
             return run.replace()
         except TakenOverError as error:
@@ -63,15 +85,17 @@ def take_step(host: Host, setup: MemberSetup, step: calls.StepCall[P, R], /, *ar
 
 
 def _list_effects(scene: Scene) -> tuple[object, ...]:
-    """Return what a plan removes, which data it moves aside, and which member it adds."""
-    return scene.unstarted, checks.is_joining(scene), scene.target.inode, scene.target.setup, scene.peer_urls
+    """Return what a plan removes, which member it adds, and with whom."""
+    listed = {(one.id, one.peer_urls, one.is_learner) for one in scene.members}
+    return scene.cluster_id, listed, scene.old, scene.unstarted, checks.is_joining(scene), scene.peer_urls
 
 
 class _Run:
-    def __init__(self, fleet: Fleet, request: Request, planned: Scene, dangers: set[str]) -> None:
-        self._fleet, self._scene, self._dangers = fleet, planned, dangers
+    def __init__(self, fleet: Fleet, request: Request, planned: Scene, checked: checks.Checked) -> None:
+        self._fleet, self._scene, self._planned = fleet, planned, checked
         self._request = replace(request, host=planned.host, hosts=[*planned.others, *planned.namesakes])
         self._loss: Gap | Unknown | None = None
+        self._mismatches = 0
         self._step: Step = "checking"
         self.outcome: Literal["unchanged", "unfinished"] = "unchanged"
 
@@ -90,17 +114,29 @@ class _Run:
             self._call(scene.host, calls.halt)
             stopped = checks.survey_again(self._fleet, self._request, scene)
             self._fleet.caller.note = f"{name} is stopped"  # the same command would be refused again
-            warnings += checks.check_writes(self._request, stopped)
+            loss = find_loss(stopped)
+            check_consent(self._request, stopped, loss)
+            loss.check_growth(self._planned.loss)
             self._set_note(has_quorum=True)
-            self._loss = checks.find_loss(stopped)
+            self._loss = loss.gap
+            warnings += [*loss.describe(), *loss.count_late(self._planned.loss)]
             self._report("exchanging")
-            self._repeat(self._remove_old)
+            self._repeat(lambda host: self._remove(host, {one.id for one in (*scene.old, *scene.unstarted)}))
             new = self._repeat(self._add_learner)
         self._join(new)
         self._report("starting")
         self._call(scene.host, calls.start)
-        self._repeat(lambda host: self._promote(host, new))
-        key_space = self._repeat(lambda _: self._prove(new))
+        try:
+            self._repeat(lambda host: self._prove_learner(host, new))
+            self._repeat(lambda host: self._promote(host, new))
+            key_space = self._repeat(lambda _: self._prove(new))
+        except _OtherKeysError as error:
+            self._withdraw(new)
+            raise RecoveryError(
+                f"the new member has other keys than the others: {error}. Unless its machine is at fault, their log "
+                "does not lead to their keys, as after a start without a WAL. Then only "
+                f'"{checks.advise_salvage(scene)}" repairs it'
+            ) from None
         self._call(scene.host, calls.finish)
         self._fleet.caller.note = "the member is replaced"
         return self._build_report(new, key_space, warnings)
@@ -142,14 +178,16 @@ class _Run:
         planned = self._scene
         claim = self._fleet.lock(planned.surveys, "")
         self._scene = Finder(self._fleet, self._request).find()
-        is_other_member = (self._scene.cluster_id, self._scene.old) != (planned.cluster_id, planned.old)
-        if is_other_member or _list_effects(self._scene) != _list_effects(planned):
+        if _list_effects(self._scene) != _list_effects(planned):
             raise RecoveryError("the members have changed since the plan was made; make a new plan")
         checked = checks.check(self._fleet, self._request, self._scene)
-        if checked.dangers - self._dangers:
-            raise RecoveryError(
-                f"there is a danger that the plan did not show; make a new plan: {'; '.join(checked.warnings)}"
-            )
+        checked.loss.check_growth(self._planned.loss)
+        for host, now in self._scene.surveys.items():
+            if host in planned.surveys and (change := find_changed_fact(planned.surveys[host], now)):
+                raise RecoveryError(f"{host}: {change} since the plan was made; make a new plan")
+        known = {risk.code for risk in self._planned.risks}
+        if new := [risk.message for risk in checked.risks if risk.code not in known]:
+            raise RecoveryError(f"there is a risk that the plan did not show; make a new plan: {'; '.join(new)}")
         claim()
         return checked.warnings
 
@@ -196,26 +234,17 @@ class _Run:
         self._fleet.caller.note = f"{self._scene.target.setup.name} may be stopped. {way_on}"
 
     def _list(self, host: str) -> tuple[Member, ...]:
-        try:
+        with _retrying():
             return list_members(self._fleet, host, self._scene.others[host])
-        except TakenOverError:
-            raise
-        except RecoveryError as error:
-            raise _NotYetError(error) from None
 
     def _change(self, host: str, step: calls.StepCall[P, None], /, *args: P.args, **kwargs: P.kwargs) -> None:
         """Request a change. Only the next list of members shows whether it was made."""
-        try:
+        with _retrying(f"etcd has refused to {step.name} the member: "):
             self._call(host, step, *args, **kwargs)
-        except TakenOverError:
-            raise
-        except RecoveryError as error:
-            raise _NotYetError(f"etcd has refused to {step.name} the member: {error}") from None
 
-    def _remove_old(self, host: str) -> None:
-        old = {one.id for one in self._scene.old}
+    def _remove(self, host: str, ids: set[str]) -> None:
         for member in self._list(host):
-            if member.id in old or member in self._scene.unstarted:
+            if member.id in ids:
                 self._change(host, calls.remove, member_id=member.id)
 
     def _add_learner(self, host: str) -> Member:
@@ -232,15 +261,59 @@ class _Run:
             raise RecoveryError(f"another program has added the member {learner.id} at this address")
         return learner
 
-    def _promote(self, host: str, new: Member) -> None:
-        """A learner accepts no password, so it may not say who it is. etcd promotes only one that has caught up."""
+    def _is_learner(self, host: str, new: Member) -> bool:
+        """A learner accepts no password, so it may not say who it is."""
         status = self._probe()
         listed = next((one for one in self._list(host) if one.id == new.id), None)
         if listed is None:
             raise _NotYetError(f"the cluster no longer lists the new member {new.id}")
-        if listed.is_learner:
-            if status.member_id not in (None, new.id):
-                raise _NotYetError(f"the member {status.member_id} answers instead of {new.id}")
+        if listed.is_learner and status.member_id not in (None, new.id):
+            raise _NotYetError(f"the member {status.member_id} answers instead of {new.id}")
+        return listed.is_learner
+
+    def _prove_learner(self, host: str, new: Member) -> None:
+        """Compare the keys before the promotion, after which the member answers linearizable reads and can lead."""
+        if not self._is_learner(host, new):
+            return
+        other = self._scene.others[host]
+        index, revision = other.status.applied_index or 0, other.status.revision or 0
+        with _retrying("the keys of the new member can't be read: "):
+            own = self._call(
+                self._scene.host, calls.hash_files, index=index, revision=revision, version=other.status.version
+            )
+        if own is None:
+            raise _NotYetError("the new member has not caught up")
+        if own.revision < revision:
+            self._count_mismatch(f"it has only revision {own.revision}, and {host} had {revision}")
+        theirs = self._request_hash(host, 0)
+        if theirs.revision != own.revision:
+            theirs = self._request_hash(host, own.revision)
+        if theirs.compact_revision != own.compact_revision:
+            raise _NotYetError(f"the new member and {host} have compacted different revisions")
+        if theirs.hash != own.hash:
+            self._count_mismatch(f"it has the hash {own.hash} at revision {own.revision}, and {host} has {theirs.hash}")
+
+    def _request_hash(self, name: str, revision: int) -> HashKv:
+        setup = self._scene.others[name].setup
+        with _retrying():
+            return self._fleet.run([name], lambda host: host.call(prove, revision=revision, setup=setup))[name]
+
+    def _count_mismatch(self, evidence: str) -> NoReturn:
+        self._mismatches += 1
+        raise (_OtherKeysError if self._mismatches >= _MAX_MISMATCHES else _NotYetError)(evidence)
+
+    def _withdraw(self, new: Member) -> None:
+        """Stop a new member that has other keys, and remove it, so that no later start lets it serve."""
+        scene, name = self._scene, self._scene.target.setup.name
+        self._call(scene.host, calls.halt)
+        self._repeat(lambda host: self._remove(host, {new.id}))
+        for host in scene.helpers:
+            self._call(host, calls.note, name=name, host=scene.host, cluster_id=scene.cluster_id, has_failed_proof=True)
+        self._fleet.caller.note = f"{name} is stopped and removed, and its old data is kept"
+
+    def _promote(self, host: str, new: Member) -> None:
+        """Request a vote for the learner. etcd refuses that until it has caught up."""
+        if self._is_learner(host, new):
             self._change(host, calls.promote, member_id=new.id)
 
     def _probe(self) -> Status:
@@ -260,16 +333,8 @@ class _Run:
             raise _NotYetError(f"the new member does not serve this cluster ({status.error})")
         proof = compare_members(self._fleet, setups, setups)
         if proof.key_space is None:
-            source, hosts = next(iter(self._scene.helpers)), hosts_flag(self._scene.surveys)
-            way_on = Command(PROGRAM, "recover", "--from-member", source, "--salvage", *hosts, Need.MEMBERS)
-            failure = (
-                f"{describe_failures(proof.failures)}. If only the hash of the new member differs, the log of the "
-                f'others does not lead to their keys, as after a start without a WAL. Then only "{way_on}" repairs it'
-            )
-            if self._lacks_revisions():
-                self._fleet.caller.note = f'{self._scene.target.setup.name} serves other keys. Run "{DIAGNOSE}"'
-                raise RecoveryError(failure)
-            raise _NotYetError(failure)
+            failure = describe_failures(proof.failures)
+            raise (_OtherKeysError if self._lacks_revisions() else _NotYetError)(failure)
         return proof.key_space
 
     def _lacks_revisions(self) -> bool:
@@ -290,7 +355,8 @@ class _Run:
             is_damaged = scene.target.to_evidence(scene.host).is_damaged
             access, setup = self._fleet.access, scene.target.setup
             # put-back refuses a data directory whose database does not fit its WAL.
-            source = kept / "member/snap/db" if self._loss is OTHER_DATABASE and not is_damaged else kept
+            is_hidden = self._loss is OTHER_DATABASE or (isinstance(self._loss, Gap) and self._loss.is_hidden)
+            source = kept / "member/snap/db" if is_hidden and not is_damaged else kept
             warnings.append(advise_put_back(scene.host, source, access, setup, is_damaged=is_damaged))
         return ReplacementReport(
             name=scene.target.setup.name,

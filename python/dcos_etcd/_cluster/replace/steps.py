@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import warnings
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -10,19 +12,22 @@ from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.examine.survey import local_access, request_status
 from dcos_etcd._cluster.replace import calls
 from dcos_etcd._cluster.replace.seed import Seed
+from dcos_etcd._commands import read
 from dcos_etcd._machine import member_files, separate_wal
+from dcos_etcd._machine.data_dir import inspect
 from dcos_etcd._machine.hosting import locate
 from dcos_etcd._machine.journal import SIDE_PREFIX, place_member, read_journal, side_root, write_journal
 from dcos_etcd._machine.platforms.registry import find_platform, find_service
 from dcos_etcd._machine.replacement import PATH, Replacement, read_replacement, write_replacement
 from dcos_etcd._machine.service import halt
-from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.exceptions import CompactedError, EtcdError, RecoveryError, SnapshotWarning
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
+    from pathlib import Path
 
     from dcos_etcd._cluster.fleet.signatures import Handler
-    from dcos_etcd.models import MemberSetup
+    from dcos_etcd.models import HashKv, MemberSetup
 
 _REQUEST_TIMEOUT = 15.0
 
@@ -55,15 +60,17 @@ class Steps:
             calls.join.bind(self.on_join),
             calls.start.bind(self.on_start),
             calls.probe.bind(self.on_probe),
+            calls.hash_files.bind(self.on_hash_files),
             calls.finish.bind(self.on_finish),
         ]
         return dict(handlers)
 
     # On a member that stays.
 
-    def on_note(self, name: str, host: str, cluster_id: str) -> None:
+    def on_note(self, name: str, host: str, cluster_id: str, *, has_failed_proof: bool = False) -> None:
         if (journal := read_replacement()) is None or journal.is_finished:
-            write_replacement(Replacement(name=name, host=host, cluster_id=cluster_id, state="noted"))
+            note = Replacement(name=name, host=host, cluster_id=cluster_id, state="noted")
+            write_replacement(replace(note, has_failed_proof=has_failed_proof))
 
     def on_remove(self, member_id: str) -> None:
         run_raw(_core.remove_member(int(member_id, 16), access=self._access))
@@ -139,6 +146,21 @@ class Steps:
         has_failed = not status.answers and self._service.has_failed()
         return calls.ExplainedStartup(status=status, has_failed=has_failed, cause=cause)
 
+    def on_hash_files(self, index: int, revision: int, version: str | None) -> HashKv | None:
+        setup = self._setup
+        if (data := inspect(setup.data_dir, setup.wal_dir)) is None:
+            return None
+        has_entries = max(data.commit or 0, data.applied_index or 0) >= index
+        if not has_entries and (data.highest_revision or 0) < revision:
+            return None
+        # A copy with the WAL is made only if the database in place lags or changes meanwhile.
+        with suppress(EtcdError, OSError):
+            if (in_place := _hash(setup.data_dir / "member/snap/db", version)).revision >= revision:
+                return in_place
+        with member_files.open_view(setup.data_dir, setup.wal_dir) as view:
+            key_space = _hash(view.path, version)
+        return key_space if has_entries or key_space.revision >= revision else None
+
     def on_finish(self) -> None:
         self._service.start_dependents({*self._journal().dependents, *self._service.parked()})
         self._update(state="done")
@@ -151,3 +173,13 @@ class Steps:
     def _update(self, **changes: Any) -> Replacement:  # noqa: ANN401 - fields of the journal
         write_replacement(journal := replace(self._journal(), **changes))
         return journal
+
+
+def _hash(path: Path, version: str | None) -> HashKv:
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", SnapshotWarning)
+        with read.open(path) as snapshot:
+            try:
+                return snapshot.hash_kv(etcd_version=version)
+            except CompactedError:
+                return snapshot.hash_kv()  # this version hashes a compacted revision only as "the newest one"
