@@ -146,6 +146,24 @@ def outvote(site):
         site.put("later")
 
 
+def put_at(site, member, key):
+    """Writes a key through one member, whichever cluster it is in."""
+    connect(site.cluster, member.client_url).put(key.encode(), b"1")
+
+
+def fork(site):
+    """Makes the last member a cluster of its own with the same id and one more write, while the others serve."""
+    *others, last = site.members
+    site.restart_alone(last, "--force-new-cluster")
+    put_at(site, last, "only here")
+    last.stop()
+    site.start(*others)
+    [entry] = [entry for entry in connect(site.cluster).call("cluster/member/list")["members"] if entry["name"] == "m3"]
+    connect(site.cluster).call("cluster/member/remove", {"ID": entry["ID"]})
+    site.put("live")
+    last.start()
+
+
 def find_side(member):
     """Returns the `member` directory that is not in use: the new data before the swap, and the old data after it."""
     [side] = member.data_dir.glob("recovery-*/member")

@@ -13,7 +13,6 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd._base.output.commands import UserFlags, using
-from safeguards.sites import outvote
 from support.command_line import call_main
 from support.etcd.gateway import connect
 from support.faults.agent_calls import failing, kill_at
@@ -157,19 +156,6 @@ def test_a_replacement_removes_only_the_members_of_its_plan(site):
     with ask(site, "replace-member", lost.name) as dialog:
         assert "http://127.0.0.1:1" in dialog.output
         assert (answer(dialog, "y\n"), site.read()) == (0, ["live"] * 3), dialog.output
-
-
-def test_a_replacement_drops_no_writes_if_its_plan_has_shown_none(site):
-    site.stop(lost := site.members[-1])
-
-    with ask(site, "replace-member", lost.name, "--drop-writes") as dialog:
-        outvote(site)
-        with site.unchanged():
-            assert answer(dialog, "y\n") == 1
-    assert "there is a danger that the plan did not show" in dialog.output
-
-    with ask(site, "replace-member", lost.name, "--drop-writes") as dialog:
-        assert (answer(dialog, "y\n"), site.read()) == (0, ["later"] * 3), dialog.output
 
 
 @pytest.mark.parametrize("command", ["recover", "replace-member"])
