@@ -3,14 +3,15 @@
 import json
 import shlex
 import shutil
-from contextlib import suppress
+from contextlib import closing, suppress
+from http import HTTPStatus
 
 import pytest
 
 import dcos_etcd
 from safeguards.sites import fails, fork, put_at
 from support.command_line import call_main
-from support.etcd.gateway import GatewayError, connect
+from support.etcd.gateway import GatewayError, connect, encode_base64, open_connection
 from support.faults.agent_calls import intercept
 from support.waiting import wait_until
 
@@ -106,11 +107,18 @@ def lose_logs(site, lose):
     for member in site.members:
         lose(member)
     site.docker.register(site.cluster, *site.containers)
-    site.cluster.start()
-    # etcd skips the new entries up to the index of its database. The answers to such requests never arrive.
-    for _ in range(4):
-        site.cluster.restart()
-    connect(site.cluster).put(b"new", b"1")
+    for member in site.members:
+        member.start(wait=False)
+
+    def is_applied():
+        """etcd skips the new entries up to the index of its database, and never answers their requests."""
+        with suppress(OSError), closing(open_connection(site.members[0].client_url, None)) as client:
+            client.timeout = 0.3
+            client.request("POST", "/v3/kv/put", json.dumps({"key": encode_base64(b"new")}))
+            return client.getresponse().status == HTTPStatus.OK
+
+    wait_until(is_applied)
+    site.cluster.wait()
     site.put("live")
 
 
@@ -151,7 +159,6 @@ def test_a_learner_without_the_old_keys_never_votes_and_is_not_advised_again(sit
         plan.apply()
 
     assert (site.members[2].running, len(site.cluster.member_list())) == (False, 2)
-    print(list_commands(site)[1])
     follow(site, list_commands(site)[0][0])
 
 

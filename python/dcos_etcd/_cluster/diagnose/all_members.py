@@ -274,7 +274,14 @@ class _Cluster:
                     if isinstance(one.ids, Ids) and isinstance(now.ids, Ids)
                     else one.ids
                 )
-                owns[host] = replace(one, log=now.log, revision=now.revision, ids=ids)
+                owns[host] = replace(
+                    one,
+                    log=now.log,
+                    revision=now.revision,
+                    ids=ids,
+                    lost_log=now.lost_log,
+                    has_failed_proof=now.has_failed_proof,
+                )
         return owns
 
     def _is_examined(self, other: Evidence) -> bool:
