@@ -132,12 +132,18 @@ class Site:
         try:
             self.workstation = self.group.enable_ssh()
             self._start()
-            for key, value in SAVED.items():
-                self.saved_revision = self.members[0].connect().put(key, value)
-            self.back_up()
+            self._save()
         except BaseException:
             self.group.close()
             raise
+
+    def _save(self) -> None:
+        gateway = self.members[0].connect()
+        gateway.call("kv/deleterange", {"key": "AA==", "range_end": "AA=="})
+        for key, value in SAVED.items():
+            self.saved_revision = gateway.put(key, value)
+        self._saved_id = read_view(self.members[0]).cluster_id
+        self.back_up()
 
     def _start(self) -> None:
         if self.kind == "enterprise":
@@ -178,6 +184,9 @@ class Site:
         for member in self.members:
             for path in (*list_sides(member), member.host_path(JOURNAL).parent):
                 shutil.rmtree(path, ignore_errors=True)
+        # Without its journals, a recovered cluster is another one than that of the backup.
+        if read_view(self.members[0]).cluster_id != self._saved_id:
+            self._save()
         self.diverge()
 
     def diverge(self) -> None:

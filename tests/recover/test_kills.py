@@ -15,7 +15,7 @@ STAGING = [Point("open", 1), Point("receive"), Point("receive", 1), Point("stage
 
 SWITCHING = [Point(call, done) for call in ("begin", "stop", "exchange", "start", "finish") for done in (0, 1)]
 
-READING = {"hello", "survey", "chains", "check_peers", "probe", "prove", "past"}
+READING = {"hello", "survey", "chains", "check_peers", "probe", "prove", "past", "count_written"}
 """The calls that change nothing, so a kill at them is the same as before the next call."""
 
 CASES = [
