@@ -15,6 +15,7 @@ from dcos_etcd._cluster.advice.situation import AGAIN, Situation, add_unit, desc
 from dcos_etcd._cluster.findings import traits_of
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.copies import Gap
+from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd.models.advice import (
     Advice,
     AdviceStep,
@@ -170,6 +171,8 @@ class Adviser(Situation):
         )
 
     def _reconnect(self, _: Step, member: Evidence) -> Placed:
+        if isinstance(member.ids, Ids) and len(member.ids.members) == len(self.verdict.members) == 1:
+            return Placed("Its data needs no repair. Restart etcd if it still does not serve on a working disk.", AGAIN)
         first = f"{describe_newer_files(self)}Its data needs no repair."
         if self.verdict.assumed:
             first = "Do not remove or add a member now."
@@ -291,7 +294,17 @@ class Adviser(Situation):
             steps = self._offer_both(step.rival, self.verdict.serving, steps)
         if isinstance(step.loss, Gap):
             steps = join(f"The cluster lacks writes of {member.name}: {step.loss.evidence}.", steps)
-        return Placed(steps, place=self._place_by_hand(member))
+        place, listed = self._place_by_hand(member), self.find_listed(member)
+        if listed and listed.is_learner and not member.is_running:
+            removal, remover = self._change_list(member, "remove")
+            where = f" on {remover.host}" if remover and remover is not (place or self.here) else ""
+            steps = join(
+                steps,
+                condition("Only if this learner is not needed, or can't join now"),
+                f"While it is listed, etcd accepts no other learner. Remove it{where}, and add nothing:",
+                removal,
+            )
+        return Placed(steps, place=place)
 
     def _offer_both(self, rival: Evidence, kept: Sequence[Evidence], steps: Advice) -> Advice:
         """Let the operator choose between the `rival` copy, and the `steps` that drop it."""

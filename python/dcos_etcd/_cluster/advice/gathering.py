@@ -96,7 +96,7 @@ def _find_comparison(situation: Situation) -> Command | None:
     if situation.platform.ssh == "none":
         return None
     if situation.controls:
-        return Command(PROGRAM, "diagnostic", "--all-members", *situation.again, Need.MEMBERS)
+        return situation.diagnose_all()
     members = situation.verdict.members
     hosts = sorted({member.host for member in members})
     has_own_machines = len(hosts) == len(members) and all(is_plain(host) and not is_local(host) for host in hosts)
@@ -135,8 +135,7 @@ def _explain_failures(situation: Situation, step: Step) -> Advice:
             if member.refuses_login:
                 return join(text, _advise_workstation(situation))
     gone = [member for member in situation.verdict.members if member.is_gone]
-    names = ",".join(member.name or member.host for member in (*gone, *step.unknown))
-    command = Command(PROGRAM, "diagnostic", "--all-members", "--without", names, *situation.again, Need.MEMBERS)
+    command = situation.diagnose_all(without=(*gone, *step.unknown))
     return join(
         text,
         "Remove this cause.",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dcos_etcd._base.output.commands import PROGRAM, Command, Need
+from dcos_etcd._base.output.commands import PROGRAM, Command
 from dcos_etcd._cluster.advice.situation import label
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd.models.advice import Advice, condition, in_shell, join
@@ -45,8 +45,7 @@ def ask_about_strangers(situation: Situation, step: Step) -> Advice:
         return ()
     who = label(strangers)
     left_out = (*(member for member in verdict.members if member.is_gone), *strangers)
-    without = ",".join(member.host for member in left_out)
-    command = Command(PROGRAM, "diagnostic", "--all-members", "--without", without, *situation.again, Need.MEMBERS)
+    command = situation.diagnose_all(without=left_out)
     return join(
         f"{who} and the cluster of {label([kept])} do not list each other.",
         condition(f"Only if {who} has left on purpose"),

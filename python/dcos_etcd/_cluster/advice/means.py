@@ -97,7 +97,7 @@ class WithAgents:
             # `recover` finds the others. A member without a name has never started, and its machine may not exist.
             flags, absent = [], [member for member in absent if not member.name]
         if absent:
-            flags += ["--without", ",".join(member.name or member.host for member in absent)]
+            flags += ["--without", ",".join(map(self._situation.name_absent, absent))]
         return flags
 
     def _recovery(self, source: Evidence) -> Command:

@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from dcos_etcd._base.output.commands import USER_FLAGS, UserFlags
+from dcos_etcd._base.output.commands import PROGRAM, USER_FLAGS, Command, Need, UserFlags, hosts_flag
 from dcos_etcd._base.output.formats import format_count
 from dcos_etcd._cluster.judge.copies import Gap
+from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.platforms.unknown import NO_CONTROLS
 from dcos_etcd._machine.platforms.wording import Wording
@@ -35,7 +36,7 @@ class Situation:
         controls: Those of the machines that were examined. A diagnosis through endpoints has none.
         here: The member of the machine that runs the diagnosis.
         is_local: True if no agent on another machine was asked.
-        again: The flags with which the diagnosis of all members was run.
+        hosts: Those that the user has given to the diagnosis of all members.
         hint: The controls that show the platform if no machine was examined.
     """
 
@@ -43,7 +44,7 @@ class Situation:
     controls: Mapping[Evidence, Controls]
     here: Evidence | None
     is_local: bool
-    again: tuple[str, ...] = ()
+    hosts: tuple[str, ...] = ()
     hint: Controls = NO_CONTROLS
 
     @property
@@ -81,6 +82,27 @@ class Situation:
                 if needs_choice or obstacle != controls.ambiguity:
                     names.setdefault(obstacle, []).append(member.name)
         return [f"on {', '.join(affected)}, {obstacle}" for obstacle, affected in names.items()]
+
+    def diagnose_all(self, without: Iterable[Evidence] = ()) -> Command:
+        """Return the diagnosis of all members. It sees by itself that an entry without a name is a mistake."""
+        absent = [member for member in without if not self.is_mistake(member)]
+        names = [member.host if member in self.controls else member.name or member.host for member in absent]
+        skipped = {*names, *(member.host for member in absent)}
+        hosts = [host for host in self.hosts if skipped.isdisjoint((host, host.rpartition("@")[2]))]
+        flags = [*(("--without", ",".join(names)) if names else ()), *(hosts_flag(hosts) if hosts else ())]
+        return Command(PROGRAM, "diagnostic", "--all-members", *flags, Need.MEMBERS)
+
+    def is_mistake(self, member: Evidence) -> bool:
+        """Return whether a member has never started, and was added with the address of another member's machine."""
+        return not member.name and any(
+            other is not member and other.host.rpartition("@")[2] == member.host for other in self.controls
+        )
+
+    def name_absent(self, member: Evidence) -> str:
+        """Return the name for `recover --without`. The host of a mistaken entry would leave its machine out too."""
+        lists = (other.ids for other in self.controls if isinstance(other.ids, Ids) and self.is_mistake(member))
+        listed = next(filter(None, map(member.find_at, lists)), None)
+        return listed.id if listed else member.name or member.host
 
     def find_listed(self, member: Evidence) -> Member | None:
         """Return the entry of a member in the list of the cluster that serves."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from dcos_etcd._base.output.commands import REBUILD_HINT, USER_FLAGS, hosts_flag, name_members_option, using
+from dcos_etcd._base.output.commands import REBUILD_HINT, USER_FLAGS, name_members_option, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, to_list, to_seconds
 from dcos_etcd._calls.job import Job
@@ -149,7 +149,7 @@ class _Cluster:
             controls={one: self._found[host].controls for host, one in owns.items()},
             here=here,
             is_local=False,
-            again=tuple(hosts_flag(self._request.hosts)) if self._request.hosts else (),
+            hosts=tuple(self._request.hosts or ()),
         )
         others = [
             place_finding(finding, owns[host], here) for host, one in self._found.items() for finding in one.findings

@@ -85,9 +85,9 @@ def find_member(data_dir: StrPath | None) -> MemberSetup:
         raise
 
 
-def advise_here(found: Examination, again: tuple[str, ...] = ()) -> Adviser:
+def advise_here(found: Examination) -> Adviser:
     verdict = judge([found.own, *found.others])
-    return Adviser(controls={found.own: found.controls}, verdict=verdict, here=found.own, is_local=True, again=again)
+    return Adviser(controls={found.own: found.controls}, verdict=verdict, here=found.own, is_local=True)
 
 
 def examine(
