@@ -146,7 +146,7 @@ class Operator:
         refusal = re.search(r'"([^"]+)" says which timeline to keep', done.stderr)
         if refusal and "--hosts" not in command and (finding := self.diagnose(member, refusal[1])):
             self.follow(member, finding)
-        if way_on := re.search(r'serves other keys\. Run "([^"]+)"', done.stderr):
+        if way_on := re.search(r'its old data is kept\. Run "([^"]+)"', done.stderr):
             self._keep_following(member, way_on[1])
 
     def _keep_following(self, member, command):

@@ -291,7 +291,7 @@ def test_a_replacement_that_has_got_other_keys_is_not_advised_again(new_site: Si
     played.operator.follow(wiped, {"id": "key-space-mismatch", "advice": f"  dcos-etcdctl replace-member {wiped.name}"})
     commands = played.operator.repair(wiped, first)
 
-    assert f"{wiped.name} serves other keys" in played.operator.log[0], played.operator.log
+    assert f"{wiped.name} is stopped and removed" in played.operator.log[0], played.operator.log
     assert not any("replace-member" in command for command in commands[1:]), played.operator.log
     assert {*played.acknowledged, b"skipped by the others"} <= new_site.read().keys.keys(), played.operator.log
 

@@ -3,6 +3,7 @@
 import json
 import shlex
 import shutil
+import threading
 from contextlib import closing, suppress
 from http import HTTPStatus
 
@@ -176,3 +177,27 @@ def test_a_learner_with_another_hash_never_votes(site):
 
     assert (set(are_learners), site.members[2].running, len(site.cluster.member_list())) == ({True}, False, 2)
     assert site.plan_replacement(host="c").apply().ok
+
+
+def test_a_learner_is_proven_despite_a_password_and_a_compaction(site):
+    site.cluster.etcdctl("compact", str(connect(site.cluster).put(b"key", b"live")))
+    site.stop(site.members[2])
+    site.cluster.enable_auth()
+
+    assert site.plan_replacement(user=site.cluster.access["user"]).apply().ok
+
+
+def test_a_learner_is_proven_while_clients_write(site):
+    site.stop(site.members[2])
+    gateway, is_done = connect(site.cluster), threading.Event()
+
+    def write():
+        while not is_done.is_set():
+            gateway.put(b"busy", bytes(1000))
+
+    (writer := threading.Thread(target=write)).start()
+    try:
+        assert site.plan_replacement().apply().ok
+    finally:
+        is_done.set()
+        writer.join()

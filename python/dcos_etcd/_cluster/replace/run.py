@@ -309,7 +309,7 @@ class _Run:
         self._repeat(lambda host: self._remove(host, {new.id}))
         for host in scene.helpers:
             self._call(host, calls.note, name=name, host=scene.host, cluster_id=scene.cluster_id, has_failed_proof=True)
-        self._fleet.caller.note = f"{name} is stopped and removed, and its old data is kept"
+        self._fleet.caller.note = f'{name} is stopped and removed, and its old data is kept. Run "{DIAGNOSE}"'
 
     def _promote(self, host: str, new: Member) -> None:
         """Request a vote for the learner. etcd refuses that until it has caught up."""
