@@ -42,6 +42,7 @@ def test_the_data_of_the_plan_is_restored_although_now_has_moved_on(single, tmp_
     repository = dcos_etcd.Repository(tmp_path / "repo")
     single.put("shown")
     repository.backup(**single.cluster.access)
+    single.put("given up")
 
     with ask(single, "recover", tmp_path / "repo", "--at=now") as dialog:
         [shown] = re.findall(r"\d{8}T\d{6}Z-[0-9a-f]{4}\b", dialog.output)
