@@ -53,7 +53,6 @@ def test_the_data_of_the_plan_is_restored_although_now_has_moved_on(single, tmp_
     assert (status, single.read()) == (0, ["shown"]), dialog.output
     assert (single.members[0].data_dir / f"recovery-{shown}").is_dir()
     with ask(single, "recover", "--undo") as dialog:
-        assert "the cluster is serving" in dialog.output
         assert (answer(dialog, "yes\n"), single.read()) == (0, ["later"]), dialog.output
 
 

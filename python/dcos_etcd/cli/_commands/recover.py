@@ -53,8 +53,6 @@ def _run(flags: argparse.Namespace) -> int:
     with show_progress(flags, is_listed=True) as progress:
         plan = _make_plan(flags, progress)
     print_plan_warnings(flags, plan.warnings, plan.risks)
-    if flags.ask and flags.undo and any(member.state == "serving" for member in plan.members):
-        print_warnings(["the cluster is serving. If the undo stops etcd, it also loses the writes from now until then"])
     output: dict[str, object] = {"plan": plan}
     if as_json := flags.write_out == "json":
         print_json(output)
