@@ -189,7 +189,7 @@ def _hold_to(shown: DefragReport, report: DefragReport) -> DefragReport:
             for member in report.members
             if member.action == "defragment" and member.id not in agreed
         ),
-        *(warning for warning in report.warnings if warning not in shown.warnings),
+        *sorted({*report.warnings} - {*shown.warnings}),
     ]
     if news:
         raise DefragError(f"the cluster has changed since the plan: {news[0]}. Repeat the command for a new plan")
