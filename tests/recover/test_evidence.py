@@ -136,15 +136,28 @@ def test_survivor_of_an_earlier_recovery_keeps_its_late_writes(site: Site) -> No
     assert site.read().keys == SAVED | {b"acknowledged": b"value"}
 
 
+def test_plan_without_a_loss_keeps_a_write_before_the_stop(site: Site) -> None:
+    site.back_up(OTHER)
+    with Coordinator(site, Point("begin"), OTHER) as coordinator:
+        site.members[0].connect().put(b"late", b"")
+        done = coordinator.finish()
+
+    check_error(done, "has got writes since the plan was made", "nothing was changed")
+    site.wait()
+    view = site.read()
+    assert (view.cluster_id, view.keys) == (site.old.cluster_id, site.old.keys | {b"late": b""})
+
+
 def test_report_counts_the_writes_between_the_plan_and_the_stop(site: Site) -> None:
     site.back_up(OTHER)
+    site.members[0].connect().put(b"before the plan", b"")
     with Coordinator(site, Point("begin"), OTHER, "-w", "json") as coordinator:
-        revision = [site.members[0].connect().put(b"late", b"") for _ in range(2)][-1]
+        for _ in range(2):
+            site.members[0].connect().put(b"late", b"")
         done = json.loads(coordinator.finish().stdout)
 
-    lost = revision - site.old.revision
-    assert (done["plan"]["lost_revisions"], done["report"]["lost_revisions"]) == (0, lost)
-    assert f"has lost up to {lost} revisions" in done["report"]["warnings"][0]
+    assert (done["plan"]["lost_revisions"], done["report"]["lost_revisions"]) == (1, 3)
+    assert "has lost up to 3 revisions" in done["report"]["warnings"][0]
 
 
 def test_terminal_asks_about_the_backup_of_an_emptied_cluster(new_site: Site) -> None:

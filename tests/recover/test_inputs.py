@@ -121,7 +121,7 @@ def test_smaller_cluster_without_a_dead_machine(own_site: Site) -> None:
     site.check_new(members=others)
     assert sorted(one["name"] for one in others[0].connect().call("cluster/member/list")["members"]) == ["m1", "m2"]
     site.succeed("--undo", "--yes", on=others[0])
-    site.check_old(others)
+    site.check_raised(others)
 
 
 def test_full_disk_on_one_member(own_site: Site) -> None:
