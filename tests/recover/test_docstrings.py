@@ -28,7 +28,7 @@ def test_examples_of_recoveries(new_site: Site) -> None:
         if name == "plan_undo":
             new_site.members[0].connect().put(b"after the recovery", b"")
         if name == "plan_resume":
-            new_site.check_old()
+            new_site.old = new_site.check_raised()
             kill_at(new_site, Point("exchange", 1), BACKUP)
         run_example(new_site.workstation, name)
 
