@@ -67,7 +67,7 @@ def test_a_failed_member_does_not_lead_to_the_other_cluster(twin_site):
     first.run(f"rm -r {first.data_dir}/member")
     command = diagnose(second, "--all-members")["findings"][0]["steps"][-1]["text"]
     assert "replace-member m1" in command
-    assert "add --yes" in second.run(command)
+    assert "replace --dry-run by --ask or --yes" in second.run(f"{command} --dry-run")
 
     first.run("rm $(systemctl show --value -p FragmentPath etcd)")
     first.systemctl("daemon-reload")
