@@ -45,7 +45,8 @@ class RecoveryRisk(Risk):
     """A choice in the plan of a recovery or a replacement that is dangerous, but can be intended.
 
     Attributes:
-        code: `other-cluster`: these members have keys, and never belonged to the cluster that the data comes from.
+        code: `other-cluster`: these members never belonged to the cluster that the data comes from, and they have
+            keys or share their hosts with it.
             `own-member-left-out`: the default hosts lack the member of this machine. `survivor-behind`: another member
             has newer data than the survivor. `emptied-cluster`: the cluster had lost its data before this backup.
             `salvage-inexact`: the data of a corrupt member could not be saved exactly. `older-agent`: a member has an

@@ -9,6 +9,7 @@ from dcos_etcd._base.output.commands import DIAGNOSE
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._cluster.advice.situation import describe_copies
 from dcos_etcd._cluster.fleet import membership
+from dcos_etcd._cluster.fleet.relatives import keep_remote
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.recover import identity
 from dcos_etcd._machine.data_dir import inspect
@@ -35,7 +36,7 @@ OLDER_RECOVERY = (
 
 def check_source(export: Export, surveys: Mapping[str, Survey]) -> Iterator[RecoveryRisk]:
     """Check the data of a backup."""
-    if identity.is_foreign(export, surveys) and any(survey.has_keys for survey in surveys.values()):
+    if identity.is_foreign(export, surveys) and not _may_be_new_hosts(export, surveys):
         yield RecoveryRisk(code="other-cluster", message=_describe_foreign(export, surveys))
     if export.reset_warning:
         yield RecoveryRisk(code="emptied-cluster", message=export.reset_warning)
@@ -45,8 +46,15 @@ def check_source(export: Export, surveys: Mapping[str, Survey]) -> Iterator[Reco
 
 def warn_about_source(export: Export, surveys: Mapping[str, Survey]) -> Iterator[str]:
     """New hosts, as after a total loss, can't show where the data belongs. They have no keys to lose."""
-    if identity.is_foreign(export, surveys) and not any(survey.has_keys for survey in surveys.values()):
+    if identity.is_foreign(export, surveys) and _may_be_new_hosts(export, surveys):
         yield _describe_foreign(export, surveys)
+
+
+def _may_be_new_hosts(export: Export, surveys: Mapping[str, Survey]) -> bool:
+    """Data that lists these very hosts with other peer URLs is that of a second cluster on them."""
+    listed = set(url_hosts(keep_remote(url for member in export.members for url in member.peer_urls)))
+    is_neighbor = all(not listed.isdisjoint(url_hosts(survey.setup.peer_urls)) for survey in surveys.values())
+    return not is_neighbor and not any(survey.has_keys for survey in surveys.values())
 
 
 def _describe_foreign(export: Export, surveys: Mapping[str, Survey]) -> str:
