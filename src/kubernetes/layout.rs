@@ -66,6 +66,11 @@ impl<'a> ObjectKey<'a> {
         Some((shortest.kind.is_none() && !is_usual_root(shortest.root)).then(built_in).flatten().unwrap_or(shortest))
     }
 
+    /// Returns whether the object is a volume or a claim.
+    pub(super) fn is_disk(&self) -> bool {
+        matches!(self.kind, Some("PersistentVolume" | "PersistentVolumeClaim"))
+    }
+
     /// Returns a name such as `secrets` or `deployments.apps`.
     pub(super) fn full_resource(&self) -> String {
         if self.group.is_empty() { self.resource.to_owned() } else { format!("{}.{}", self.resource, self.group) }

@@ -8,15 +8,10 @@ use crate::snapshot::schema::proto::{FieldValue, append_bytes, append_uint, pars
 /// The number of the field that has the object, in the envelope of a value.
 const OBJECT: u32 = 2;
 
-/// Returns whether an object is a volume or a claim.
-pub(super) fn is_disk(key: &ObjectKey<'_>) -> bool {
-    matches!(key.kind, Some("PersistentVolume" | "PersistentVolumeClaim"))
-}
-
 /// Returns the value of a volume or claim without its mark. Returns `None` for other keys, and unless it is protobuf.
 pub fn unmark_disk(live: &KeyVersion) -> Option<Vec<u8>> {
     let (prefix, envelope) = live.value.split_at_checked(4)?;
-    if !is_disk(&ObjectKey::parse(&live.key)?) || Form::of(prefix) != Some(Form::Protobuf) {
+    if !ObjectKey::parse(&live.key)?.is_disk() || Form::of(prefix) != Some(Form::Protobuf) {
         return None;
     }
     Some([prefix, &remove_mark(envelope, &[OBJECT, METADATA])?].concat())

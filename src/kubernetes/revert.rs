@@ -11,7 +11,6 @@ use serde_json::Value;
 use super::layout::cluster_root;
 use super::lifecycle::{Omission, ROUTINE, find_maker, find_whole, needs_managers};
 use super::metadata::Metadata;
-use super::rescue::is_disk;
 use super::{Decoder, Form, Layout, ObjectKey};
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
@@ -170,7 +169,7 @@ impl Divider<'_> {
         if is_marked && self.span.is_state {
             // Its deletion had begun before the backup. The live value of a volume or claim can still be rescued.
             let disk = Candidate { touch, judged: revision, is_deleted: true, owned: None };
-            return Ok(Some(is_disk(parts).then_some(disk)));
+            return Ok(Some(parts.is_disk().then_some(disk)));
         }
         // Most deleted objects are the pods of an owner, which are left out in any version.
         let is_owned = deletion.is_some() && Metadata::find_owner(&last.value, parts).is_some();

@@ -18,7 +18,6 @@ use crate::commands::log::{DELETION_PAUSE, Stamp, WRITE_PAUSE};
 use crate::kubernetes::authors::Manager;
 use crate::kubernetes::layout::cluster_root;
 use crate::kubernetes::metadata::hash;
-use crate::kubernetes::rescue::is_disk;
 use crate::kubernetes::{Author, ObjectKey};
 use crate::repository::KeyHash;
 
@@ -461,7 +460,7 @@ impl Mistakes {
         let Some(mistake) = self.all.get_mut(position) else { return };
         mistake.list(act, |one| &mut one.pending);
         // A volume or claim can be rescued without its compacted versions.
-        mistake.is_listed |= act.is_chosen && !act.is_wanted && is_disk(&act.key);
+        mistake.is_listed |= act.is_chosen && !act.is_wanted && act.key.is_disk();
     }
 
     /// Notes that a deletion has ended: the object is gone, or was put back.
