@@ -6,11 +6,12 @@ from contextlib import ExitStack
 import pytest
 
 import dcos_etcd
+from dcos_etcd._cluster.fleet.wire import PROTOCOL
 from safeguards.sites import fails
 from support.faults.agent_calls import disconnecting
 from support.faults.docker_faults import replying
 
-GREET = """echo '{"result": {"protocol": 1, "is_root": true}}'"""
+GREET = f"""echo '{{"result": {{"protocol": {PROTOCOL}, "is_root": true}}}}'"""
 WAIT = "cat > /dev/null"
 
 

@@ -87,10 +87,10 @@ def test_verify_compares_the_files_with_the_manifest(archive, tmp_path, stored):
 
 
 def test_an_included_database_is_not_taken_for_the_snapshot(archive, tmp_path):
-    make_snapshot(tmp_path / "other.db", {"/a": "", "/b": ""})
+    make_snapshot(tmp_path / "other.db", {"/a": "", "/b": "", "/c": ""})
     other = make_entry("etcd_snapshot.db", (tmp_path / "other.db").read_bytes())
     with zipfile.ZipFile(tmp_path / "a.zip", "w") as packed:
         packed.writestr("a.tar", add_files(archive, [other]))
 
-    assert dcos_etcd.verify(tmp_path / "a.zip").status.total_key == 1
+    assert dcos_etcd.verify(tmp_path / "a.zip").status == dcos_etcd.verify(archive).status
     assert "unpack it first" in str(dcos_etcd.files(tmp_path / "a.zip"))
