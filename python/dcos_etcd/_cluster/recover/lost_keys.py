@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import warnings
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.recover import calls, loss
 from dcos_etcd._commands import read
-from dcos_etcd.exceptions import SnapshotWarning
+from dcos_etcd.exceptions import EtcdError, SnapshotWarning
 from dcos_etcd.models import LostKeys
 
 if TYPE_CHECKING:
@@ -18,6 +19,9 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.fleet.hosts import Fleet, Host
     from dcos_etcd._machine.journal import Recovery
     from dcos_etcd.models import MemberSetup
+
+_REPEATS = 3
+"""A busy etcd can reuse a page during the read, which then fails."""
 
 
 def find(fleet: Fleet, recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bool) -> tuple[LostKeys, ...]:
@@ -39,6 +43,13 @@ def find(fleet: Fleet, recovery: Recovery, surveys: Mapping[str, Survey], *, is_
 
 def read_member(setup: MemberSetup, after: int | None) -> dict[str, int]:
     """Read the database in place. A count is not worth a copy, so it lacks writes that are only in the WAL."""
+    for _ in range(_REPEATS):
+        with suppress(EtcdError):
+            return _count_in_place(setup, after)
+    return _count_in_place(setup, after)
+
+
+def _count_in_place(setup: MemberSetup, after: int | None) -> dict[str, int]:
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", SnapshotWarning)
         with read.open(setup.data_dir / "member/snap/db") as snapshot:
