@@ -16,6 +16,8 @@ pub const LEAVES_PEERS: &str = "leaves-peers";
 pub const DATA_ELSEWHERE: &str = "data-elsewhere";
 /// A lock would go back to an earlier holder.
 pub const LOCK_MOVED: &str = "lock-moved";
+/// The replaced data has authentication enabled, and the restored data has not.
+pub const AUTH_OFF: &str = "auth-off";
 /// A salvage can't prove that it has saved all data.
 pub const SALVAGE_INEXACT: &str = "salvage-inexact";
 /// A prefix that limits what is written, left out or compared matches no key.
@@ -26,6 +28,7 @@ const CODES: &[&str] = &[
     LEAVES_PEERS,
     DATA_ELSEWHERE,
     LOCK_MOVED,
+    AUTH_OFF,
     SALVAGE_INEXACT,
     PREFIX_UNMATCHED,
     "emptied-cluster",

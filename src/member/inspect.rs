@@ -129,6 +129,8 @@ pub struct MemberInspection {
     pub is_unused: bool,
     /// Names of the alarms in the database, such as `NOSPACE`, of any member. Sorted, and each name once.
     pub alarms: Vec<&'static str>,
+    /// True if authentication is enabled in the database.
+    pub auth_enabled: bool,
 }
 
 /// Reads the state of the member in `data_dir`. `wal_dir` defaults to `member/wal` in `data_dir`.
@@ -214,6 +216,7 @@ impl MemberInspection {
         let alarms = entries(buckets::ALARM)?.filter_map(|(key, _)| StoredAlarm::parse(&key).ok());
         let names: BTreeSet<_> = alarms.map(|alarm| alarm.type_name()).collect();
         self.alarms = names.into_iter().collect();
+        self.auth_enabled = entries(buckets::AUTH)?.any(|(key, value)| key == buckets::AUTH_ENABLED && value == [1]);
         let mut meta = MetaBucketContents::default();
         entries(buckets::META)?.for_each(|(key, value)| drop(meta.set_field(&key, &value)));
         (self.applied_index, self.applied_term) = (meta.consistent_index, meta.term);

@@ -90,6 +90,10 @@ def test_a_learner_that_is_the_only_host_is_recovered(single, standby):
 def test_an_undo_gives_the_learner_no_vote(single, standby):
     single.plan().apply()
 
-    assert single.plan_undo().apply().hash is not None
+    plan = single.plan_undo()
+    report = plan.apply()
 
+    assert report.hash is not None
+    assert "does not bring back the learner" in " ".join(plan.warnings)
+    assert "The undo does not start it" in " ".join(report.warnings)
     assert (list_members(single), read_local(single, single.members[0]), standby.running) == ([False], b"live", False)

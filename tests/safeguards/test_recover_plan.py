@@ -67,6 +67,27 @@ def test_a_lock_that_may_have_another_holder_is_a_risk(single, tmp_path):
         single.plan(from_member="a")
 
 
+def test_a_backup_from_before_authentication_is_a_risk(single, tmp_path):
+    single.cluster.enable_auth()
+    later = dcos_etcd.backup(tmp_path / "later.tar.zst", **single.cluster.access)
+
+    assert list_risks(single.plan()) == ["auth-off"]
+    assert list_risks(single.plan(disable_auth=True)) == []
+    assert list_risks(single.plan(path=later.path, user=single.cluster.user)) == []
+
+
+def test_an_undo_to_data_without_authentication_is_a_risk(single):
+    single.plan().apply()
+    assert list_risks(single.plan_undo()) == []
+    single.cluster.enable_auth()
+    plan = single.plan_undo(user=single.cluster.user)
+
+    assert list_risks(plan) == ["auth-off"]
+    plan.apply(accept="auth-off")
+    single.cluster.user = None
+    assert single.read() == ["live"]
+
+
 def test_a_result_that_could_not_be_proven_is_refused(single, tmp_path):
     single.cluster.enable_auth()
     backup = dcos_etcd.backup(tmp_path / "auth.tar.zst", **single.cluster.access)

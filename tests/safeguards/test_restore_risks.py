@@ -95,6 +95,19 @@ def test_a_lock_does_not_go_back(etcd_cluster, tmp_path, key, situation):
     assert set(connect(scene.cluster).read_keys()) == {b"/app/owner", b"/app/count"}
 
 
+@pytest.mark.parametrize("way_on", ["--accept=auth-off", "--disable-auth"])
+def test_authentication_is_not_turned_off_by_an_old_backup(etcd_cluster, tmp_path, way_on):
+    scene = Scene(etcd_cluster, tmp_path)
+    scene.save()
+    scene.cluster.enable_auth()
+    scene.cluster.stop()
+
+    with unchanged(scene.members[0].data_dir):
+        assert list_risks(scene.restore()) == ["auth-off"]
+
+    assert list_risks(scene.restore(way_on)) == []
+
+
 @pytest.mark.parametrize("command", ["restore", "export"])
 def test_an_inexact_salvage_writes_nothing(etcd_cluster, tmp_path, command):
     scene = Scene(etcd_cluster, tmp_path)

@@ -56,7 +56,7 @@ class RecoveryRisk(Risk):
             inherited `ETCDCTL_ENDPOINTS` names another cluster. `stop-hook`: a pod's `preStop` hook may remove its
             member. `old-data-unprotected`: a start script can delete the old data. `untested-engine`: the containers
             run on another engine than Docker or containerd. `second-cluster`: two clusters have written to the
-            repository.
+            repository. `auth-off`: the members have authentication enabled, and their next data has not.
         message: The evidence, and the other choice.
     """
 
@@ -76,6 +76,7 @@ class RecoveryRisk(Risk):
         "old-data-unprotected",
         "untested-engine",
         "second-cluster",
+        "auth-off",
     ]
     message: str
 

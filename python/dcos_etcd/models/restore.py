@@ -209,6 +209,7 @@ class DataDirInspection(TabularReport):
         is_unused: True if the directory has only the remains of a failed first start: no log, no `.snap` file, and an
             intact database in which nothing was ever stored. `defects` still lists what is missing.
         alarms: The alarms of all members in the database, such as `NOSPACE`, sorted and each once.
+        auth_enabled: True if authentication is enabled in the database.
     """
 
     data_dir: Path
@@ -244,6 +245,7 @@ class DataDirInspection(TabularReport):
     has_v2_keys: bool = False
     is_unused: bool = False
     alarms: tuple[str, ...] = ()
+    auth_enabled: bool = False
 
     @property
     def ok(self) -> bool:

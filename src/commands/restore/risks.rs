@@ -28,6 +28,7 @@ pub(super) fn check(
     if let Some(inputs) = inputs {
         risks.extend(check_peers(plan, inputs));
         risks.extend(check_place(plan, inputs));
+        risks.extend(check_auth(plan, inputs));
         risks.extend(check_locks(plan, inputs, progress)?);
     }
     let inexact = plan.snapshot.salvage().filter(|salvage| !salvage.is_exact);
@@ -93,6 +94,19 @@ fn check_place(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<Ris
             named.join(", ")
         );
         Risk::new(risk::DATA_ELSEWHERE, message)
+    })
+}
+
+/// Finds a backup from before authentication was enabled. With `--disable-auth`, the user has asked for the effect.
+fn check_auth(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<Risk> {
+    let old = inputs.old_member().filter(|old| old.auth_enabled)?;
+    (!plan.snapshot.contents().auth_enabled && !plan.options.rewrite.removals.disable_auth).then(|| {
+        let message = format!(
+            "the old data in {} has authentication enabled, but the restored data has not, so every client could read \
+             and write all keys. Use a later backup, or keep the clients out until you have enabled it again",
+            shell_word(&old.data_dir)
+        );
+        Risk::new(risk::AUTH_OFF, message)
     })
 }
 

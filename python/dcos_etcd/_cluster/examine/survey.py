@@ -101,6 +101,8 @@ class Survey:
         obstacle: Why a recovery can't stop and start this member. Only a survey that takes it as it is has one.
         has_v2_keys: As in `DataDirInspection`, like `is_unused`. `None` if the data is lost or corrupt and shows
             no key, and from an agent of version 0.3.0 or older.
+        auth_enabled: True if the data in place has authentication enabled.
+        side_auth_enabled: The same for the `member` that is put aside.
         is_older: True if the agent has level 1. The coordinator sets it.
     """
 
@@ -136,6 +138,8 @@ class Survey:
     obstacle: str | None = None
     has_v2_keys: bool | None = None
     is_unused: bool = False
+    auth_enabled: bool = False
+    side_auth_enabled: bool = False
     is_older: bool = False
 
     @property
@@ -325,6 +329,7 @@ def take_survey(
     kept = {path: one.highest_revision or 0 for path, one in inspected.items() if one}
     # The data directories may have been lost since the last recovery.
     raised = journal.recovery.new_revision if journal and journal.before else 0
+    side = inspected.get(journal.side_dir) if journal else None
     space = shutil.disk_usage(nearest_dir(setup.data_dir))
     listed, is_started = _list_live(setup, user) if status.has_quorum else (), service.is_started()
     answered = replace(
@@ -354,7 +359,7 @@ def take_survey(
         has_side_dir=journal is not None and journal.side_dir in inspected,
         unstarted=tuple(member.id for member in listed if not member.client_urls),
         log=log,
-        side_log=to_log(inspected.get(journal.side_dir)) if journal else None,
+        side_log=to_log(side),
         kept_ids=tuple(one for data in inspected.values() if data for one in _list_ids(data)),
         has_staged=journal is None
         or (journal.staged is not None and journal.staged.inode in present and not is_ruined),
@@ -368,6 +373,8 @@ def take_survey(
         replacement=read_replacement(),
         has_v2_keys=data.has_v2_keys if data and (data.has_v2_keys or data.ok) else None,
         is_unused=data is not None and data.is_unused,
+        auth_enabled=data is not None and data.auth_enabled,
+        side_auth_enabled=side is not None and side.auth_enabled,
     )
 
 

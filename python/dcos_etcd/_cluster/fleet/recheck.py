@@ -35,6 +35,7 @@ _CHANGES = {
     "journal": "another run has worked on this member",
     "replacement": "another run has worked on this member",
     "inode": "its data was replaced",
+    "auth_enabled": "authentication was turned on or off",
     "members": "its list of members has changed",
 }
 """The words for a changed field. These fields are compared first, because a change in them changes others too."""

@@ -482,7 +482,11 @@ def _prepare(
         with planning(access, caller) as fleet:
             pending = find_pending(fleet, access.choose_hosts(listed), skipped, recovery_id, unit, is_undo=is_undo)
             surveys = pending.surveys or pending.released
-            risks = (*check_members(access.named, surveys), *access.transport.list_risks(surveys))
+            risks = (
+                *check_members(access.named, surveys),
+                *access.transport.list_risks(surveys),
+                *pending.list_risks(),
+            )
             replaced = {} if pending.recovery.undoes else surveys
             lost = lost_keys.find(fleet, pending.recovery, replaced, is_undo=pending.is_undo)
         work = partial(coordinator.go_on, access, pending)

@@ -43,12 +43,20 @@ def retire(run: Run) -> dict[str, str]:
         )[1]
 
 
+def warn_about_retired(recovery: Recovery) -> Iterator[str]:
+    """For the plan of an undo, which reaches only the voters."""
+    for learner in recovery.learners:
+        yield f"an undo does not bring back the learner {learner.name}, if the recovery has stopped it"
+
+
 def describe(recovery: Recovery, failures: Mapping[str, str]) -> Iterator[str]:
     """Say what becomes of each learner, and how to add it again."""
     for learner in recovery.learners:
         if learner.setup and learner.host not in failures:
             kept = side_root(learner.setup) / f"{SIDE_PREFIX}{recovery.id}"
             state = f"The recovery stops its etcd, and moves its data to {kept}"
+        elif recovery.undoes and learner.host is None:
+            state = "The undo does not start it, and its etcd must not start with data from before"
         else:
             cause = failures.get(learner.host or "", "it was not reached")
             state = f"It serves outdated keys if it runs ({cause}), so stop its etcd, and move its data away"

@@ -15,7 +15,8 @@ from dcos_etcd._cluster.fleet.surveys import ask_peer, survey_hosts
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.recover import calls
 from dcos_etcd._cluster.recover.backward import needs_raise, warn_about_undo
-from dcos_etcd._cluster.recover.risks import warn_about_members
+from dcos_etcd._cluster.recover.learners import warn_about_retired
+from dcos_etcd._cluster.recover.risks import check_auth, warn_about_members
 from dcos_etcd._machine.journal import PATH, Journal, newest_journals
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Member
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.examine.survey import Survey
     from dcos_etcd._cluster.fleet.hosts import Fleet, Host
     from dcos_etcd._machine.journal import Recovery, Target
+    from dcos_etcd.models import RecoveryRisk
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -67,6 +69,13 @@ class Pending:
     def is_undo(self) -> bool:
         """True if the members end with their old data, raised or not."""
         return not self.is_forward or self.recovery.undoes is not None
+
+    def list_risks(self) -> list[RecoveryRisk]:
+        """The risks of the way forward were accepted when the recovery began."""
+        if self.is_forward:
+            return []
+        recovered = {host: one for host, one in self.surveys.items() if one.has_new_data and one.side_inode}
+        return [*check_auth(recovered, stays_enabled=any(one.side_auth_enabled for one in self.surveys.values()))]
 
     def describe_released(self) -> str:
         hosts, wanted = ", ".join(self.released), "new" if self.is_forward else "old"
@@ -386,4 +395,4 @@ def _check_back(fleet: Fleet, pending: Pending, without: Collection[str]) -> Pen
             f"etcd needs a user to check the old data after its revision is raised; give {option('user')} with the "
             "role root, and the password that the old data has"
         )
-    return replace(_release(pending, lost), warnings=tuple(warn_about_undo(surveys)))
+    return replace(_release(pending, lost), warnings=(*warn_about_undo(surveys), *warn_about_retired(recovery)))

@@ -484,6 +484,7 @@ class _Planner:
             *own,
             *data,
             *locks.check_moved(moved or []),
+            *([] if request.changes.disable_auth else risks.check_auth(surveys, stays_enabled=export.auth_enabled)),
             *options,
             *risks.check_salvage(export),
             *check_agents(surveys, risks.OLDER_RECOVERY),

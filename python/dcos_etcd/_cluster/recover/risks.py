@@ -201,6 +201,17 @@ def warn_about_members(surveys: Mapping[str, Survey]) -> Iterator[str]:
             )
 
 
+def check_auth(surveys: Mapping[str, Survey], *, stays_enabled: bool) -> Iterator[RecoveryRisk]:
+    """Report the members that have authentication enabled, unless their next data has it too."""
+    hosts = [host for host, survey in surveys.items() if survey.auth_enabled]
+    if hosts and not stays_enabled:
+        yield RecoveryRisk(
+            code="auth-off",
+            message=f"the data on {', '.join(hosts)} has authentication enabled, but the data that replaces it has "
+            "not, so every client could read and write all keys. Keep the clients out until you have enabled it again",
+        )
+
+
 def check_salvage(export: Export) -> Iterator[RecoveryRisk]:
     if export.salvage is not None and not export.salvage.is_exact:
         report = export.find_salvage_warning() or f"the salvage of {export.path} is NOT exact"
