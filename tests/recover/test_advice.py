@@ -226,7 +226,9 @@ def test_the_keys_of_a_member_that_could_not_be_compared_are_put_back(new_site: 
 
     played.operator.follow(longer, {"id": "quorum-lost", "advice": advice})
 
-    assert re.search('"outcome": ?"recovered"', played.operator.log[0]), played.operator.log
+    refused, accepted, *_ = played.operator.log
+    assert "--accept salvage-inexact" in refused.partition("if this is intended")[2]
+    assert re.search('"outcome": ?"recovered"', accepted), played.operator.log
     assert {b"m1 4", b"m2 0"} <= new_site.read().keys.keys(), played.operator.log
 
 
