@@ -128,3 +128,8 @@ class Case:
 def name_workload(kind: str, name: str) -> tuple[str, str]:
     """Return the Deployment that a ReplicaSet is named after, and any other owner as it is."""
     return ("Deployment", name.rpartition("-")[0]) if kind == "ReplicaSet" else (kind, name)
+
+
+def locate(case: Case) -> list[str]:
+    """Return the arguments that name the object for kubectl."""
+    return [f"{case.resource.name}/{case.ref.name}", *[f"--namespace={case.ref.namespace}"] * bool(case.ref.namespace)]

@@ -5,25 +5,43 @@ That deletion can be meant. So it is stopped only if the object is named, and th
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.formats import dump_json
-from dcos_etcd._commands.revert.cases import NAMESPACES
+from dcos_etcd._commands.revert.cases import NAMESPACES, locate
 from dcos_etcd._commands.revert.fields import uid
 from dcos_etcd._commands.revert.judge import is_doomed_by
 from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
-from dcos_etcd._commands.revert.ways import locate
 from dcos_etcd.kubernetes._field import Field
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from dcos_etcd._commands.revert.casebook import Casebook
     from dcos_etcd._commands.revert.cases import Case
+    from dcos_etcd._commands.revert.kubectl import Api
+    from dcos_etcd._commands.revert.request import Request
     from dcos_etcd._commands.revert.rescue import Rescue
-    from dcos_etcd._commands.revert.scene import Scene
     from dcos_etcd.kubernetes._resources import Object
     from dcos_etcd.models import RevertStep
 
 _BEGUN = "it was already being deleted in the backup"
+
+
+class Scene(Protocol):
+    """What the judgement needs to know about the revert."""
+
+    @property
+    def request(self) -> Request: ...
+
+    @property
+    def api(self) -> Api: ...
+
+    @property
+    def book(self) -> Casebook: ...
+
+    def find_dead(self, namespaces: Iterable[str | None]) -> set[str | None]: ...
 
 
 def judge_terminating(scene: Scene, case: Case, live: Object | RefusedError | None) -> RevertStep:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.formats import dump_json, list_some
 from dcos_etcd._base.output.options import option, switch
-from dcos_etcd._commands.revert.cases import DISKS, NAMESPACES, VOLUMES
+from dcos_etcd._commands.revert.cases import DISKS, NAMESPACES, VOLUMES, locate
 from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS
@@ -66,10 +66,6 @@ def _replace(scene: Scene, case: Case) -> str | None:
     orphan = ["--cascade=orphan"] * (case.resource.name == "statefulsets.apps")
     delete = Command("kubectl", "delete", *locate(case), *orphan, *scene.request.kubectl.flags)
     return f"If it can't be changed, replace it: {delete} && {case.widen()}"
-
-
-def locate(case: Case) -> list[str]:
-    return [f"{case.resource.name}/{case.ref.name}", *[f"--namespace={case.ref.namespace}"] * bool(case.ref.namespace)]
 
 
 def _suspend_webhook(scene: Scene, name: str) -> str:
