@@ -39,7 +39,8 @@ def _run(flags: argparse.Namespace) -> int:
     with show_progress(flags, is_listed=True) as progress:
         report = plan.apply(accept=flags.accept, progress=progress)
     with failure_note("the member is replaced"):
-        print_warnings(one for one in report.warnings if one not in plan.warnings)
+        shown = set(plan.warnings)
+        print_warnings(one for one in report.warnings if one not in shown)
         if as_json:
             output["report"] = report
         elif not flags.quiet:
