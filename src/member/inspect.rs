@@ -53,6 +53,7 @@ impl From<StoredMember> for RecordedMember {
 
 /// The state of a member, read from its data directory. Unknown values are `None` or empty.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct MemberInspection {
     /// The data directory.
     #[serde(skip)]
