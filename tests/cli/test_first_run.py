@@ -14,7 +14,15 @@ from support.first_run import OUTCOMES, SERVICES, WRITERS, list_required, write_
 
 PROGRAM = Path(sys.executable).with_name("dcos-etcdctl")
 
-NEED_ETCD = ("backup", "record", "diagnostic", "defrag", "defrag --yes", "revert --revisions=2", "put-back --yes")
+NEED_ETCD = (
+    "backup",
+    "record",
+    "diagnostic",
+    "defrag --dry-run",
+    "defrag --yes",
+    "revert --revisions=2 --dry-run",
+    "put-back --yes",
+)
 REFUSED = (1, "http://127.0.0.1:2379: Connection refused")
 
 

@@ -15,6 +15,6 @@ def test_each_command_has_the_address_of_its_master():
     unstarted = SimpleNamespace(id="b2", name="", peer_urls=("https://10.0.0.2:2380",))
     surveys = {"10.0.0.1": SimpleNamespace(setup=setup, members=[unstarted])}
 
-    [warning] = warn_about_left_out(SimpleNamespace(left_out=("b2", "etcd-10.0.0.3")), surveys)
+    [warning] = warn_about_left_out(SimpleNamespace(left_out=("b2", "etcd-10.0.0.3"), learners=()), surveys)
 
     assert re.findall(r"leave-cluster --node-ip ([\w.]+)", warning) == ["10.0.0.2", "10.0.0.3"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -20,7 +21,7 @@ def test_kubeadm(tree, path):
     tree.write(UNIT, DEBIAN_UNIT)  # from the package with etcdctl
     pki = tree / "/etc/kubernetes/pki/etcd"
 
-    assert tree.discover() == MemberSetup(
+    assert replace(tree.discover(), peer=None) == MemberSetup(
         kind="kubeadm",
         source=str(manifest),
         name="cp1",

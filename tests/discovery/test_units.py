@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+from dataclasses import replace
 
 import pytest
 
@@ -34,7 +35,7 @@ def test_debian_without_settings(tree):
     tree.link("/etc/systemd/system/etcd2.service", "/lib/systemd/system/etcd.service")
     tree.link("/etc/systemd/system/multi-user.target.wants/etcd.service", "/lib/systemd/system/etcd.service")
 
-    assert tree.discover() == MemberSetup(
+    assert replace(tree.discover(), peer=None, program=None) == MemberSetup(
         kind="systemd",
         source="etcd.service",
         name="node1.example",

@@ -239,7 +239,7 @@ def test_a_key_sample_shows_whether_the_keys_were_replaced(path, is_replaced, ho
     with cluster:
         for number in range(40):
             cluster.put(f"/other/{number}", "value")
-        repository.backup(recipients=read_recipients(path), **cluster.access)
+        repository.backup(recipients=read_recipients(path), allow_other_cluster=True, **cluster.access)
 
     assert [backup.held for backup in repository.list() if backup.name == saved.name] == [hold]
 
@@ -256,7 +256,7 @@ def test_a_key_sample_of_kubernetes_beside_other_keys_keeps_its_effect(path, del
 
     with cluster:
         connect(cluster).transact([delete_op(deleted, deleted + b"\xff")])
-        repository.backup(**cluster.access)
+        repository.backup(allow_other_cluster=True, **cluster.access)
 
     assert [backup.held for backup in repository.list() if backup.held] == holds
     assert len([*tmp_path.glob("copy/snapshots/*.keys-deleted.40")]) == holds.count("keys-deleted")
@@ -326,7 +326,10 @@ def test_a_hold_for_included_files_lasts_until_a_backup_has_files(path, is_marke
     dcos_etcd.restore(whole, identity=identity, **cluster.members[0].restore_arguments)
 
     with cluster:
-        repository.backup(recipients=read_recipients(path), include=[saved] if has_files else [], **cluster.access)
+        included = [saved] if has_files else []
+        repository.backup(
+            recipients=read_recipients(path), include=included, allow_other_cluster=True, **cluster.access
+        )
     repository.prune(keep_last=1)
 
     assert [backup.held for backup in repository.list() if backup.held] == holds

@@ -227,5 +227,5 @@ def test_quiet_hides_neither_a_loss_nor_a_missing_yes(site):
     restored = call_main("restore", site.repository.path, "-q", key, "--data-dir", site.directory / "restored")
 
     assert (restored.stdout, "may have lost its data" in restored.stderr) == ("", True)
-    assert "add --yes" in call_main("prune", site.repository.path, "-q", "--keep-last=1").stderr
-    assert "add --yes" in call_main("defrag", "-q", *cluster_flags(site.cluster.access)).stderr
+    assert "--yes is needed" in call_main("prune", site.repository.path, "-q", "--keep-last=1").stderr
+    assert "--yes is needed" in call_main("defrag", "-q", *cluster_flags(site.cluster.access)).stderr

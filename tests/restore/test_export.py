@@ -124,7 +124,7 @@ def test_damaged_changes_are_refused(repository):
 def test_data_after_a_restore_has_a_warning_with_the_way_back(repository):
     wait_for_next_second()
     with Cluster.restored({"key": "restored"}, extra_args=QUICK_START) as cluster:
-        repository.backup(**cluster.access)
+        repository.backup(allow_other_cluster=True, **cluster.access)
 
     result, keys = export(repository.path)
 
@@ -140,7 +140,7 @@ def test_a_missing_key_is_no_reason_to_take_older_data(repository):
     wait_for_next_second()
     recipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
     with Cluster(1, extra_args=QUICK_START) as cluster:
-        repository.backup(recipients=[recipient], **cluster.access)
+        repository.backup(recipients=[recipient], allow_other_cluster=True, **cluster.access)
 
     with pytest.raises(dcos_etcd.InvalidArgumentError, match='identity="FILE"'):
         export(repository.path)

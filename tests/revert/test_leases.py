@@ -85,7 +85,7 @@ def test_a_released_lock_is_not_taken_again(cluster, gateway, tmp_path):
     report = dcos_etcd.put_back(plan.path, revision=revision, prefix="/", **cluster.access)
 
     assert (list_steps(plan), plan.apply().complete, read(gateway)) == ({key: "skip"}, True, {})
-    assert f"left out, such as {key.decode()} (its lock was released)" in report.warnings[0]
+    assert f"left out 1 key that had a lease, such as {key.decode()} (its lock was released)" in report.warnings[0]
 
 
 @pytest.mark.parametrize("now", [None, b"written by hand"])
