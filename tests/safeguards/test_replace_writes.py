@@ -10,6 +10,7 @@ from http import HTTPStatus
 import pytest
 
 import dcos_etcd
+from dcos_etcd._cluster.replace.run import _MAX_MISMATCHES
 from safeguards.sites import fails, fork, put_at
 from support.command_line import call_main
 from support.etcd.gateway import GatewayError, connect, encode_base64, open_connection
@@ -177,6 +178,24 @@ def test_a_learner_with_another_hash_never_votes(site):
 
     assert (set(are_learners), site.members[2].running, len(site.cluster.member_list())) == ({True}, False, 2)
     assert site.plan_replacement(host="c").apply().ok
+
+
+@pytest.mark.parametrize("change", [None, {"compact_revision": 99, "hash": 1}], ids=["behind", "compacting"])
+def test_a_learner_whose_keys_cannot_be_compared_yet_is_waited_for(site, change):
+    site.stop(site.members[2])
+    plan, are_learners = site.plan_replacement(), []
+
+    def delay(send):
+        key_space = send()
+        if key_space is None or len(are_learners) > _MAX_MISMATCHES:
+            return key_space
+        are_learners.append(any(member.get("isLearner") for member in site.cluster.member_list()))
+        return change and key_space | change
+
+    with intercept("hash_files", delay):
+        assert plan.apply().ok
+
+    assert are_learners == [True] * (_MAX_MISMATCHES + 1)
 
 
 def test_a_learner_is_proven_despite_a_password_and_a_compaction(site):
