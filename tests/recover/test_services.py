@@ -92,6 +92,8 @@ def test_dependents_are_named_stop_first_and_start_again_if_they_can(own_site: S
             )
         )
     assert "stops on m1: etcd, " in " ".join(site.recover("--undo", site.hosts, "--dry-run").stdout.split())
+    # The first plan loses nothing, so it does not give up what the writer puts while it stops. The second one does.
+    check_error(site.recover("--undo", "--yes", site.hosts), "etcd has got writes since the plan was made")
     site.succeed("--undo", "--yes", site.hosts)
     assert site.read().keys == site.old.keys | {member.name.encode(): b"stops" for member in site.members}
 
