@@ -180,6 +180,16 @@ def test_a_write_just_before_the_stop_calls_the_undo_off(single):
     assert "already finished" in single.plan_resume().summary
 
 
+def test_a_member_whose_late_writes_are_unknown_keeps_its_data(single):
+    single.plan().apply()
+    plan = single.plan_undo()
+
+    with before("stop", lambda: single.put("late")), failing("log"), fails("log has failed", "unfinished"):
+        plan.apply()
+
+    assert single.plan_undo().lost_revisions == 1
+
+
 def test_an_undo_asks_for_the_user_that_its_proof_needs(single):
     single.cluster.enable_auth()
     user = single.cluster.access["user"]

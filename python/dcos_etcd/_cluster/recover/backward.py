@@ -48,17 +48,20 @@ def swap_back(run: Run, failure: str | None) -> dict[str, str]:
     for hosts, step in stop_steps(needs):
         failures |= fleet.attempt((host for host in hosts if host not in failures), step)[1]
     if failure is None and not run.gives_up_writes:
-        _refuse_late_writes(run, [host for host in needs if host not in failures])
+        failures |= _refuse_late_writes(run, [host for host in needs if host not in failures])
     return failures | fleet.attempt((host for host in needs if host not in failures), exchange_step(needs))[1]
 
 
-def _refuse_late_writes(run: Run, hosts: Collection[str]) -> None:
-    """Call the undo off if the recovered cluster has got a write that the plan has not given up."""
+def _refuse_late_writes(run: Run, hosts: Collection[str]) -> dict[str, str]:
+    """Call the undo off if the recovered cluster has got a write that the plan has not given up.
+
+    Returns the failures of the members that could not be asked. They must keep their data, which may have such a write.
+    """
     recovered = {host: run.planned[host] for host in hosts if run.planned[host].has_new_data}
-    logs, _ = run.fleet.attempt(recovered, lambda host: host.call(calls.log))
+    logs, unread = run.fleet.attempt(recovered, lambda host: host.call(calls.log))
     late = [host for host, log in logs.items() if log and loss.has_unseen_writes(log, run.planned.values())]
     if not late:
-        return
+        return unread
 
     def call_off(host: Host) -> None:
         then = run.planned[host.name]

@@ -99,13 +99,11 @@ class Run:
         if now.status.has_quorum and now.status.cluster_id not in {survey.status.cluster_id for survey in serving}:
             return "its cluster has got a quorum"
         revisions = [survey.revision or 0 for survey in serving if survey.cluster_id == now.cluster_id]
-        if not revisions:
-            has_writes = now.log is not None and loss.has_unseen_writes(now.log, planned)
-        elif self.gives_up_writes or not loss.is_replaced(self.recovery, now, is_undo=self._is_undo):
+        if revisions and (self.gives_up_writes or not loss.is_replaced(self.recovery, now, is_undo=self._is_undo)):
             has_writes = False
-        elif self.recovery.survivor and not self._is_undo:
+        elif revisions and self.recovery.survivor and not self._is_undo:
             has_writes = False  # compared with the survivor's copy, before the stop
-        elif now.status.answers:
+        elif revisions and now.status.answers:
             has_writes = (now.revision or 0) > max(revisions)
         else:
             has_writes = now.log is not None and loss.has_unseen_writes(now.log, planned)
