@@ -2,10 +2,13 @@
 
 import os
 from datetime import datetime, timezone
+from unittest import mock
 
 import pytest
 
 import dcos_etcd
+from dcos_etcd._cluster.recover import lost_keys
+from support.faults.agent_calls import failing
 from support.waiting import repeat_until
 
 
@@ -45,6 +48,30 @@ def test_counts_both_sides_if_another_timeline_is_replaced(single):
     plan = single.plan()
 
     assert (list_lost(plan), plan.keys, "keys in the data:" in str(plan)) == ({("/new/", 2, True)}, 1, True)
+
+
+def test_names_a_host_whose_keys_were_not_counted(single):
+    with failing("count_written"):
+        plan = single.plan()
+
+    assert (plan.lost_keys, plan.uncounted, "not counted on a" in str(plan)) == ((), ("a",), True)
+
+
+def test_repeats_a_read_that_a_busy_etcd_has_disturbed():
+    with mock.patch.object(lost_keys, "_count_in_place", side_effect=[dcos_etcd.EtcdError("reused"), {"/app/": 1}]):
+        assert lost_keys.read_member(None, 1) == {"/app/": 1}
+
+
+def test_a_plan_without_lost_revisions_names_the_users(single, tmp_path):
+    assert not single.plan().gives_up_users
+    single.cluster.enable_auth()
+    access = single.cluster.access
+    backup = dcos_etcd.backup(tmp_path / "new.tar.zst", **access).path
+
+    plan = single.plan(path=backup, user=access["user"])
+
+    assert (plan.lost_revisions, "any later change of users, passwords and roles" in str(plan)) == (0, True)
+    assert not single.plan(from_member="a", user=access["user"]).gives_up_users
 
 
 def test_shows_the_date_of_a_snapshot_of_etcdctl(single, tmp_path):

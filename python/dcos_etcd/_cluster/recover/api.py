@@ -75,7 +75,10 @@ class RecoveryPlan(TabularReport):
             another timeline.
         gives_up_writes: True if the cluster serves, and its writes until the stop are lost too. The report counts them.
             Otherwise a write after the plan stops `apply`.
-        lost_keys: The keys of the lost revisions by prefix, as far as the members' data can be read.
+        gives_up_users: True if the replaced data has authentication enabled. Changes of users and roles have no
+            revisions, so `lost_revisions` does not count them.
+        lost_keys: The keys of the lost revisions by prefix.
+        uncounted: The hosts whose lost keys are not in `lost_keys`, because their data could not be read.
         keys: The number of keys in the data of a new recovery. `None` for an earlier revision within a backup.
         file_time: When a local snapshot was last modified, if `time` is unknown. Its data can be older.
         new_revision: The revision at which the new cluster starts. It is higher than any that clients have seen.
@@ -109,7 +112,9 @@ class RecoveryPlan(TabularReport):
     dropped_keys: int = 0
     needs: RestoreNeeds | None = None
     gives_up_writes: bool = False
+    gives_up_users: bool = False
     lost_keys: tuple[LostKeys, ...] = ()
+    uncounted: tuple[str, ...] = ()
     keys: int | None = None
     file_time: datetime | None = None
     _work: Callable[[Caller], RecoveryReport] = field(repr=False, compare=False, metadata={"json": False})
@@ -149,7 +154,9 @@ class RecoveryPlan(TabularReport):
             *([("keys in the data", self.keys)] if self.replaced and self.keys is not None else []),
             lost_field(self.lost_revisions, self.replaced, is_exact=is_exact),
             *([("also lost", "all writes from now until etcd is stopped")] if self.gives_up_writes else []),
+            *([("also lost", "any later change of users, passwords and roles")] if self.gives_up_users else []),
             *(lost._field() for lost in self.lost_keys),
+            *(("lost keys", f"not counted on {host}, whose data could not be read") for host in self.uncounted),
             *(("change", line) for line in self.changes),
             *([("dropped keys", self.dropped_keys)] if self.dropped_keys else []),
             *leased_fields(self.leased_keys),
@@ -435,7 +442,7 @@ def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
     with planning(access, caller, request.unit) as fleet:
         draft = make_draft(fleet, request)
         draft.recovery = past.check_timeline(fleet, draft)
-        lost = lost_keys.find(fleet, draft.recovery, draft.surveys, is_undo=False)
+        lost, uncounted = lost_keys.find(fleet, draft.recovery, draft.surveys, is_undo=False)
         selection = changes.count_keys(request.changes, draft.data)
         draft.risks += changes.check_prefixes(request.changes, selection)
         draft.risks += access.transport.list_risks(draft.surveys)
@@ -452,6 +459,7 @@ def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
         changes=tuple(changes.describe(request.changes)),
         dropped_keys=selection.dropped,
         lost_keys=lost,
+        uncounted=uncounted,
         keys=draft.data.export.key_count,
         file_time=None if draft.recovery.time else _read_file_time(request.path),
         salvage=draft.data.export.salvage,
@@ -488,7 +496,7 @@ def _prepare(
                 *pending.list_risks(),
             )
             replaced = {} if pending.recovery.undoes else surveys
-            lost = lost_keys.find(fleet, pending.recovery, replaced, is_undo=pending.is_undo)
+            lost, uncounted = lost_keys.find(fleet, pending.recovery, replaced, is_undo=pending.is_undo)
         work = partial(coordinator.go_on, access, pending)
         warnings = [*(risk.message for risk in risks), *pending.warnings]
         warnings += [pending.describe_released()] * bool(pending.released) + warn_about_absent(pending.absent)
@@ -500,6 +508,7 @@ def _prepare(
             _build_plan(action, pending.summarize(), pending.recovery, surveys, warnings, work),
             risks=risks,
             lost_keys=lost,
+            uncounted=uncounted,
         )
 
     return plan
@@ -526,6 +535,7 @@ def _build_plan(
         lost_revisions=lost.revisions,
         replaced=lost.replaced,
         gives_up_writes=not recovery.undoes and loss.gives_up_writes(recovery, surveys, is_undo=action == "undo"),
+        gives_up_users=not recovery.undoes and loss.gives_up_users(recovery, surveys, is_undo=action == "undo"),
         new_revision=recovery.new_revision,
         members=tuple(survey.describe(host, recovery.id) for host, survey in surveys.items()),
         warnings=tuple(warnings),

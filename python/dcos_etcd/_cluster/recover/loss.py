@@ -131,6 +131,12 @@ def gives_up_writes(recovery: Recovery, surveys: Mapping[str, Survey], *, is_und
     return bool(serving) and not is_source and count_planned(recovery, surveys, is_undo=is_undo) != Loss(0)
 
 
+def gives_up_users(recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bool) -> bool:
+    """Return whether a plan replaces users and roles that are in use. The data of a survivor has the newest ones."""
+    is_in_use = any(one.auth_enabled and is_replaced(recovery, one, is_undo=is_undo) for one in surveys.values())
+    return is_in_use and (is_undo or not recovery.survivor)
+
+
 def count_kept(recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bool) -> Loss:
     """Count what the members have lost, in the data that was put aside."""
     logs = {}

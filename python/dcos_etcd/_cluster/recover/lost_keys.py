@@ -24,8 +24,10 @@ _REPEATS = 3
 """A busy etcd can reuse a page during the read, which then fails."""
 
 
-def find(fleet: Fleet, recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bool) -> tuple[LostKeys, ...]:
-    """Ask the member with the highest revision of each timeline. Data that can't be read is left out."""
+def find(
+    fleet: Fleet, recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bool
+) -> tuple[tuple[LostKeys, ...], tuple[str, ...]]:
+    """Ask the member with the highest revision of each timeline. Also returns the hosts whose data can't be read."""
     bases = loss.find_bases(recovery, surveys, is_undo=is_undo)
     by_revision = sorted(bases, key=lambda host: (surveys[host].revision or 0, -list(surveys).index(host)))
     hosts = {(surveys[host].cluster_id, bases[host]): host for host in by_revision}.values()
@@ -33,12 +35,13 @@ def find(fleet: Fleet, recovery: Recovery, surveys: Mapping[str, Survey], *, is_
     def ask(host: Host) -> dict[str, int]:
         return host.call(calls.count_written, setup=surveys[host.name].setup, after=bases[host.name])
 
-    answers, _ = fleet.attempt(hosts, ask)
-    return tuple(
+    answers, unread = fleet.attempt(hosts, ask)
+    lost = tuple(
         LostKeys(host=host, prefix=prefix, count=count, is_other_timeline=bases[host] is None)
         for host in surveys
         for prefix, count in answers.get(host, {}).items()
     )
+    return lost, tuple(unread)
 
 
 def read_member(setup: MemberSetup, after: int | None) -> dict[str, int]:
