@@ -1,13 +1,13 @@
 //! The warnings of `backup`, the job, `record`, `check` and `prune`, and the table that decides who learns of each.
 //!
-//! A warning can't be made without an id, so its author has to choose a [`Class`].
+//! A warning can't be made without an id, so its author has to choose a [`Class`], and whether it fails a run.
 
 use std::fmt;
 
 use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
-/// Who learns of a warning. Events and states reach the metrics, and fail a strict job or check.
+/// Who learns of a warning. Events and states reach the metrics. All of them fail a strict job or check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Class {
@@ -15,12 +15,12 @@ pub enum Class {
     Note,
     /// Something has happened once. The next run of the job reports it, whichever command has seen it first.
     Event,
-    /// A danger is still there. It is derived from the repository, and reported until it is gone or accepted.
+    /// A danger is still there. Each run finds it again, and reports it until it is gone or accepted.
     State,
 }
 
 macro_rules! warning_ids {
-    ($($class:ident { $($variant:ident = $name:literal,)* })*) => {
+    ($($class:ident fails: $fails:literal { $($variant:ident = $name:literal,)* })*) => {
         /// The stable name of a warning. `docs/errors.md` describes each one.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum WarningId {
@@ -44,34 +44,44 @@ macro_rules! warning_ids {
                     $($(Self::$variant)|* => Class::$class,)*
                 }
             }
+
+            /// Returns whether the warning fails a run that is not strict. [`Warning::fails_if`] makes exceptions.
+            pub fn fails(self) -> bool {
+                match self {
+                    $($(Self::$variant => $fails,)*)*
+                }
+            }
         }
     };
 }
 
+// A warning fails a run if the cluster may not come back from the backups, and a healthy job never has it.
 warning_ids! {
-    State {
+    State fails: true {
         FilesDropped = "files-dropped",
         KeyMissing = "key-missing",
         NotEncrypted = "not-encrypted",
         RecipientDropped = "recipient-dropped",
+        RecipientSkipped = "recipient-skipped",
+        SettingsRejected = "settings-rejected",
         WritesLost = "writes-lost",
     }
-    Event {
+    Event fails: true {
         BackupCorrupt = "backup-corrupt",
+        EtcdAlarm = "etcd-alarm",
+        MemberCorrupt = "member-corrupt",
+        MemberSplit = "member-split",
+        SnapshotBehind = "snapshot-behind",
+    }
+    Event fails: false {
         BeforeRestore = "before-restore",
         ClusterNotChecked = "cluster-not-checked",
-        EtcdAlarm = "etcd-alarm",
         HoldNotStored = "hold-not-stored",
         KeysDeleted = "keys-deleted",
         MarkNotStored = "mark-not-stored",
-        MemberCorrupt = "member-corrupt",
-        MemberSplit = "member-split",
         NotCompared = "not-compared",
-        RecipientSkipped = "recipient-skipped",
-        SettingsRejected = "settings-rejected",
-        SnapshotBehind = "snapshot-behind",
     }
-    Note {
+    Note fails: false {
         BackupFailed = "backup-failed",
         BackupFromFuture = "backup-from-future",
         ChangesDamaged = "changes-damaged",
@@ -119,12 +129,20 @@ pub struct Warning {
     pub id: WarningId,
     /// The problem, and what to do.
     pub message: String,
+    /// True if it fails a run that is not strict.
+    pub fails: bool,
 }
 
 impl Warning {
     /// Creates a warning.
     pub fn new(id: WarningId, message: impl Into<String>) -> Self {
-        Self { id, message: message.into() }
+        Self { id, message: message.into(), fails: id.fails() }
+    }
+
+    /// Lets the warning fail only a strict run, unless its cause `is_serious`.
+    #[must_use]
+    pub fn fails_if(self, is_serious: bool) -> Self {
+        Self { fails: self.fails && is_serious, ..self }
     }
 
     fn is_note(&self) -> bool {
@@ -142,10 +160,11 @@ impl fmt::Display for Warning {
 /// Writes the fields of the Python class `Problem`.
 impl Serialize for Warning {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut fields = serializer.serialize_struct("Warning", 3)?;
+        let mut fields = serializer.serialize_struct("Warning", 4)?;
         fields.serialize_field("id", self.id.name())?;
         fields.serialize_field("severity", if self.is_note() { "note" } else { "warning" })?;
         fields.serialize_field("message", &self.message)?;
+        fields.serialize_field("fails", &self.fails)?;
         fields.end()
     }
 }
@@ -162,7 +181,7 @@ impl Warnings {
 
     /// Adds a warning for each message.
     pub fn push_each(&mut self, id: WarningId, messages: impl IntoIterator<Item = String>) {
-        self.0.extend(messages.into_iter().map(|message| Warning { id, message }));
+        self.0.extend(messages.into_iter().map(|message| Warning::new(id, message)));
     }
 
     /// Removes the warnings with an id.

@@ -114,9 +114,9 @@ mod _core {
     use super::revert::{PySpan, find_span, find_state, is_recorded, list_logins};
     #[pymodule_export]
     use super::rules::{
-        can_defragment, check_json_size, check_risks, default_quota, format_age, format_size, is_takeover_warning,
-        is_url_warning, kind_of_extension, name_arguments, names_arguments, now_stamp, read_recipients,
-        reuses_defrag_file, shell_word, warning_classes,
+        can_defragment, check_json_size, check_risks, default_quota, failing_warnings, format_age, format_size,
+        is_takeover_warning, is_url_warning, kind_of_extension, name_arguments, names_arguments, now_stamp,
+        read_recipients, reuses_defrag_file, shell_word, warning_classes,
     };
     #[pymodule_export]
     use super::verify::{snapshot_status, verify_backups, verify_snapshot};

@@ -101,6 +101,12 @@ pub(super) fn warning_classes(py: Python<'_>) -> PyResult<Bound<'_, PyAny>> {
     Ok(pythonize(py, &classes)?)
 }
 
+/// Returns the ids of the warnings that can fail a run that is not strict.
+#[pyfunction]
+pub(super) fn failing_warnings() -> Vec<&'static str> {
+    WarningId::ALL.iter().filter(|id| id.fails()).map(|id| id.name()).collect()
+}
+
 /// See [`crate::repository::timeline::is_takeover_warning`].
 #[pyfunction]
 pub(super) fn is_takeover_warning(warning: &str) -> bool {

@@ -170,7 +170,7 @@ impl Repository {
                 let is_denied =
                     matches!(&error, Error::Io { source, .. } if source.kind() == ErrorKind::PermissionDenied);
                 let id = if is_denied { WarningId::ListingDenied } else { WarningId::ClusterNotChecked };
-                let warnings = Warnings::from_iter([Warning { id, ..skipped_warning(&error) }]);
+                let warnings = Warnings::from_iter([Warning::new(id, skipped_warning(&error).message)]);
                 return Admission { warnings, ..Admission::default() };
             }
         };

@@ -13,7 +13,8 @@ R = TypeVar("R")
 def make_warning(warning_id: str, message: str) -> Problem:
     """Return a warning with the severity of its class. An id that the table lacks raises `KeyError`."""
     is_note = _core.warning_classes()[warning_id] == "note"
-    return Problem(id=warning_id, severity="note" if is_note else "warning", message=message)
+    fails = warning_id in _core.failing_warnings()
+    return Problem(id=warning_id, severity="note" if is_note else "warning", message=message, fails=fails)
 
 
 def add_warnings(report: R, warnings: Iterable[Problem]) -> R:

@@ -19,7 +19,7 @@ use crate::base::facts::{Alarm, Member, MemberList, MemberStatus};
 use crate::base::hex::hex_id;
 use crate::base::option::{CERT, KEY};
 use crate::base::version::EtcdVersion;
-use crate::base::warning::{WarningId, Warnings};
+use crate::base::warning::{Warning, WarningId, Warnings};
 use crate::client::{
     Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure, RequestResult, SnapshotOpenError,
     SnapshotStream, all_failed,
@@ -268,10 +268,12 @@ fn sender_warnings(source: &SenderCandidate, status: &MemberStatus) -> Warnings 
     }
     for error in &status.errors {
         match Alarm::from_status_error(error) {
-            Some(Alarm { member_id, name }) => warnings.push(
-                WarningId::EtcdAlarm,
-                format!("etcd has the alarm {name} for member {member_id:x}: run 'dcos-etcdctl diagnostic'"),
-            ),
+            Some(Alarm { member_id, name }) => {
+                let message =
+                    format!("etcd has the alarm {name} for member {member_id:x}: run 'dcos-etcdctl diagnostic'");
+                // A full database still gives a valid backup.
+                warnings.extend([Warning::new(WarningId::EtcdAlarm, message).fails_if(name == "CORRUPT")]);
+            }
             None => warnings.push(WarningId::MemberError, format!("the member reports: {}", error.trim())),
         }
     }
