@@ -33,7 +33,7 @@ def compare_times(bench: Benchmark) -> None:
         backup = [OURS, "backup", ENCRYPT, f"--endpoints={cluster.endpoints[0]}"]
         commands = {
             "backup": [*backup, f"{bench.directory}/large/"],
-            "job": [*backup, f"{bench.directory}/large/", "--keep-last=1"],
+            "job": [*backup, f"{bench.directory}/large/", "--keep-last=1", "--keep-within=0"],
             "backup --include": [*backup, f"{bench.directory}/files/", f"--include={pki}"],
         }
         bench.repeat([partial(bench.measure, title, command) for title, command in commands.items()])
@@ -48,7 +48,15 @@ def watch_memory(bench: Benchmark) -> None:
         gateway, peaks = connect(cluster), list[int]()
         for number in range(SERVICE_KEYS):
             gateway.put(b"/key/%d" % number, bytes(500))
-        flags = ["--every=1ms", "--keep-last=3", "--metrics-address=127.0.0.1:0", "--json", "--quiet", ENCRYPT]
+        flags = [
+            "--every=1ms",
+            "--keep-last=3",
+            "--keep-within=0",
+            "--metrics-address=127.0.0.1:0",
+            "--json",
+            "--quiet",
+            ENCRYPT,
+        ]
         command = [OURS, "backup", f"{bench.directory}/small/", *flags, f"--endpoints={cluster.endpoints[0]}"]
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as service:
             try:

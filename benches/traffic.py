@@ -111,7 +111,7 @@ def count_prune_requests(url: str, directory: Path) -> int:
             list(pool.map(lambda name: client.put_object(Bucket=BUCKET, Key=f"etcd/{name}", Body=files[name]), files))
         environment["AWS_ENDPOINT_URL"] = proxy.url
         subprocess.run(
-            [OURS, "prune", repository, "--keep-last=1", "--yes"],
+            [OURS, "prune", repository, "--keep-last=1", "--keep-within=0", "--yes"],
             env=environment,
             check=True,
             stdout=subprocess.DEVNULL,

@@ -210,11 +210,10 @@ def test_the_plan_of_a_backup_is_the_dry_run_of_the_command(cluster, call):
 def test_the_plan_of_a_job_takes_no_step(repository, cluster, call):
     before, reports = repository.list().backups, []
     with FixedAnswerServer() as service:
-        options = {"keep_within": "6m", "textfile": "m.prom", "ping_url": service.url, "on_report": reports.append}
+        options = {"keep_within": "6min", "textfile": "m.prom", "ping_url": service.url, "on_report": reports.append}
         plan = call("plan_backup", repository, every="1h", **options, **cluster.access)
 
     assert (plan.path, plan.is_job, plan.prunes) == (repository.path, True, True)
-    assert "`keep_within` keeps only the last 6 min" in plan.warnings[0]
     assert (repository.list().backups, service.requests, reports, Path("m.prom").exists()) == (before, [], [], False)
     with pytest.raises(dcos_etcd.EtcdError, match=r"`textfile`: the directory .* is missing"):
         call("plan_backup", repository, textfile="no/m.prom", **cluster.access)

@@ -76,7 +76,7 @@ def test_without_an_intact_member_one_bad_backup_is_kept_and_replaces_nothing(cl
     done = back_up(cluster, repository.path, *cluster.endpoints[:2], "http://127.0.0.1:1")
     if not has_mark:
         shutil.rmtree(tmp_path / "backups/drills")
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
 
     assert done.returncode == 1
     assert [(backup.check.verdict, backup.problem) for backup in repository.list().snapshots] == [
@@ -138,7 +138,7 @@ def test_a_wipe_after_a_corrupt_backup_is_noticed(tmp_path):
         wait_for_next_second()
         dcos_etcd.backup(tmp_path, **single.access)
 
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
 
     assert good.exists()
     assert [alarm.id for alarm in repository.check().alarms] == ["cluster-reset"]

@@ -78,7 +78,7 @@ def test_recorded_changes_are_encrypted(cluster: Cluster, scratch: Path) -> None
         assert snapshot["recorded"].value == b"secret"
     with pytest.raises(dcos_etcd.EtcdError, match="encrypted"):
         repository.open(revision=revision)
-    assert repository.prune(keep_last=1).change_files == 0
+    assert repository.prune(keep_last=1, keep_within=0).change_files == 0
     assert repository.restore(revision=revision, identity=pair.path, data_dir=scratch / "data").revision == revision
     drill = repository.drill(members=1, revision=revision, identity=pair.path)
     assert (drill.backup, drill.revision, drill.failure) == (None, revision, None)

@@ -125,6 +125,6 @@ def test_record_notices_a_compaction(etcd_cluster: ClusterFactory, tmp_path: Pat
         record_change()
         repository.backup(endpoints=proxy, **LONG_TIMEOUTS)
         newest = record_change()
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
 
     assert repository.restore(revision=newest, data_dir=tmp_path / "data").revision == newest

@@ -362,7 +362,7 @@ def test_our_own_backups_come_first(sample, tmp_path):
     before = read_tree(directory)
 
     listed = repository.list()
-    pruned = repository.prune(keep_last=1)
+    pruned = repository.prune(keep_last=1, keep_within=0)
 
     assert [backup.tool for backup in listed.snapshots] == [None]
     assert [backup.path for backup in listed.others] == [*paths, newer]

@@ -197,12 +197,12 @@ def test_prune_and_record_leave_the_files_alone(store):
     before = {file: file.read_bytes() for file in store.glob("v2/*")}
     repository = dcos_etcd.Repository(store)
 
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
     with Cluster(1, extra_args=QUICK_START) as cluster:
         with repository.record_in_background(**cluster.access):
             cluster.put("key", "value")
         repository.backup(**cluster.access)
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
 
     assert {file: file.read_bytes() for file in store.glob("v2/*")} == before
     assert read(store, revision="latest")[0].keys() == {b"key"}

@@ -127,7 +127,7 @@ def test_lists_reads_and_restores_a_repository(path, tmp_path):
     assert [(drill.backup, drill.failure) for drill in listed.drills] == ([] if identity else [(backup.name, None)])
     assert listed.changes_saved_until >= recorded.started_at
 
-    assert repository.prune(keep_last=1).decisions[0].keep
+    assert repository.prune(keep_last=1, keep_within=0).decisions[0].keep
     assert dcos_etcd.verify(repository.path, identity=identity).status.revision == backup.revision
     for revision, keys in expected.items():
         with repository.open(revision=revision, identity=identity) as snapshot:
@@ -176,7 +176,7 @@ def test_pins_and_marks_keep_their_effect(path, tmp_path):
     repository = dcos_etcd.Repository(shutil.copytree(path, tmp_path / "copy"))
 
     pinned, _, good, _ = backups = repository.list().snapshots
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
 
     assert [(backup.pin_reason, backup.problem, backup.without_quorum) for backup in backups] == [
         ("before the upgrade", None, False),
@@ -215,7 +215,7 @@ def test_hashes_of_change_files_are_checked_without_the_key(path, tmp_path):
 def test_holds_and_a_loss_keep_their_effect(path, tmp_path):
     repository = dcos_etcd.Repository(shutil.copytree(path, tmp_path / "copy"))
 
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
 
     assert {file.name for file in tmp_path.glob("copy/snapshots/*")} >= {file.name for file in path.glob("snapshots/*")}
     holds = [backup.held for backup in repository.list()]
@@ -330,7 +330,7 @@ def test_a_hold_for_included_files_lasts_until_a_backup_has_files(path, is_marke
         repository.backup(
             recipients=read_recipients(path), include=included, allow_other_cluster=True, **cluster.access
         )
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
 
     assert [backup.held for backup in repository.list() if backup.held] == holds
     assert whole.path.exists() == bool(holds)

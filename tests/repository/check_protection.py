@@ -99,9 +99,9 @@ def test_the_minimal_policy_is_enough(store: S3Server, cluster: Cluster, tmp_pat
     for command in (["verify"], ["drill", "--members=1"], ["check"], ["restore", f"--data-dir={tmp_path}/member"]):
         done = call_main(*command, URL, **job_key)
         assert (done.returncode, "denied" in done.stderr) == (0, False), done.stderr
-    assert "access denied" in call_main("prune", URL, "--keep-last=1", "--yes", **job_key).stderr
+    assert "access denied" in call_main("prune", URL, "--keep-last=1", "--keep-within=0", "--yes", **job_key).stderr
     assert len(repository.list().snapshots) == 3
-    assert call_main("prune", URL, "--keep-last=1", "--yes", **prune_key).returncode == 0
+    assert call_main("prune", URL, "--keep-last=1", "--keep-within=0", "--yes", **prune_key).returncode == 0
     assert len(repository.list().snapshots) == 1
 
 
@@ -139,7 +139,7 @@ def test_object_lock_keeps_what_was_pruned_and_deleted(
     with repository.record_in_background(**cluster.access):
         revision = connect(cluster).put(b"key", b"locked")
 
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
     assert len(repository.list().snapshots) == 1
     before = delete_everything(client, "locked")
     for version in client.list_object_versions(Bucket="locked")["Versions"]:

@@ -40,7 +40,7 @@ def prune(object_store, etcd_state, tmp_path):
             return choose_fault(methods)
 
         with FaultyHttpProxy(object_store.endpoint, count) as proxy:
-            done = call_main("prune", url, "--keep-last=1", "--yes", AWS_ENDPOINT_URL=proxy.url)
+            done = call_main("prune", url, "--keep-last=1", "--keep-within=0", "--yes", AWS_ENDPOINT_URL=proxy.url)
         keys = [stored["Key"] for stored in client.list_objects_v2(Bucket=BUCKET, Prefix=f"{prefix}/")["Contents"]]
         assert dcos_etcd.verify(url).hash_checked
         return done.returncode, methods, {old[key].suffix for key in keys if key in old}
@@ -73,6 +73,6 @@ def test_prunes_several_backups_in_any_store(object_store, etcd_state) -> None:
         repository.backup(**etcd_state.access)
     newest = repository.list().snapshots[-1]
 
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
 
     assert repository.list().snapshots == (newest,)

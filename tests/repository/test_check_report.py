@@ -42,7 +42,7 @@ def test_list_names_a_revision_whose_last_test_restore_has_failed(tmp_path: Path
 
 def test_prune_says_that_a_plan_deletes_nothing(tmp_path: Path) -> None:
     add_fake_backup(tmp_path, timedelta(hours=1))
-    plan = replace(dcos_etcd.Repository(tmp_path).prune(keep_last=1, dry_run=True), change_files=3)
+    plan = replace(dcos_etcd.Repository(tmp_path).prune(keep_last=1, keep_within=0, dry_run=True), change_files=3)
 
     assert str(plan).endswith("files with changes: 3 (to delete)")
     assert str(replace(plan, dry_run=False)).endswith("files with changes: 3 (deleted)")
@@ -54,7 +54,7 @@ def test_huge_ages_mean_no_limit(tmp_path: Path) -> None:
     repository = dcos_etcd.Repository(tmp_path)
 
     assert [alarm.id for alarm in repository.check(max_age=1e30, max_drill_age=1e30).alarms] == ["drill-too-old"]
-    assert all("within" in decision.keep for decision in repository.prune(keep_within=1e30).decisions)
+    assert all("within" in decision.keep for decision in repository.prune(keep_within="99999999w").decisions)
 
 
 def test_metrics_that_cannot_be_written_are_a_failure(tmp_path: Path) -> None:

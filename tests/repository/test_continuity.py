@@ -63,7 +63,7 @@ class Site:
         wait_for_next_second()
         try:
             self.repository.backup(
-                keep_last=1, recipients=KEYS[0].public, **options, **(cluster or self.cluster).access
+                keep_last=1, keep_within=0, recipients=KEYS[0].public, **options, **(cluster or self.cluster).access
             )
         except dcos_etcd.JobError as error:
             return [*error.report.failed_steps, *(alarm.id for alarm in error.report.check.alarms)]
@@ -150,7 +150,9 @@ def test_a_deleted_namespace_is_held_until_it_is_released(site):
     assert (site.run_job(), site.holds()) == ([], {full: "keys-deleted"})
     assert "kept because many keys were deleted after it" in str(site.repository.list())
     assert site.repository.unpin(full).held is None
-    assert [one.backup.name for one in site.repository.prune(keep_last=1).decisions if not one.keep] == [full]
+    assert [one.backup.name for one in site.repository.prune(keep_last=1, keep_within=0).decisions if not one.keep] == [
+        full
+    ]
 
 
 def test_a_recovery_to_older_data_and_its_undo_raise_no_alert(site):
@@ -202,7 +204,7 @@ def test_the_alert_after_a_recorded_deletion_points_to_the_later_writes(site):
         site.delete("/")
 
     with pytest.raises(dcos_etcd.JobError, match=r"later writes were recorded.* dcos-etcdctl log "):
-        site.repository.backup(keep_last=1, recipients=KEYS[0].public, **site.cluster.access)
+        site.repository.backup(keep_last=1, keep_within=0, recipients=KEYS[0].public, **site.cluster.access)
 
 
 def test_a_sample_in_an_unknown_form_leaves_the_backup_good(site):
@@ -227,5 +229,7 @@ def test_quiet_hides_neither_a_loss_nor_a_missing_yes(site):
     restored = call_main("restore", site.repository.path, "-q", key, "--data-dir", site.directory / "restored")
 
     assert (restored.stdout, "may have lost its data" in restored.stderr) == ("", True)
-    assert "--yes is needed" in call_main("prune", site.repository.path, "-q", "--keep-last=1").stderr
+    assert (
+        "--yes is needed" in call_main("prune", site.repository.path, "-q", "--keep-last=1", "--keep-within=0").stderr
+    )
     assert "--yes is needed" in call_main("defrag", "-q", *cluster_flags(site.cluster.access)).stderr

@@ -27,15 +27,15 @@ def test_prune_keeps_a_good_backup_and_marks_the_corrupt_one(small_cluster, repo
     _, good, corrupt = make_backups(small_cluster, repository, recipients=recipients)
     flip_bit(corrupt)
 
-    repository.prune(keep_last=1, dry_run=True)
+    repository.prune(keep_last=1, keep_within=0, dry_run=True)
     assert alarm_ids(repository) == []
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
 
     problems = {backup.name: backup.problem for backup in repository.list().snapshots}
     assert problems == {good.name: None, corrupt.name: "not-restorable"}
     assert alarm_ids(repository) == ["backup-not-restorable"]
     make_backups(small_cluster, repository, 1, recipients=recipients)
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
     assert alarm_ids(repository) == []
 
 
@@ -43,17 +43,17 @@ def test_check_fails_after_prune_has_found_no_intact_backup(small_cluster, repos
     for backup in make_backups(small_cluster, repository):
         flip_bit(backup)
 
-    repository.prune(keep_last=2)
+    repository.prune(keep_last=2, keep_within=0)
 
     assert alarm_ids(repository) == ["backup-not-restorable", "backup-not-restorable", "no-backup"]
 
 
 def test_prune_warns_about_an_encrypted_backup_without_a_hash(small_cluster, repository):
     _, newest = make_backups(small_cluster, repository, 2, recipients=KEYS[0].public)
-    assert repository.prune(keep_last=1, dry_run=True).warnings == ()
+    assert repository.prune(keep_last=1, keep_within=0, dry_run=True).warnings == ()
     remove_hash(newest)
 
-    [warning] = repository.prune(keep_last=1).warnings
+    [warning] = repository.prune(keep_last=1, keep_within=0).warnings
 
     assert f"{newest.name} can't be checked" in warning
     assert len(repository.list().snapshots) == 2

@@ -293,7 +293,7 @@ def test_prune_keeps_the_newest_data_of_a_recorder_whose_clock_is_behind(site):
         last = site.save(b"last")
     set_clock_back(site.change_files(), 3 * 3600)
 
-    assert call_main("prune", site.path, "--keep-last=1", "--yes").returncode == 0
+    assert call_main("prune", site.path, "--keep-last=1", "--keep-within=0", "--yes").returncode == 0
 
     assert read(site.select(revision=last))[0] == b"last"
     assert read(site.select())[0] == b"last"

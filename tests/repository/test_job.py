@@ -67,7 +67,7 @@ def refuse_prune(*_, **__):
     raise PermissionError(13, "access denied", "snapshots")
 
 
-@pytest.mark.parametrize(("flags", "left"), [(["--keep-last=1"], 1), ([], 3)])
+@pytest.mark.parametrize(("flags", "left"), [(["--keep-last=1", "--keep-within=0"], 1), ([], 3)])
 def test_a_good_run_has_one_result_and_prunes_only_with_a_rule(run_job, repository, flags, left):
     done, pings, alarms = run_job("--json", *flags)
 
@@ -78,7 +78,7 @@ def test_a_good_run_has_one_result_and_prunes_only_with_a_rule(run_job, reposito
 
 
 def test_a_failed_backup_prunes_nothing_and_still_checks(run_job, repository):
-    done, pings, alarms = run_job("--keep-last=1", "--max-drill-age=1d", "--endpoints", DOWN)
+    done, pings, alarms = run_job("--keep-last=1", "--keep-within=0", "--max-drill-age=1d", "--endpoints", DOWN)
 
     assert (done.returncode, pings, alarms, count(repository)) == (1, ["/job/fail"], 2, 2)
     assert "[drill-too-old]" in done.stderr
@@ -87,7 +87,7 @@ def test_a_failed_backup_prunes_nothing_and_still_checks(run_job, repository):
 def test_a_failed_prune_fails_the_job(run_job, repository, monkeypatch):
     monkeypatch.setattr(dcos_etcd._core, "prune_backups", refuse_prune)
 
-    done, pings, alarms = run_job("--keep-last=1", "--quiet")
+    done, pings, alarms = run_job("--keep-last=1", "--keep-within=0", "--quiet")
 
     assert (done.returncode, done.stdout, pings, alarms, count(repository)) == (1, "", ["/job/fail"], 1, 3)
     assert "prune failed: snapshots: access denied" in done.stderr
@@ -103,7 +103,7 @@ def test_a_backup_that_has_changed_in_the_store_replaces_no_other(repository, sm
     monkeypatch.setattr(dcos_etcd._core, "confirm_backup", damage_first)
 
     with pytest.raises(dcos_etcd.JobError, match=r"confirm failed.*backup-not-restorable") as failure:
-        repository.backup(keep_last=1, **small_cluster.access)
+        repository.backup(keep_last=1, keep_within=0, **small_cluster.access)
 
     assert (failure.value.report.confirmed, failure.value.report.prune, count(repository)) == (False, None, 3)
 
@@ -111,7 +111,7 @@ def test_a_backup_that_has_changed_in_the_store_replaces_no_other(repository, sm
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        (["etcd.tar.zst", "--keep-last=1"], "need a repository"),
+        (["etcd.tar.zst", "--keep-last=1", "--keep-within=0"], "need a repository"),
         (["-", "--every=1h"], "need a repository"),
         (["new/", "--metrics-address=127.0.0.1:0"], "needs --every"),
         (["new/", "--every=1h", "--metrics-address=9479"], "is not HOST:PORT"),
@@ -132,12 +132,11 @@ def test_a_port_in_use_is_named(repository):
 
 
 def test_a_dry_run_of_a_service_ends_and_deletes_nothing(repository, small_cluster):
-    flags = ("--every=1h", "--keep-within=6m", "--dry-run", *cluster_flags(small_cluster.access))
+    flags = ("--every=1h", "--keep-within=6min", "--dry-run", *cluster_flags(small_cluster.access))
 
     done = call_main("backup", repository.path, *flags)
 
     assert (done.returncode, count(repository)) == (0, 2)
-    assert "only the last 6 min. If you mean months, write days, such as 180d" in done.stderr
 
 
 def test_a_service_outlives_an_outage_and_shows_it(tmp_path, caplog):
@@ -175,7 +174,7 @@ def test_a_coroutine_notices_an_alert_between_two_backups(tmp_path, small_cluste
 
 
 def test_a_recorder_prunes_and_serves_its_health(repository, small_cluster, tmp_path):
-    flags = ("--keep-last=1", "--metrics-address=127.0.0.1:0")
+    flags = ("--keep-last=1", "--keep-within=0", "--metrics-address=127.0.0.1:0")
     with record(tmp_path / "backups", small_cluster.endpoints, *flags) as recorder:
         recorder.wait_for_message("ok: backup: .* prune: 2 deleted, 1 kept; check: no alert")
 
@@ -202,7 +201,7 @@ def test_a_failed_step_does_not_stop_the_recording(repository, small_cluster, mo
     monkeypatch.setattr(dcos_etcd._core, "prune_backups", refuse_prune)
     reports = SimpleQueue()
 
-    with repository.record_in_background(keep_last=1, on_report=reports.put, **small_cluster.access):
+    with repository.record_in_background(keep_last=1, keep_within=0, on_report=reports.put, **small_cluster.access):
         assert [failed.step for failed in reports.get(timeout=TIMEOUT).failed_steps] == ["prune"]
         revision = connect(small_cluster).put(b"after the failure", b"value")
 

@@ -208,7 +208,7 @@ def run_check(sample: Sample, _: Path) -> Outcome:
 
 
 def run_prune(sample: Sample, _: Path) -> Outcome:
-    process = call_main("prune", sample.url, "--keep-last=2", "--yes")
+    process = call_main("prune", sample.url, "--keep-last=2", "--keep-within=0", "--yes")
     oldest = f"snapshots/{sample.backups[0].name}"
     return Outcome(process, lambda: not any(name.startswith(oldest) for name in sample.list_names()), oldest)
 
@@ -396,7 +396,7 @@ def test_prune_accepts_404_for_a_deleted_object(sample: Sample, object_store_ser
         return "404 NoSuchKey"
 
     with use_proxy(object_store_server, delete_first):
-        dcos_etcd.Repository(sample.url).prune(keep_last=2)
+        dcos_etcd.Repository(sample.url).prune(keep_last=2, keep_within=0)
 
     assert dcos_etcd.Repository(sample.url).list().snapshots == sample.backups[1:]
 

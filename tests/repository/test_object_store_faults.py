@@ -207,4 +207,4 @@ def test_a_web_page_is_no_deletion(object_store, repository, cluster, monkeypatc
     with FaultyHttpProxy(object_store.endpoint, block_changes) as proxy:
         monkeypatch.setenv("AWS_ENDPOINT_URL", proxy.url)
         with pytest.raises(OSError, match="a web page has answered"):
-            repository.prune(keep_last=1)
+            repository.prune(keep_last=1, keep_within=0)

@@ -104,7 +104,7 @@ def test_rejects_a_list_without_its_end(monkeypatch: pytest.MonkeyPatch) -> None
         for name, value in S3Server(server.url).environment.items():
             monkeypatch.setenv(name, value)
         with pytest.raises(OSError, match="only the first part of the list"):
-            dcos_etcd.Repository(f"s3://{BUCKET}/etcd").prune(keep_last=1)
+            dcos_etcd.Repository(f"s3://{BUCKET}/etcd").prune(keep_last=1, keep_within=0)
 
 
 def test_skips_objects_with_odd_names(object_store: S3Server, etcd_state: Cluster) -> None:

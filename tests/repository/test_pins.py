@@ -16,7 +16,7 @@ def repository(tmp_path):
 
 
 def prune(repository):
-    return [decision.keep for decision in repository.prune(keep_last=1).decisions]
+    return [decision.keep for decision in repository.prune(keep_last=1, keep_within=0).decisions]
 
 
 def test_a_pinned_backup_stays_until_it_is_unpinned(small_cluster, repository):
@@ -67,7 +67,7 @@ def test_keeps_the_last_backup_of_each_year(tmp_path):
     days = [(2017, 5, 1), (2019, 1, 1), (2019, 12, 31), (2020, 1, 1), (2020, 6, 1)]
     names = [add_fake_backup(tmp_path, datetime(*day, tzinfo=timezone.utc)) for day in days]
 
-    call_main("prune", tmp_path, "--keep-yearly=3", "--yes")
+    call_main("prune", tmp_path, "--keep-yearly=3", "--keep-within=0", "--yes")
 
     assert [backup.name for backup in dcos_etcd.Repository(tmp_path).list().snapshots] == names[::2]
 

@@ -89,7 +89,7 @@ def test_a_copy_without_the_mark_is_as_safe(backups, repository_with, tmp_path):
     [mark] = tmp_path.glob("repository/snapshots/*.no-quorum")
     mark.unlink()
 
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
 
     assert repository.restore(data_dir=tmp_path / "new").path.name == backups["good"].path.name
 
@@ -121,7 +121,7 @@ def test_it_is_not_recent(repository_with, tmp_path, has_old_backup):
 
 @pytest.mark.parametrize("other", ["oldest", "good"])
 def test_it_displaces_no_backup_with_a_quorum(repository_with, other):
-    decisions = repository_with(other, "lonely").prune(keep_last=1).decisions
+    decisions = repository_with(other, "lonely").prune(keep_last=1, keep_within=0).decisions
 
     assert [decision.keep for decision in decisions] == [("newest", "last")] * 2
 
@@ -130,7 +130,7 @@ def test_it_is_pruned_with_its_mark(backups, repository_with, tmp_path):
     repository = repository_with(*backups)
 
     for _ in range(2):
-        repository.prune(keep_last=1)
+        repository.prune(keep_last=1, keep_within=0)
 
     assert {file.name.split(".")[0] for file in tmp_path.glob("repository/snapshots/*")} == {name_of(backups["later"])}
 
@@ -144,5 +144,5 @@ def test_a_member_that_a_restore_has_left_behind_is_no_second_cluster(tmp_path):
     check = dcos_etcd.Repository(tmp_path).check()
 
     assert (check.alarms, check.newest.revision) == ((), 51)
-    decisions = dcos_etcd.Repository(tmp_path).prune(keep_last=1).decisions
+    decisions = dcos_etcd.Repository(tmp_path).prune(keep_last=1, keep_within=0).decisions
     assert decisions[0].keep == ("second-cluster",)

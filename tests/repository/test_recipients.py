@@ -20,7 +20,9 @@ def repository(tmp_path):
 def run_job(repository, small_cluster):
     def run(*keys):
         small_cluster.put("key", "value")
-        return repository.backup(keep_last=1, recipients=[key.public for key in keys], **small_cluster.access).warnings
+        return repository.backup(
+            keep_last=1, keep_within=0, recipients=[key.public for key in keys], **small_cluster.access
+        ).warnings
 
     return run
 

@@ -79,13 +79,16 @@ def test_prunes(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
     cluster.etcdctl("put", "key", "value")
     reports = [repository.backup(**cluster.access) for _ in range(2)]
 
-    plan = repository.prune(keep_last=1, dry_run=True)
+    plan = repository.prune(keep_last=1, keep_within=0, dry_run=True)
 
     assert [decision.keep for decision in plan.decisions] == [(), ("newest", "last")]
-    quiet = call_main("prune", repository.path, "--keep-last=1", "--quiet")
+    quiet = call_main("prune", repository.path, "--keep-last=1", "--keep-within=0", "--quiet")
     assert (quiet.returncode, quiet.stdout, "nothing was done" in quiet.stderr) == (2, "", True)
     assert len(repository.list().snapshots) == 2
-    assert asyncio.run(dcos_etcd.aio.Repository(repository.path).prune(keep_last=1)).decisions == plan.decisions
+    assert (
+        asyncio.run(dcos_etcd.aio.Repository(repository.path).prune(keep_last=1, keep_within=0)).decisions
+        == plan.decisions
+    )
     assert [backup.path for backup in repository.list().snapshots] == [reports[1].path]
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="`keep_last`"):
         repository.prune()

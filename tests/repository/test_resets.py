@@ -66,7 +66,7 @@ def name_of(report):
 
 
 def kept(repository):
-    return {one.backup.name: one.keep for one in repository.prune(keep_last=1).decisions if one.keep}
+    return {one.backup.name: one.keep for one in repository.prune(keep_last=1, keep_within=0).decisions if one.keep}
 
 
 def advised_words(message):
@@ -90,7 +90,7 @@ def test_every_command_names_the_last_backup_before_the_loss(cluster, repository
     restored = repository.restore(revision=3, data_dir=scratch / "restored")
     with repository.open(revision=3) as snapshot:
         read = snapshot.warnings
-    reports = [after, restored, repository.list(), repository.log(), repository.prune(keep_last=1)]
+    reports = [after, restored, repository.list(), repository.log(), repository.prune(keep_last=1, keep_within=0)]
 
     for warnings in [*(report.warnings for report in reports), read, alarms(repository).values()]:
         [message] = [warning for warning in warnings if LOST in warning]
@@ -196,7 +196,7 @@ def test_recorded_changes_show_a_loss_that_the_backups_hide(cluster, repository)
     start_empty(cluster)
     write(cluster, "/new/", 3)
     back_up(cluster, repository)
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
 
     flags = advised_words(call_main("check", repository.path).stdout)
 

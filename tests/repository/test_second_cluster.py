@@ -96,7 +96,7 @@ def test_prune_keeps_the_newest_backup_of_each_cluster(site, count, tmp_path):
         if backup.held:
             repository.unpin(backup.name)
 
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
 
     listed = repository.list()
     assert [backup.path.name for backup in listed.snapshots] == site.names[count - 2 : count]
@@ -107,7 +107,7 @@ def test_a_copy_that_writes_often_does_not_prune_the_original(site, tmp_path):
     repository = dcos_etcd.Repository(shutil.copytree(site.stages[2], tmp_path / "repo"))
     for _ in range(2):
         back_up(site.copy, repository)
-        repository.prune(keep_last=1)
+        repository.prune(keep_last=1, keep_within=0)
 
     assert repository.check().alarms == ()
     assert find_named(site, str(repository.list().warnings)) == [1]

@@ -385,7 +385,7 @@ def test_the_newest_history_needs_no_clock(forked):
     for path in list(forked.path.glob(f"snapshots/{name}.*")):
         path.rename(path.with_name(f"2020{path.name[4:]}"))
 
-    forked.repository.prune(keep_last=1)
+    forked.repository.prune(keep_last=1, keep_within=0)
 
     assert forked.read()[0] == "new"
 
@@ -393,6 +393,6 @@ def test_the_newest_history_needs_no_clock(forked):
 def test_prune_deletes_the_file_of_a_history_that_has_no_data_left(forked):
     _, new = forked.list()
 
-    forked.repository.prune(keep_last=1)
+    forked.repository.prune(keep_last=1, keep_within=0)
 
     assert [path.suffix for path in forked.path.glob("snapshots/*.history-*")] == [f".{new.name}-2"]

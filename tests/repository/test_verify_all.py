@@ -103,7 +103,7 @@ def test_the_loss_of_a_pinned_backup_stays_an_alert(repository, backups):
     backups[0].path.unlink()
     manifest_of(backups[0]).unlink()
 
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
 
     assert [alarm.id for alarm in repository.check().alarms] == ["backup-incomplete"]
     assert not repository.verify(all_backups=True).ok

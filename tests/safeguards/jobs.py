@@ -46,7 +46,7 @@ class Site:
 
     def assert_lasts(self, name, *flags):
         for _ in range(3):
-            assert self.run_job("--keep-last=1", *flags) == [name]
+            assert self.run_job("--keep-last=1", "--keep-within=0", *flags) == [name]
         lenient, strict = self.check(), self.check("--strict")
         assert (lenient.returncode, strict.returncode) == (0, 1)
         assert lenient.stdout.startswith(f"no alert, but at risk: {name}\n")

@@ -40,7 +40,7 @@ class Keeper:
             "RCLONE_CONFIG_ORIGINAL_ENDPOINT": "http://127.0.0.1:1",
             "RCLONE_CONFIG": str(home / "rclone.conf"),
             "DCOS_ETCD_IDENTITY": str(home / "key.txt"),
-            "KEEP": "--keep-last 1",
+            "KEEP": "--keep-last 1 --keep-within 0",
             "PING_URL": f"{service.url}/{TOKEN}",
             "TEXTFILE": str(self.textfile),
             "DRILL_FLAGS": "--members 1",

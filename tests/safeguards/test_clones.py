@@ -46,7 +46,7 @@ def assert_refused(site, cluster, *flags):
 def test_a_clone_can_neither_back_up_nor_record(site, clone):
     files = site.files()
 
-    assert_refused(site, clone, "--keep-last=1")
+    assert_refused(site, clone, "--keep-last=1", "--keep-within=0")
     assert_refused(site, clone, "--dry-run")
     for add_data in (site.repository.backup, site.repository.record):
         with pytest.raises(dcos_etcd.InvalidArgumentError, match=REFUSAL):
@@ -126,4 +126,4 @@ def test_a_stored_event_with_an_unknown_id_is_ignored(site):
     name = site.repository.list().snapshots[0].name
     (site.path / f"snapshots/{name}.event.new-cluster").write_text('["the cluster is new to this repository"]')
 
-    site.assert_quiet("--keep-last=1")
+    site.assert_quiet("--keep-last=1", "--keep-within=0")

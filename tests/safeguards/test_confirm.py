@@ -53,7 +53,7 @@ def prepare(command, site, tmp_path):
         "replace-member": ([site.members[-1].name, containers], list_ids),
         "revert": ([new, f"--revisions={revision}", *flags], read_value),
         "put-back": ([old, "--prefix=/a", *flags], read_value),
-        "prune": ([repository.path, "--keep-last=1"], lambda: len(repository.list().snapshots)),
+        "prune": ([repository.path, "--keep-last=1", "--keep-within=0"], lambda: len(repository.list().snapshots)),
         "defrag": (flags, lambda: find_database(site).stat().st_ino),
     }[command]
     return [command, *words], observe
@@ -146,5 +146,5 @@ def test_defrag_drops_only_the_versions_that_it_has_shown(single):
 def test_a_plan_without_work_needs_no_question(single, tmp_path):
     words, _ = prepare("prune", single, tmp_path)
 
-    with ask(*words, "--keep-last=2") as dialog:
+    with ask(*words, "--keep-last=2", "--keep-within=0") as dialog:
         assert (dialog.finish(), QUESTION in dialog.output) == (0, False)

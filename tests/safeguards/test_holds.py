@@ -32,7 +32,7 @@ def mark(path, name, kind):
 
 def prune(path):
     """Returns the names of the archives that are left, oldest first."""
-    dcos_etcd.Repository(path).prune(keep_last=1)
+    dcos_etcd.Repository(path).prune(keep_last=1, keep_within=0)
     return sorted(file.name.partition(".")[0] for file in path.glob("snapshots/*.tar.*"))
 
 

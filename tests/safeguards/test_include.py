@@ -223,7 +223,7 @@ def test_python_raises_with_the_saved_backup(cluster, job):
 def test_the_last_backup_with_all_files_stays(back_up, flags, status):
     def run_job(*more):
         wait_for_next_second()
-        return back_up("repo/", ENCRYPT, "--keep-last=1", *more)
+        return back_up("repo/", ENCRYPT, "--keep-last=1", "--keep-within=0", *more)
 
     run_job("--include=pki")
     assert "'prune' keeps that backup" in run_job(*flags, "--dry-run").stderr
@@ -232,7 +232,7 @@ def test_the_last_backup_with_all_files_stays(back_up, flags, status):
     assert "[files-dropped]" in done.stderr
     run_job(*flags)
     assert len(list_holds()) == (3 if status else 2)
-    call_main("prune", "repo/", "--keep-last=1", "--yes")
+    call_main("prune", "repo/", "--keep-last=1", "--keep-within=0", "--yes")
     assert list_holds() == ["files-dropped", None]
     assert Repository("repo").files(at=Repository("repo").list().snapshots[0].name, identity="key", extract="new").ok
 

@@ -45,7 +45,7 @@ def test_a_backup_without_a_quorum_fails_and_prunes_nothing(tmp_path):
         cluster.members[1].kill()
 
         with pytest.raises(dcos_etcd.JobError, match="its member had no quorum"):
-            dcos_etcd.backup(tmp_path, keep_last=1, **cluster.access | {"command_timeout": 5})
+            dcos_etcd.backup(tmp_path, keep_last=1, keep_within=0, **cluster.access | {"command_timeout": 5})
 
     assert len(dcos_etcd.Repository(tmp_path).list().snapshots) == 3
 
@@ -64,7 +64,7 @@ def test_a_job_waits_for_an_election(tmp_path):
         try:
             leader.kill()
             access = cluster.access | {"endpoints": [awake.client_url]}
-            job = pool.submit(dcos_etcd.Repository(tmp_path).backup, keep_last=1, **access)
+            job = pool.submit(dcos_etcd.Repository(tmp_path).backup, keep_last=1, keep_within=0, **access)
             wait_until(lambda: count_reads() != before)
         finally:
             os.kill(paused.pid, signal.SIGCONT)
@@ -85,7 +85,7 @@ def test_an_unchecked_backup_fails_and_prunes_nothing(single, repository, monkey
     monkeypatch.setattr(upkeep.Upkeep, "finish", finish_unchecked)
 
     with pytest.raises(dcos_etcd.JobError, match="could not be checked"):
-        repository.backup(keep_last=1, **single.cluster.access)
+        repository.backup(keep_last=1, keep_within=0, **single.cluster.access)
 
     assert len(repository.list().snapshots) == 3
 

@@ -53,12 +53,12 @@ def corrupt(path):
 @pytest.mark.parametrize("retention", ["--keep-last=1", "--keep-last=9"])
 def test_the_original_may_keep_less_or_more_than_the_copy(site, keeper, retention):
     for _ in range(3):
-        newest = back_up(site, retention)
+        newest = back_up(site, retention, "--keep-within=0")
         assert (keeper.run(), keeper.names()) == (None, [newest.name])
 
 
 def test_an_overwritten_original_changes_nothing_in_the_copy(site, keeper):
-    keeper.settings["KEEP"] = "--keep-last 2"
+    keeper.settings["KEEP"] = "--keep-last 2 --keep-within 0"
     backup, _ = back_up(site), back_up(site)
     assert keeper.run() is None
     before = keeper.read_snapshots()
@@ -117,10 +117,10 @@ def test_a_wiped_and_refilled_original_stops_the_pruning(site, keeper, sign):
     if sign == "fewer keys":
         connect(site.cluster).transact([delete_op(name) for name in NAMES])
         back_up(site)
-    back_up(site, "--keep-last=1")
+    back_up(site, "--keep-last=1", "--keep-within=0")
     assert keeper.run() == "continuity"
 
-    newest = back_up(site, "--keep-last=1")
+    newest = back_up(site, "--keep-last=1", "--keep-within=0")
     assert (keeper.run(), keeper.names()[0], len(keeper.names())) == ("continuity", good.name, 3)
 
     assert f"unpin --env-file /etc/keep-etcd-copy.env {good.name}" in keeper.log
@@ -199,7 +199,7 @@ def test_a_lasting_danger_fails_until_it_is_ended(site, keeper, fix):
         assert [call_main("unpin", path, held.name).returncode for path in (site.path, keeper.path)] == [0, 0]
     else:
         Path("etc/ca.key").write_text("ca.key")
-        back_up(site, "--include=etc", "--keep-last=1")
+        back_up(site, "--include=etc", "--keep-last=1", "--keep-within=0")
 
     assert keeper.run() is None
 
@@ -209,7 +209,7 @@ def test_a_pin_that_was_removed_at_the_original_stays_quietly(site, keeper):
     assert keeper.run() is None
 
     assert call_main("unpin", site.path, pinned.name).returncode == 0
-    newest = back_up(site, "--keep-last=1")
+    newest = back_up(site, "--keep-last=1", "--keep-within=0")
 
     assert (keeper.run(), keeper.names()) == (None, [pinned.name, newest.name])
 

@@ -20,7 +20,7 @@ from support.waiting import wait_until
 
 ENCRYPT = f"--recipient={KEYS[0].public}"
 FOLDER = (ENCRYPT, "--include=etc")
-JOB = (*FOLDER, "--keep-last=1")
+JOB = (*FOLDER, "--keep-last=1", "--keep-within=0")
 CONFIG = Path("etc/config")
 FIRST_LACK = ["files-dropped", "key-missing"]
 """The problems of the first backup that can't be restored by itself. Monitors for 0.6.0 know only the first."""

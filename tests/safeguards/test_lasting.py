@@ -33,7 +33,7 @@ def test_a_change_of_encryption_lasts_until_it_is_accepted_and_returns_with_the_
 
     site.accept()
 
-    site.assert_quiet("--keep-last=1", *flags)
+    site.assert_quiet("--keep-last=1", "--keep-within=0", *flags)
     assert site.repository.list().backups[0].holds == ("recipient-dropped",)
     site.back_up(OLD_KEY, NEW_KEY)
     assert site.run_job(*flags) == [name]
@@ -71,7 +71,7 @@ def test_lost_writes_last_until_they_are_accepted(tmp_path):
 
         site.assert_lasts("writes-lost")
         site.accept()
-        site.assert_quiet("--keep-last=1")
+        site.assert_quiet("--keep-last=1", "--keep-within=0")
 
 
 def test_a_backup_by_hand_reports_an_older_state(site):
@@ -162,15 +162,15 @@ def test_the_job_reports_the_event_of_a_backup_by_hand_once(site):
     connect(site.cluster).transact([delete_op(b"/app/40", b"/app0")])
     for _ in range(2):
         site.back_up()
-    site.repository.prune(keep_last=1)
+    site.repository.prune(keep_last=1, keep_within=0)
 
-    by_hand = [json.loads(site.back_up("--keep-last=1").stdout)["problems"] for _ in range(2)]
+    by_hand = [json.loads(site.back_up("--keep-last=1", "--keep-within=0").stdout)["problems"] for _ in range(2)]
 
     assert [len(problems) for problems in by_hand] == [1, 0], "a job without a monitor shows it, and leaves it"
     assert site.check("--strict").returncode == 0
     assert site.run_job() == ["keys-deleted"]
     for _ in range(2):
-        site.assert_quiet("--keep-last=1")
+        site.assert_quiet("--keep-last=1", "--keep-within=0")
     assert [file.name for file in site.files() if re.search(r"\.(event|reported|shown)\.", file.name)] == []
 
 
@@ -181,7 +181,7 @@ def test_a_repository_without_a_job_keeps_one_event_of_a_kind(site):
     site.cluster.etcdctl("alarm", "disarm")
     site.back_up()
     for _ in range(2):  # the marks of a backup go one run after it
-        site.repository.prune(keep_last=1)
+        site.repository.prune(keep_last=1, keep_within=0)
 
     assert len(list(site.path.glob("snapshots/*.event.*"))) == 1
     assert site.run_job() == ["etcd-alarm"]
@@ -194,8 +194,10 @@ def test_the_job_reports_the_corrupt_backup_that_a_prune_by_hand_has_found(site)
     content = newest.read_bytes()
     newest.write_bytes(content[:100] + bytes(50) + content[150:])
 
-    assert [warning.id for warning in site.repository.prune(keep_last=1).named_warnings] == ["backup-corrupt"]
-    assert site.run_job("--keep-last=1") == ["backup-corrupt"]
+    assert [warning.id for warning in site.repository.prune(keep_last=1, keep_within=0).named_warnings] == [
+        "backup-corrupt"
+    ]
+    assert site.run_job("--keep-last=1", "--keep-within=0") == ["backup-corrupt"]
     site.assert_quiet()
 
 
@@ -221,11 +223,11 @@ def test_each_hold_of_a_backup_is_reported_and_unpin_names_them(site):
         site.assert_quiet(OLD_KEY)
     connect(site.cluster).transact([delete_op(b"/app/40", b"/app0")])
 
-    assert sorted(site.run_job("--keep-last=1", NEW_KEY)) == ["keys-deleted", "recipient-dropped"]
+    assert sorted(site.run_job("--keep-last=1", "--keep-within=0", NEW_KEY)) == ["keys-deleted", "recipient-dropped"]
 
     held = site.repository.list().backups[0]
     assert (held.held, held.holds) == ("recipient-dropped", ("keys-deleted", "recipient-dropped"))
-    assert site.repository.prune(keep_last=1).decisions[0].keep == ("recipient-dropped", "keys-deleted")
+    assert site.repository.prune(keep_last=1, keep_within=0).decisions[0].keep == ("recipient-dropped", "keys-deleted")
     assert call_main("unpin", str(site.path), held.name).stdout.endswith(
         "it was kept because many keys were deleted after it, and later backups lack one of its recipients\n"
     )

@@ -174,7 +174,9 @@ def test_the_last_backup_with_a_needed_key_stays(single, tmp_path, mistake):
 
     def run_job():
         wait_for_next_second()
-        return repository.backup(include=config.parent, recipients=KEYS[0].public, keep_last=1, **single.cluster.access)
+        return repository.backup(
+            include=config.parent, recipients=KEYS[0].public, keep_last=1, keep_within=0, **single.cluster.access
+        )
 
     good = run_job()
     if mistake == "moved":

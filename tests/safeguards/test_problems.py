@@ -128,7 +128,7 @@ def test_every_warning_acts_as_its_class_says(cluster, run_job, monkeypatch, is_
         expected = {} if kind == "note" else {name: "warning"}
         fails = is_strict and kind != "note"
 
-        done = run_job(cluster, "--keep-last=1", "--json", *["--strict"] * is_strict, waits=False)
+        done = run_job(cluster, "--keep-last=1", "--keep-within=0", "--json", *["--strict"] * is_strict, waits=False)
 
         report, printed = reports[-1], json.loads(done.stdout)
         assert ({one.id: one.severity for one in report.all_problems}, report.ok) == (expected, not fails), name
@@ -161,7 +161,7 @@ def test_a_new_hold_warns_once_and_fails_only_a_strict_job(cluster, run_job, fla
     assert [run_job(cluster, *flags).problems for _ in range(3)] == [{}] * 3
     connect(cluster).transact([delete_op(b"/app/60", b"/app0")])
 
-    done = run_job(cluster, "--keep-last=1", *flags)
+    done = run_job(cluster, "--keep-last=1", "--keep-within=0", *flags)
 
     assert (done.returncode, done.problems) == (status, {"keys-deleted": "warning"})
     assert (read_gauge(done, "alarms"), read_gauge(done, "newest_backup_keys")) == (0, 61)
@@ -178,7 +178,7 @@ def test_a_change_of_encryption_keeps_warning(cluster, run_job, flags, name):
     run_job(cluster, f"--recipient={KEYS[0].public}")
 
     for _ in range(2):
-        done = run_job(cluster, "--keep-last=1", *flags)
+        done = run_job(cluster, "--keep-last=1", "--keep-within=0", *flags)
 
         assert (done.problems, read_gauge(done, "newest_backup_encrypted")) == ({name: "warning"}, len(flags))
 

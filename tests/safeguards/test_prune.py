@@ -24,7 +24,17 @@ def check_refusal(path, unreadable, keep_last):
     for file in path.glob(unreadable):
         file.chmod(0)
 
-    command = [*OBEY_MODES, sys.executable, "-m", "dcos_etcd", "prune", path, f"--keep-last={keep_last}", "--yes"]
+    command = [
+        *OBEY_MODES,
+        sys.executable,
+        "-m",
+        "dcos_etcd",
+        "prune",
+        path,
+        f"--keep-last={keep_last}",
+        "--keep-within=0",
+        "--yes",
+    ]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
 
     assert (done.returncode, "permission denied" in done.stderr.lower()) == (1, True), done.stderr
@@ -37,7 +47,7 @@ def test_a_backup_without_a_quorum_does_not_hide_a_corrupt_one(single, tmp_path)
     lonely.path.with_name(f"{lonely.name}.no-quorum").write_text("{}")
     corrupt.path.write_bytes(bytes(corrupt.path.stat().st_size))
 
-    repository.prune(keep_last=1)
+    repository.prune(keep_last=1, keep_within=0)
 
     assert intact.path.exists()
 
@@ -74,7 +84,7 @@ def test_only_a_backup_with_a_quorum_ends_the_changes_that_an_older_one_needs(tm
     add_fake_changes(tmp_path, timedelta(days=5), "r20-r29")
     add_fake_changes(tmp_path, timedelta(days=3), "r40-r49")
 
-    dcos_etcd.Repository(tmp_path).prune(keep_last=1)
+    dcos_etcd.Repository(tmp_path).prune(keep_last=1, keep_within=0)
 
     assert [file.name.split(".")[1] for file in sorted(tmp_path.glob("changes/*"))] == ["r20-r29", "r40-r49"][:left]
 
@@ -85,7 +95,7 @@ def test_an_old_result_of_a_drill_stays_with_the_changes_that_have_failed(tmp_pa
     for days, revision in [(48, 5), (47, 99)]:
         add_drill_result(tmp_path, timedelta(days=days), None, "corrupt", revision)
 
-    dcos_etcd.Repository(tmp_path).prune(keep_last=1)
+    dcos_etcd.Repository(tmp_path).prune(keep_last=1, keep_within=0)
 
     assert [json.loads(file.read_text())["revision"] for file in tmp_path.glob("drills/*")] == [5]
 
@@ -97,7 +107,7 @@ def test_a_backup_that_the_next_one_could_not_read_is_held(single, tmp_path):
     subprocess.run([*command, *cluster_flags(single.cluster.access)], check=True)
     manifest_of(old).chmod(0o600)
 
-    report = dcos_etcd.Repository(tmp_path / "backups").prune(keep_last=1)
+    report = dcos_etcd.Repository(tmp_path / "backups").prune(keep_last=1, keep_within=0)
 
     assert (old.path.exists(), report.decisions[0].keep) == (True, ("not-compared",))
 
@@ -108,6 +118,6 @@ def test_a_private_key_that_does_not_fit_condemns_no_backup(single, tmp_path):
     before = read_tree(tmp_path / "backups")
 
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="encrypted for other keys"):
-        dcos_etcd.Repository(tmp_path / "backups").prune(keep_last=1, identity=other)
+        dcos_etcd.Repository(tmp_path / "backups").prune(keep_last=1, keep_within=0, identity=other)
 
     assert read_tree(tmp_path / "backups") == before

@@ -24,7 +24,7 @@ def serve(tmp_path, monkeypatch):
     `serve.problems` then has the ids of each run.
     """
 
-    def run(*texts, keep="--keep-daily=1"):
+    def run(*texts):
         settings, finish, backups = tmp_path / "env", Upkeep.finish, []
         run.problems = []
 
@@ -41,7 +41,7 @@ def serve(tmp_path, monkeypatch):
 
         edit()
         monkeypatch.setattr(Upkeep, "finish", finish_round)
-        done = call_main("backup", "--every=10ms", keep, "--env-file", settings, **LONG_TIMEOUT_VARIABLES)
+        done = call_main("backup", "--every=10ms", "--keep-daily=1", "--env-file", settings, **LONG_TIMEOUT_VARIABLES)
         assert done.returncode == 0, done.stderr
         return backups, done.stderr
 
@@ -106,11 +106,6 @@ def test_new_settings_that_only_the_backup_refuses_do_not_end_a_service(serve, s
     backups, _ = serve(DOWN, f"{up}REPOSITORY=/missing/other/\n", up)
 
     assert [backup is not None for backup in backups] == [False, False, True]
-
-
-@pytest.mark.parametrize(("keep", "warns"), [("--keep-last=4", True), ("--keep-daily=4", False)])
-def test_a_service_warns_if_restarts_would_erase_its_history(serve, keep, warns):
-    assert ("restarts replace all older backups" in serve(DOWN, keep=keep)[1]) == warns
 
 
 def test_a_full_disk_names_prune(serve, monkeypatch):

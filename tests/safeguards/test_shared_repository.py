@@ -28,7 +28,7 @@ def run_job(repository, single, monkeypatch):
 
         monkeypatch.setattr(dcos_etcd._core, "confirm_backup", confirm_later)
         reports = []
-        repository.backup(keep_last=1, on_report=reports.append, **single.cluster.access)
+        repository.backup(keep_last=1, keep_within=0, on_report=reports.append, **single.cluster.access)
         return reports[0]
 
     return run
@@ -41,7 +41,7 @@ def test_a_job_keeps_the_backup_that_it_reports(run_job, repository, single):
 
 
 def test_a_newer_backup_may_replace_that_of_a_job(run_job, repository, single):
-    report = run_job(lambda: repository.backup(keep_last=1, **single.cluster.access))
+    report = run_job(lambda: repository.backup(keep_last=1, keep_within=0, **single.cluster.access))
 
     assert (report.ok, report.confirmed, report.prune, report.warnings) == (True, False, None, ())
     assert "already replaced" in str(report)
@@ -49,7 +49,7 @@ def test_a_newer_backup_may_replace_that_of_a_job(run_job, repository, single):
 
 def test_a_corrupt_backup_replaces_none(run_job, repository, single):
     with pytest.raises(dcos_etcd.JobError, match="confirm failed"):
-        run_job(lambda: flip_bit(repository.backup(keep_last=1, **single.cluster.access)))
+        run_job(lambda: flip_bit(repository.backup(keep_last=1, keep_within=0, **single.cluster.access)))
 
 
 def test_an_older_backup_replaces_none(run_job, repository, single):
@@ -82,7 +82,7 @@ def test_three_hosts_get_no_failure_and_no_warning(single, object_store, tmp_pat
 
     def run(number):
         single.cluster.put("round", str(number))
-        return dcos_etcd.backup(path, keep_hourly=2, max_age="2h", **single.cluster.access).warnings
+        return dcos_etcd.backup(path, keep_hourly=2, keep_within=0, max_age="2h", **single.cluster.access).warnings
 
     with ThreadPoolExecutor(3) as hosts:
         assert set(hosts.map(run, range(24))) == {()}

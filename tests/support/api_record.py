@@ -144,7 +144,15 @@ def list_situations(cluster, directory):
     yield "file exists", "backup", archive, *access
     yield "no server", "backup", directory / "other.tar.gz", "--endpoints=http://127.0.0.1:1"
     yield "unknown flag", "backup", archive, "--unknown"
-    yield "job with an alert", "backup", f"{directory}/job/", "--keep-last=1", "--max-drill-age=1d", *access
+    yield (
+        "job with an alert",
+        "backup",
+        f"{directory}/job/",
+        "--keep-last=1",
+        "--keep-within=0",
+        "--max-drill-age=1d",
+        *access,
+    )
     key, with_files = KEYS[0].write(directory / "files.key"), f"{directory}/files/"
     include = (with_files, f"--recipient={KEYS[0].public}", f"--include={archive}", *access)
     yield "with files", "backup", *include
@@ -213,5 +221,5 @@ def list_repository_situations(cluster, damaged, directory):
     name = repository.list().snapshots[0].name
     yield "pinned", "pin", repository.path, name, "--reason=upgrade"
     yield "unpinned", "unpin", repository.path, name
-    yield "planned", "prune", repository.path, "--keep-last=1", "--dry-run"
+    yield "planned", "prune", repository.path, "--keep-last=1", "--keep-within=0", "--dry-run"
     yield "no rule", "prune", repository.path, "--dry-run"

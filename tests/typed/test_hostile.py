@@ -153,4 +153,5 @@ def test_a_huge_limit_is_no_limit(cluster, limit):
 
     assert repository.list().spans[-1].last_revision == revision
     assert repository.check(max_age=limit).alarms == ()
-    assert all(decision.keep for decision in repository.prune(keep_within=limit).decisions)
+    window = timedelta.max if isinstance(limit, float) else limit
+    assert all(decision.keep for decision in repository.prune(keep_within=window).decisions)

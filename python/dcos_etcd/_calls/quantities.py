@@ -8,7 +8,7 @@ import re
 MAX_SECONDS = 3e9
 """About 95 years. A longer limit means the same, but does not fit into all clocks and timers."""
 
-_DAY = 86400.0
+_HOUR, _DAY = 3600.0, 86400.0
 _SECONDS_PER_UNIT = {
     name: seconds
     for seconds, names in (
@@ -17,7 +17,7 @@ _SECONDS_PER_UNIT = {
         (1e-3, "ms msec millisecond milliseconds"),
         (1.0, "s sec secs second seconds"),
         (60.0, "m min mins minute minutes"),
-        (3600.0, "h hr hrs hour hours"),
+        (_HOUR, "h hr hrs hour hours"),
         (_DAY, "d day days"),
         (7 * _DAY, "w wk wks week weeks"),
     )
@@ -63,10 +63,28 @@ def parse_duration(text: str) -> float:
     return min(sum(float(number) * _SECONDS_PER_UNIT[unit.lower()] for number, unit in parts), MAX_SECONDS)
 
 
+def parse_window(text: str) -> float:
+    """Convert a duration that decides which backups are deleted.
+
+    In restic, whose flags have the same names, `6m` is six months. So `m` counts as minutes only after hours or before
+    seconds, as in `1h30m`.
+    """
+    seconds = parse_duration(text)
+    parts = re.findall(_DURATION_PART, _spell_units(tidy(text)))
+    sizes = [None, *(_SECONDS_PER_UNIT[unit.lower()] for _, unit in parts), None]
+    for before, (number, unit), after in zip(sizes, parts, sizes[2:], strict=False):
+        if unit == "m" and float(number) and before != _HOUR and after != 1:
+            raise ValueError(
+                f"{number}m can mean minutes or months; write {number}min for minutes, or {float(number) * 30:.0f}d "
+                "for months"
+            )
+    return seconds
+
+
 def _spell_units(text: str) -> str:
     """Rewrite ISO 8601, the text of a `timedelta` and English lists as numbers with units."""
     if iso := re.fullmatch(r"P([0-9.YMWD]*)(?:T([0-9.HMS]+))?", text):
-        return iso[1].replace("M", "mo") + (iso[2] or "").lower()
+        return iso[1].replace("M", "mo") + (iso[2] or "").lower().replace("m", "min")
     text = re.sub(r"(?<![0-9:])([0-9]+):([0-5][0-9]):([0-5][0-9](?:\.[0-9]+)?)$", r"\1h\2m\3s", text)
     text = re.sub(r"(?i)^(?:an?|one) (?=[a-z])", "1 ", text)
     return re.sub(r"(?i)(?<=[a-z])(?:,? and |, ?)(?=[0-9])", " ", text)
@@ -74,7 +92,7 @@ def _spell_units(text: str) -> str:
 
 def _explain_duration(text: str, words: str) -> ValueError:
     if re.fullmatch(_NUMBER, words):
-        return UnknownFormError(f"{text!r} has no unit; write {words}s, {words}m, {words}h or {words}d")
+        return UnknownFormError(f"{text!r} has no unit; write {words}s, {words}min, {words}h or {words}d")
     if re.fullmatch(r"[0-9]+,[0-9]+ ?[A-Za-z]+", words):
         return _comma_error(text, words)
     return UnknownFormError(f"{text!r} is not a duration; write 500ms, 5s, 1m30s, 2h, 7d or 1w")

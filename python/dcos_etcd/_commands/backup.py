@@ -75,7 +75,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     keep_weekly: int = 0,
     keep_monthly: int = 0,
     keep_yearly: int = 0,
-    keep_within: Duration = 0,
+    keep_within: Duration | None = None,
     max_age: Duration | None = None,
     max_drill_age: Duration | None = None,
     strict: bool = False,
@@ -331,7 +331,8 @@ class BackupTask(Task[BackupReport]):
 
         schedule.check_schedule(self.path, self.job, self.every)
         path, warnings = await run(locate_repository(self.path))
-        return path, [*warnings, *await plan.check_steps(path, self.job, run)]
+        await plan.check_steps(path, self.job, run)
+        return path, list(warnings)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -12,15 +12,13 @@ from dcos_etcd._calls.arguments import (
 from dcos_etcd._calls.tasks import (
     StartableTask,
     make_blocking,
+    model_task,
 )
 from dcos_etcd._commands.retention import Retention
 from dcos_etcd.models import PruneReport
-from dcos_etcd.models._convert import build_model
-from dcos_etcd.models._warnings import add_warnings
 
 if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import Duration, IdentityFiles, StrPath
-    from dcos_etcd._core_types import Data
 
 
 @make_blocking
@@ -33,7 +31,7 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
     keep_weekly: int = 0,
     keep_monthly: int = 0,
     keep_yearly: int = 0,
-    keep_within: Duration = 0,
+    keep_within: Duration | None = None,
     dry_run: bool = False,
     identity: IdentityFiles = None,
 ) -> StartableTask[PruneReport]:
@@ -61,7 +59,8 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
         keep_monthly: Keep the newest backup of each month, for so many months. Months without a backup are not counted.
         keep_yearly: Keep the newest backup of each year, for so many years. Years without a backup are not counted.
         keep_within: Keep all backups that are at most so much older than the newest one, such as `"2d"`, and the last
-            one before them.
+            one before them, with their recorded changes. With any other rule, the default is two days, and 0 turns that
+            off. Any other number needs a unit, and minutes are `"min"`.
         dry_run: Delete nothing. The report shows which backups would be deleted.
         identity: The file with the private key. Without it, an encrypted backup is checked by its stored hash.
 
@@ -82,12 +81,8 @@ def prune_task(
     shown: list[str] | None = None,
 ) -> StartableTask[PruneReport]:
     """`confirmed` names a backup that was just read back, and need not be read again. Only files in `shown` go."""
-
-    def build_report(found: Data[PruneReport]) -> PruneReport:
-        return add_warnings(build_model(PruneReport, found), retention.warn())
-
     rules, identities = retention.to_rules(), read_identities(identity)
     core_task = _core.prune_backups(
         core_path(path), rules, identities=identities, dry_run=dry_run, confirmed=confirmed, shown=shown
     )
-    return StartableTask(core_task, build_report)
+    return model_task(PruneReport, core_task)

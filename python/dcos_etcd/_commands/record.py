@@ -61,7 +61,7 @@ def record_changes_and_back_up_regularly(  # noqa: D417, PLR0913 - the method of
     keep_weekly: int = 0,
     keep_monthly: int = 0,
     keep_yearly: int = 0,
-    keep_within: Duration = 0,
+    keep_within: Duration | None = None,
     max_age: Duration | None = None,
     max_drill_age: Duration | None = None,
     strict: bool = False,

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import math
+from datetime import timedelta
 from typing import TYPE_CHECKING, NamedTuple
 
-from dcos_etcd._base.output.options import option
-from dcos_etcd._calls.arguments import check_integer, to_seconds
-from dcos_etcd.models._warnings import make_warning
+from dcos_etcd._calls.arguments import check_integer, parse_argument, to_seconds
+from dcos_etcd._calls.quantities import parse_window
+from dcos_etcd.exceptions import InvalidArgumentError
 
 if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import Duration
-    from dcos_etcd.models import Problem
 
-_MINUTE, _HOUR = 60, 3600
+_DEFAULT_WINDOW = timedelta(days=2)
+"""A count alone would delete the last backup before a mistake, often before anybody has noticed that mistake."""
 
 
 class Retention(NamedTuple):
@@ -24,21 +26,25 @@ class Retention(NamedTuple):
     weekly: int = 0
     monthly: int = 0
     yearly: int = 0
-    within: Duration = 0
+    within: Duration | None = None
 
     def to_rules(self) -> dict[str, int]:
         """Check the arguments, and return them as the core takes them."""
         counts = self._asdict()
-        seconds = to_seconds("keep_within", counts.pop("within") or 0, allow_zero=True)
+        window = counts.pop("within")
         rules = {name: check_integer(f"keep_{name}", count, bits=32) for name, count in counts.items()}
-        return {**rules, "within_seconds": int(seconds)}
+        if window is None:
+            window = _DEFAULT_WINDOW if any(rules.values()) else 0
+        return {**rules, "within_seconds": math.ceil(_read_window(window))}
 
-    def warn(self) -> list[Problem]:
-        """The flags have the names of restic's, where `6m` is six months."""
-        seconds = self.to_rules()["within_seconds"]
-        minutes, rest = divmod(seconds, _MINUTE)
-        if not 0 < seconds < _HOUR or rest:
-            return []
-        advice = f"If you mean months, write days, such as {30 * minutes}d"
-        message = f"{option('keep_within')} keeps only the last {minutes} min. {advice}"
-        return [make_warning("setting-doubtful", message)]
+
+def _read_window(window: Duration) -> float:
+    """Return `keep_within` in seconds. Unlike other durations, it needs a unit: the arguments beside it count days."""
+    if isinstance(window, str):
+        return parse_argument("keep_within", parse_window, window)
+    seconds = to_seconds("keep_within", window, allow_zero=True)
+    if seconds and not isinstance(window, timedelta):
+        raise InvalidArgumentError(
+            f'keep_within: {window} has no unit; write "{window}d" for days, "{window}s" for seconds, or a timedelta'
+        )
+    return seconds

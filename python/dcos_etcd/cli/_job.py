@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import contextmanager, suppress
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -34,8 +35,13 @@ def add_keep_flags(parser: argparse._ActionsContainer) -> None:
         ("yearly", "the newest backup of each of the last N years that have one"),
     ):
         parser.add_argument(f"--keep-{rule}", metavar="N", type=shared.parse_uint, default=0, help=f"keep {kept}")
-    help_text = "keep the last DURATION restorable, counted from the newest backup, such as 2d; m is minutes"
-    shared.add_duration_flag(parser, "--keep-within", help_text, default=0)
+    parser.add_argument(
+        "--keep-within",
+        metavar="DURATION",
+        type=lambda text: timedelta(seconds=shared.parse_window(text)),
+        help="keep the last DURATION restorable, counted from the newest backup; 0 turns this off "
+        "(default with another --keep flag: 2d)",
+    )
 
 
 def add_check_flags(parser: argparse._ActionsContainer) -> None:
@@ -81,7 +87,7 @@ def plan_job(path: str, settings: JobSettings) -> None:
     """For `--dry-run`, fail if a step after the backup can't work, and say what is left out."""
     from dcos_etcd._commands.job.plan import check_steps  # noqa: PLC0415 - needed only for --dry-run
 
-    print_problems(Steps(partial(check_steps, path, settings)).run())
+    Steps(partial(check_steps, path, settings)).run()
     announce_steps(prunes=settings.prunes)
 
 

@@ -31,7 +31,7 @@ class BackupOptions(MemberListOptions, total=False):
     keep_weekly: int
     keep_monthly: int
     keep_yearly: int
-    keep_within: Duration
+    keep_within: Duration | None
     max_age: Duration | None
     max_drill_age: Duration | None
     strict: bool

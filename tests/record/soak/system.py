@@ -101,7 +101,7 @@ class FaultySystem:
     def prune(self) -> None:
         """Compares the repository with the cluster, and then deletes old backups or only small files."""
         self.compare(AUDIT_SAMPLES)
-        dcos_etcd.Repository(self.repository).prune(keep_last=self.dice.choice((3, 15, 40, KEEP_ALL)))
+        dcos_etcd.Repository(self.repository).prune(keep_last=self.dice.choice((3, 15, 40, KEEP_ALL)), keep_within=0)
 
     def compare(self, samples: int = 1) -> None:
         """Compares the repository with the cluster while the recorders work."""

@@ -15,18 +15,16 @@ from dcos_etcd.exceptions import EtcdError
 if TYPE_CHECKING:
     from dcos_etcd._calls.steps import Runner
     from dcos_etcd._commands.job.settings import JobSettings
-    from dcos_etcd.models import Problem
 
 
-async def check_steps(path: str, settings: JobSettings, run: Runner) -> list[Problem]:
-    """Raise the error of a step that can't work, and return the warnings."""
+async def check_steps(path: str, settings: JobSettings, run: Runner) -> None:
+    """Raise the error of a step that can't work."""
     settings.check()
     if _core.is_object_url(path):
         # A write-only key is enough for a backup, but not for a job.
         await run(check_task(path, None, None))
     if settings.textfile is not None:
         _check_textfile(expand_path(os.fspath(settings.textfile)), expand_path(path))
-    return settings.retention.warn()
 
 
 def _check_textfile(textfile: str, repository: str) -> None:

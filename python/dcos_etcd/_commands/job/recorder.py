@@ -12,7 +12,7 @@ from dcos_etcd._base import clock
 from dcos_etcd._calls.steps import run_blocking
 from dcos_etcd._calls.tasks import StartableTask
 from dcos_etcd._calls.waiting import CALLER, Caller, CancelledError
-from dcos_etcd._commands.job.advice import FULL_DISK, advising_prune, warn_about_restarts
+from dcos_etcd._commands.job.advice import FULL_DISK, advising_prune
 from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep
 from dcos_etcd.models import BackupReport, FailedStep
 from dcos_etcd.models._convert import build_model
@@ -37,7 +37,6 @@ def add_upkeep(
     """Return the task of a recorder whose backups are followed by the steps of the job. Each run repeats `warnings`."""
     upkeep = Upkeep(path, settings, "record")
     upkeep.own_warnings = tuple(warnings)
-    warn_about_restarts(settings.retention)
     worker, on_start = _Worker(upkeep, interval), recorder.handlers["started"]
 
     def note_start() -> None:

@@ -14,7 +14,7 @@ from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import to_seconds
 from dcos_etcd._calls.steps import Pause, Steps
 from dcos_etcd._calls.urls import locate_repository, may_be_repository
-from dcos_etcd._commands.job.advice import advising_prune, warn_about_restarts
+from dcos_etcd._commands.job.advice import advising_prune
 from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep, describe_failure
 from dcos_etcd._commands.ping import send_result
 from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, InvalidArgumentError, JobError
@@ -72,7 +72,6 @@ def check_schedule(path: StrPath, settings: JobSettings, every: Duration | None)
         raise InvalidArgumentError(f"{given} need a repository, and not a single file: {fix}")
     settings.check()
     if every is not None:
-        warn_about_restarts(settings.retention)
         to_seconds("every", every)
     elif settings.metrics_address is not None:
         raise InvalidArgumentError(

@@ -57,9 +57,9 @@ EXAMPLES = {
     "backup": (
         "backup etcd.tar.zst --endpoints http://127.0.0.1:2379",
         "backup s3://backups/etcd/ --recipients-file keys.txt",
-        "backup backups/ --every 1h --keep-within 2d --keep-daily 14",
+        "backup backups/ --every 1h --keep-daily 14",
     ),
-    "record": ("record backups/ --keep-within 2d --keep-daily 14",),
+    "record": ("record backups/ --keep-daily 14",),
     "list": ("list backups/",),
     "prune": ("prune backups/ --keep-daily 7 --keep-weekly 4 --dry-run",),
     "pin": ("pin backups/ 20261217T060000Z-r12345-4f2a9c --reason audit",),

@@ -29,6 +29,7 @@ def _parse_value(parse: Callable[[str], T], text: str) -> T:
 
 
 parse_rate = partial(_parse_value, quantities.parse_rate)
+parse_window = partial(_parse_value, quantities.parse_window)
 parse_size = partial(_parse_value, quantities.parse_size)
 parse_integer = partial(_parse_value, quantities.parse_integer)
 
