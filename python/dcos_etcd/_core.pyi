@@ -19,7 +19,6 @@ from dcos_etcd._core_types import (
     DiagnosisResult,
     EntryFields,
     FileOptions,
-    Listing,
     Log,
     Logins,
     MemberExportOptions,
@@ -439,7 +438,7 @@ def is_recorded(
 def find_times(
     snapshot: SnapshotReader, revisions: list[int], *, path: StrPath, at: int | None, identities: Identities
 ) -> StartableTask[tuple[dict[int, int], list[str]]]: ...
-def list_repository(path: str, *, identities: Identities, read_all: bool) -> StartableTask[Listing]: ...
+def list_repository(path: str, *, identities: Identities, read_all: bool) -> StartableTask[Data[models.BackupList]]: ...
 def check_repository(
     path: str,
     *,

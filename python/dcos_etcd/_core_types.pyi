@@ -123,12 +123,6 @@ class ComparisonResult(TypedDict):
     metadata: tuple[Data[ClusterMetadata], Data[ClusterMetadata]] | None
     warnings: list[str]
 
-class Listing(TypedDict):
-    """See `python/results.rs`. The other keys go unread into `BackupList`."""
-
-    drills: list[dict[str, object]]
-    failed_drills: list[dict[str, object]]
-
 class PutBackResult(TypedDict):
     """See `commands/put_back/apply.rs`. The other keys go unread into `PutBackReport`."""
 

@@ -64,25 +64,22 @@ def damage(repository):
     return path
 
 
-def test_a_failed_drill_and_check_are_false_with_a_warning(repository, call):
+def test_a_failed_drill_and_check_are_false(repository, call):
     assert repository.check()
     damage(repository)
 
     for result in (call("drill", repository, members=1), repository.check()):
-        with pytest.warns(RuntimeWarning, match=f"this {type(result).__name__} has failed.*test `.ok`") as caught:
-            assert not result
-        assert [warning.filename for warning in caught] == [__file__]
+        assert not result
 
 
-def test_a_listed_drill_stays_true_and_warns_if_it_has_failed(repository):
+def test_a_listed_drill_is_false_if_it_has_failed(repository):
     assert repository.drill(members=1)
     damage(repository)
     failed = repository.drill(members=1)
     good, bad = sorted(repository.list().drills, key=lambda one: not one.ok)
 
     assert (bool(good), bad) == (True, failed)
-    with pytest.warns(RuntimeWarning, match="has failed, but a listed result is always true"):
-        assert bad
+    assert not bad
 
 
 def test_drills_a_single_file(call):

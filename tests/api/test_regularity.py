@@ -7,7 +7,6 @@ import inspect
 import pydoc
 import re
 import shutil
-import warnings
 from collections import defaultdict
 from types import SimpleNamespace
 
@@ -265,7 +264,7 @@ def build_with_verdict(name, *, ok):
     values = {
         "Comparison": {"equal": ok},
         "Diagnosis": {"healthy": ok},
-        "DrillResult": {"failure": None if ok else "damaged", "_is_listed": False},
+        "DrillResult": {"failure": None if ok else "damaged"},
         "FilesReport": {"files": (), "directory": None, "missed": () if ok else ("/key: denied",)},
         "JobReport": {
             "backup": None,
@@ -293,22 +292,18 @@ def build_with_verdict(name, *, ok):
 
 
 def has_verdict(cls):
-    return any(hasattr(cls, name) for name in ("healthy", "failure", "equal", "conflicts", "left", "__bool__"))
+    return any(
+        hasattr(cls, name)
+        for name in ("healthy", "failure", "equal", "conflicts", "left", "missed", "failures", "failed_steps")
+    )
 
 
 @pytest.mark.parametrize("ok", [True, False])
 @pytest.mark.parametrize("name", [name for name, cls in REPORTS.items() if has_verdict(cls)])
 def test_a_verdict_is_in_ok_and_is_the_truth_of_its_result(name, ok):
     result = build_with_verdict(name, ok=ok)
-    # As released, `if comparison` asks for a difference, and `if plan.report` for a report.
-    released = {"Comparison": not ok, "PutBackReport": True}
 
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always")
-        assert (result.ok, bool(result)) == (ok, released.get(name, ok))
-
-    was_always_true = name in {"Diagnosis", "DrillResult", "RepositoryCheck", "dcos.Diagnostic"}
-    assert [warning.category for warning in caught] == ([RuntimeWarning] if was_always_true and not ok else [])
+    assert result.ok is bool(result) is ok
 
 
 INEXACT = build(dcos_etcd.Salvage, is_exact=False)
@@ -336,6 +331,20 @@ def test_each_report_is_ok_unless_it_has_a_flaw(name):
 
     assert build(cls, **good).ok is True
     assert [one for one, (_, bad) in flaws.items() if build(cls, **good | {one: bad}).ok is not False] == []
+
+
+@pytest.mark.parametrize("ok", [True, False])
+@pytest.mark.parametrize("name", [name for name, cls in CLASSES.items() if hasattr(cls, "ok")])
+def test_the_truth_of_each_result_is_its_ok(name, ok, monkeypatch):
+    cls = CLASSES[name]
+    result = build(cls)
+    if issubclass(cls, list):
+        assert (result.ok, bool(result)) == (True, False)
+        result.append(None)
+        assert result
+    else:
+        monkeypatch.setattr(cls, "ok", ok)
+        assert bool(result) is ok
 
 
 def test_the_help_has_the_functions_and_no_classes():

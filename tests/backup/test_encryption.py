@@ -62,7 +62,7 @@ def test_every_reader_accepts_an_identity(cluster: Cluster, scratch: Path, exten
     with dcos_etcd.open(path, identity=pair.path) as snapshot:
         assert snapshot["key"].value == b"value"
     assert dcos_etcd.compare(path, plain, identity=pair.path).equal
-    assert not dcos_etcd.plan_put_back(path, prefix="", identity=pair.path, **cluster.access)
+    assert not len(dcos_etcd.plan_put_back(path, prefix="", identity=pair.path, **cluster.access))
     restored = dcos_etcd.restore(path, data_dir=scratch / "restored.etcd", identity=pair.path)
     assert restored.sha256 == dcos_etcd.verify(plain).sha256
 

@@ -124,7 +124,7 @@ def test_compares_leases_users_and_roles(etcd_cluster: ClusterFactory, tmp_path:
         before, after = tmp_path / "before.tar.gz", tmp_path / "after.db.tar.zst"
         dcos_etcd.backup(before, **cluster.access)
         unchanged = dcos_etcd.compare(before, cluster.endpoints, **credentials(cluster))
-        assert (unchanged.equal, bool(unchanged)) == (True, False), unchanged
+        assert (unchanged.equal, bool(unchanged)) == (True, True), unchanged
         assert {"keys", "members", "leases", "users", "roles", "alarms"} <= {*unchanged.compared}
 
         cluster.etcdctl("lease", "grant", "600")

@@ -173,7 +173,7 @@ def test_stopped_run_reports_skipped_keys(etcd_cluster: ClusterFactory, tmp_path
         with pytest.raises(PutBackStoppedError, match="1 key was skipped because another client changed it") as stopped:
             plan.apply()
         assert (stopped.value.completed_changes, stopped.value.conflicts) == (1, (b"/a/1",))
-        assert plan.report
+        assert plan.report is not None
         assert [(one.key, one.planned) for one in plan.report.conflicts] == [(b"/a/1", 0)]
         assert read_values(cluster) == {"/a/1": "mine", "/a/2": "old"}
 

@@ -246,12 +246,12 @@ def test_interrupted_run_reports_confirmed_changes(etcd_state: Cluster, snapshot
 
     with InterceptingProxy(etcd_state.endpoints[0], b"/a/", interrupt) as proxy:
         plan = dcos_etcd.plan_put_back(snapshot, proxy.url, prefix="/a/", **LONG_TIMEOUTS)
-        assert not plan.report
+        assert plan.report is None
         gateway.put(b"/a/0000", b"mine")
         with pytest.raises(KeyboardInterrupt):
             plan.apply()
     report = plan.report
-    assert report
+    assert report is not None
     assert [(one.key, one.action) for one in report.conflicts] == [(b"/a/0000", "update")]
     written = len(gateway.range(b"/a/", b"/a0", keys_only=True)) - 1
     assert 0 < report.created == written < 1999

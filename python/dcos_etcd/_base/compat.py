@@ -260,17 +260,6 @@ def _replace_argument(function: str, arguments: Arguments, old: str, new: str | 
     arguments[new] = value
 
 
-def judge(result: object, *, is_ok: bool) -> bool:
-    """Return the truth value of a result that is false after a failure, and then warn.
-
-    In 0.1.0 each result was true, so `if result and not result.healthy` found a failure. Since 0.2.0 it does not.
-    """
-    if not is_ok:
-        message = f"this {type(result).__name__} has failed, so it is false, like None"
-        warn_caller(f"{message}: test `.ok`, or `is not None`", RuntimeWarning)
-    return is_ok
-
-
 def add_old_keys(command: str, document: dict[str, Any]) -> dict[str, Any]:
     """Add the old keys to a JSON document of a command, and return the document."""
     for path, new in JSON_KEYS[command].items():

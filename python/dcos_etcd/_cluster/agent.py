@@ -347,7 +347,7 @@ class Agent:
         finally:
             if base is not None:
                 os.close(base)
-        return replace(export, last_write_index=data.last_write_index) if data else export
+        return replace(export, last_write_index=data.last_write_index) if data is not None else export
 
     def _export(self, setup: MemberSetup, target: IO[bytes], changes: Rewrite, *, salvage: bool | str) -> Export:
         with open_view(setup.data_dir, setup.wal_dir) as view:

@@ -50,7 +50,7 @@ def format_metrics(repository_path: str, report: JobReport) -> str:
     ]
     if check is not None:
         backup_time = check.newest.created_at if check.newest else None
-        drill_time = check.last_drill.finished_at if check.last_drill else None
+        drill_time = check.last_drill.finished_at if check.last_drill is not None else None
         saved_until = check.changes_saved_until
         metrics += [
             ("backups", "Number of backups, including bad ones.", check.backups),

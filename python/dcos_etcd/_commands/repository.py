@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
 
     P = ParamSpec("P")
-    from dcos_etcd._core_types import Data, Listing
+    from dcos_etcd._core_types import Data
 
 
 R = TypeVar("R")
@@ -122,12 +122,7 @@ def list_backups(  # noqa: D417 - the method of `Repository` has no path
         read_all: Read all change files, and all backups of other tools.
     """
     identities = read_identities(identity)
-    return StartableTask(_core.list_repository(core_path(path), identities=identities, read_all=read_all), _build_list)
-
-
-def _build_list(found: Listing) -> BackupList:
-    drills = {name: [one | {"_is_listed": True} for one in found[name]] for name in ("drills", "failed_drills")}
-    return build_model(BackupList, {**found, **drills})
+    return model_task(BackupList, _core.list_repository(core_path(path), identities=identities, read_all=read_all))
 
 
 @make_blocking

@@ -12,7 +12,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from dcos_etcd._base import compat
 from dcos_etcd._base.output.commands import PROGRAM, Command, using
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList
@@ -58,8 +57,6 @@ _REPLACED = ("cluster-id-mismatch", "even-voter-count")
 class Diagnostic(ReportDisplay):
     """The health of etcd on all masters. The verdict is `ok`.
 
-    A failed result is false, and this test issues a `RuntimeWarning`.
-
     Attributes:
         address: This master's address.
         masters: Addresses of the masters in ascending order; empty if the list is unknown.
@@ -94,9 +91,6 @@ class Diagnostic(ReportDisplay):
         """The same as `healthy`."""
         return self.healthy
 
-    def __bool__(self) -> bool:
-        return compat.judge(self, is_ok=self.ok)
-
     def to_pandas(self, table: str | None = None) -> Any:  # noqa: ANN401 - pandas has no types
         """Return a table of `diagnosis`, like `Diagnosis.to_pandas`."""
         return self.diagnosis.to_pandas(table)
@@ -107,7 +101,7 @@ class Diagnostic(ReportDisplay):
 
     def _printable(self) -> PrintableReport:
         masters = f"{', '.join(self.masters) or 'not known'} (from {self.masters_source})"
-        local = self.local._printable().blocks if self.local else ()
+        local = self.local._printable().blocks if self.local is not None else ()
         return self.diagnosis._printable(FieldList([("masters", masters)]), *local, lists_members=True)
 
 

@@ -95,7 +95,7 @@ class ComparedKeyCounts:
 class Comparison(TabularReport):
     """The result of `compare`: differences in keys, and in members, leases, users, roles, alarms and versions.
 
-    The condition `if comparison:` is true if there is any difference. To assert that there is none, test `ok`.
+    A comparison is true if there is no difference.
 
     Attributes:
         revision_a: The compared revision of A.
@@ -125,10 +125,6 @@ class Comparison(TabularReport):
     def ok(self) -> bool:
         """The same as `equal`."""
         return self.equal
-
-    def __bool__(self) -> bool:
-        """Return whether there is a difference."""
-        return not self.equal
 
     @property
     def has_all_different_keys(self) -> bool:

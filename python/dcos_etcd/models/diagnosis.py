@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
-from dcos_etcd._base import compat
 from dcos_etcd._base.output import charts
 from dcos_etcd._base.output.formats import (
     format_size,
@@ -88,8 +87,6 @@ class Finding:
 class Diagnosis(TabularReport):
     """The status of a cluster, with all findings. The verdict is `ok`.
 
-    A failed result is false, and this test issues a `RuntimeWarning`.
-
     Attributes:
         header: The header of the response with the member list, or `None` if no endpoint sent one.
         members: The members of the cluster.
@@ -117,9 +114,6 @@ class Diagnosis(TabularReport):
         """The names of the members that have answered a linearizable read, which needs a quorum."""
         answered = (facts for facts in self.endpoints if facts.linearizable and facts.linearizable.healthy)
         return tuple(sorted({facts.name or facts.endpoint for facts in answered}))
-
-    def __bool__(self) -> bool:
-        return compat.judge(self, is_ok=self.ok)
 
     def plot(self, ax: Axes | None = None) -> Axes:
         """Draw a bar for each member with the size of its database, split into used and free space.

@@ -50,9 +50,6 @@ class FilesReport(TabularReport):
         """False if the backup has missed a path, or has no files to extract."""
         return not self.missed and (bool(self.files) or self.directory is None)
 
-    def __bool__(self) -> bool:
-        return self.ok
-
     def _printable(self) -> PrintableReport:
         rows = [(f"{file.mode:04o}", format_size(file.size), file.path) for file in self.files]
         table = ReportTable("files", ("MODE", "SIZE", "PATH"), rows, right_aligned=["SIZE"])

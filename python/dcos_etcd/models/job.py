@@ -62,9 +62,6 @@ class JobReport(TabularReport):
         """True if no step has failed, `check` has raised no alert, and a strict job has no event or state to report."""
         return not self.problems
 
-    def __bool__(self) -> bool:
-        return self.ok
-
     @property
     def all_problems(self) -> tuple[Problem, ...]:
         """The failed steps, the alerts, and all warnings but notes. The log, metrics and pings come from this list."""

@@ -129,7 +129,7 @@ class PutBackReport(TabularReport):
 
     @property
     def ok(self) -> bool:
-        """True if all planned changes are complete, and no key was held. The report itself is always true."""
+        """True if all planned changes are complete, and no key was held."""
         planned = self.planned
         is_held = planned.held or any(conflict.is_held for conflict in self.conflicts)
         return not is_held and self.completed_changes == planned.create + planned.update + planned.delete

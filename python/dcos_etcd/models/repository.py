@@ -6,8 +6,6 @@ from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
 
-from dcos_etcd._base import compat
-from dcos_etcd._base.notes import warn_caller
 from dcos_etcd._base.output.formats import (
     format_age,
     format_count,
@@ -153,9 +151,6 @@ class StoredBackup:
 class DrillResult(ReportDisplay):
     """The result of a test restore. The verdict is `ok`.
 
-    Write `if result.ok:`. After a failed drill, `if result:` issues a `RuntimeWarning`: the result that `drill` returns
-    is then false, but a result in a `BackupList` is always true.
-
     Attributes:
         backup: The name of the tested backup, or `None` if the recorded data of one revision was tested.
         revision: The tested revision, or `None` if it is not known, because the restore of a backup has failed.
@@ -184,7 +179,6 @@ class DrillResult(ReportDisplay):
     decrypted: int = field(default=0, compare=False)
     decrypted_with: tuple[str, ...] = field(default=(), compare=False)
     unproven: str | None = field(default=None, compare=False)
-    _is_listed: bool = field(default=False, repr=False, compare=False, metadata={"json": False})
 
     def __post_init__(self) -> None:
         rebuild_fields(self, needs=RestoreNeeds)
@@ -193,12 +187,6 @@ class DrillResult(ReportDisplay):
     def ok(self) -> bool:
         """True if the data can be restored."""
         return self.failure is None
-
-    def __bool__(self) -> bool:
-        if self._is_listed and not self.ok:
-            message = f"the drill of {self.tested_data} has failed, but a listed result is always true"
-            warn_caller(f"{message}: test `.ok`, or `is not None`", RuntimeWarning)
-        return self._is_listed or compat.judge(self, is_ok=self.ok)
 
     @property
     def tested_data(self) -> str:
@@ -370,7 +358,6 @@ class BackupList(TabularReport):
         """The same as `snapshots`. `backups[-1]` is the newest backup."""
         return self.snapshots
 
-    # There is no `__len__`: it would make an empty list false, and released programs can rely on its being true.
     def __iter__(self) -> Iterator[StoredBackup]:
         """Iterate over `backups`, oldest first."""
         return iter(self.snapshots)
@@ -448,8 +435,6 @@ class RepositoryAlarm:
 class RepositoryCheck(TabularReport):
     """The result of checking a repository. The verdict is `ok`.
 
-    A failed result is false, and this test issues a `RuntimeWarning`.
-
     Attributes:
         healthy: True if there is no alert. This says nothing about `named_warnings`, or about what is in `not_checked`.
         alarms: The alerts, one for each problem.
@@ -498,9 +483,6 @@ class RepositoryCheck(TabularReport):
         """True if there is no alert, and a strict check has none of `named_warnings`."""
         return self.healthy and not (self.strict and self.named_warnings)
 
-    def __bool__(self) -> bool:
-        return compat.judge(self, is_ok=self.ok)
-
     def _printable(self) -> PrintableReport:
         alarms = [FieldList((), Prose(f"alert: {alarm.message} [{alarm.id}]"), "critical") for alarm in self.alarms]
         newest, drill = self.newest, self.last_drill
@@ -508,7 +490,10 @@ class RepositoryCheck(TabularReport):
             ("backups", f"{self.backups} ({format_size(self.total_size)})"),
             ("newest good backup", newest and newest.name),
             *([("its time", _describe_time(newest))] if newest and newest.tool else []),
-            ("last good test restore", drill and f"{to_json_value(drill.finished_at)} ({drill.tested_data})"),
+            (
+                "last good test restore",
+                None if drill is None else f"{to_json_value(drill.finished_at)} ({drill.tested_data})",
+            ),
             ("changes recorded until", self.changes_saved_until and to_json_value(self.changes_saved_until)),
             *(("not checked", _fill(_UNCHECKED_DESCRIPTIONS[name])) for name in self.not_checked),
         ]

@@ -108,7 +108,7 @@ class NearbyChanges:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RevertReport(ReportDisplay):
-    """The result of `RevertPlan.apply`. It is true if it is `complete`.
+    """The result of `RevertPlan.apply`.
 
     Attributes:
         complete: True if nothing is `left`. That says nothing about changes that were not chosen, such as `nearby`.
@@ -131,9 +131,6 @@ class RevertReport(ReportDisplay):
     nearby: tuple[NearbyChanges, ...] = ()
     wider: tuple[str, ...] = ()
     unchecked: tuple[str, ...] = ()
-
-    def __bool__(self) -> bool:
-        return self.complete
 
     @property
     def ok(self) -> bool:

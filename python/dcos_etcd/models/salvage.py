@@ -47,3 +47,6 @@ class Salvage:
     def ok(self) -> bool:
         """The same as `is_exact`."""
         return self.is_exact
+
+    def __bool__(self) -> bool:
+        return self.ok

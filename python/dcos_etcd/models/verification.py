@@ -62,9 +62,6 @@ class RepositoryVerification(TabularReport):
         has_failure = bool(self.failures) or any(result.failure for result in self.backups)
         return not has_failure and any(result.checked != "nothing" for result in self.backups)
 
-    def __bool__(self) -> bool:
-        return self.ok
-
     def __iter__(self) -> Iterator[VerifiedBackup]:
         """Iterate over `backups`, oldest first."""
         return iter(self.backups)

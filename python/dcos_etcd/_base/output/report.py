@@ -24,6 +24,10 @@ class ReportDisplay:
         """True, because a failure raises an exception instead of returning this report."""
         return True
 
+    def __bool__(self) -> bool:
+        """Return `ok`, so that no failed result passes an `if`. A list is false if it is empty, and never fails."""
+        return len(self) > 0 if isinstance(self, list) else self.ok
+
     def _printable(self) -> PrintableReport:
         raise NotImplementedError
 

@@ -197,10 +197,12 @@ class _Cluster:
         own = sources.from_setup(setup)
         listed = [
             one
-            for one in (data.members_at_start if data else ())
-            if data and one.id != data.member_id and not membership.is_named(one, request.without)
+            for one in (data.members_at_start if data is not None else ())
+            if data is not None and one.id != data.member_id and not membership.is_named(one, request.without)
         ]
-        configured = url_hosts(setup.peer.initial_urls if setup.peer and not (data and data.members_at_start) else ())
+        configured = url_hosts(
+            setup.peer.initial_urls if setup.peer and not (data is not None and data.members_at_start) else ()
+        )
         is_lost = any(peers.check_addresses(setup))
         return [
             socket.gethostname() if is_lost else own.host,

@@ -172,7 +172,7 @@ def check_machine(
         )
     if line and _V2_REQUEST in line and not (isinstance(version, tuple) and version < (3, 7)):
         yield _describe_v2_request(setup, line)
-    stored = parse_version(data.storage_version if data else None)
+    stored = parse_version(data.storage_version if data is not None else None)
     # etcd 3.5 stores no version. The log still has the line after the newer program is back.
     needed = stored[:2] if isinstance(stored, tuple) else (3, 5)
     if line and _NEWER_DATA.search(line) and not (isinstance(version, tuple) and version[:2] >= needed):

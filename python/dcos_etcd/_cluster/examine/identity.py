@@ -60,7 +60,7 @@ def find_unlocked(
     is_equal = is_current and read_keys(data, [server.endpoint], access).is_held
     later = data_dir.inspect(setup.data_dir, setup.wal_dir, check_pages=is_equal)
     has_grown = later is not None and (later.end_index or 0) > data.end_index
-    return server.endpoint if has_grown or (is_equal and later and later.ok) else None
+    return server.endpoint if has_grown or (is_equal and later is not None and later.ok) else None
 
 
 def _is_unrelated(server: Evidence, setup: MemberSetup, data: DataDirInspection) -> bool:

@@ -320,8 +320,8 @@ class Examiner:
         self._findings += self.member.findings
         data, endpoint_facts = self.member.data, answers.diagnosis.endpoints
         size = next((facts.db_size for facts in endpoint_facts if facts.endpoint == own.endpoint), None)
-        own = self.member.add_empty_start(own, size or (data.database_size if data else None))
-        return self._add_key_count(own) if data and own.answers_clients else own
+        own = self.member.add_empty_start(own, size or (data.database_size if data is not None else None))
+        return self._add_key_count(own) if data is not None and own.answers_clients else own
 
     def _add_key_count(self, own: Evidence) -> Evidence:
         with suppress(EtcdError):
@@ -335,7 +335,7 @@ class Examiner:
             return own
         has_begun_anew = bool(own.empty_start) and own.is_running
         found: tuple[Elsewhere, ...] = ()
-        if data and any(defect.code in ("wal-missing", "wal-behind-database") for defect in data.defects):
+        if data is not None and any(defect.code in ("wal-missing", "wal-behind-database") for defect in data.defects):
             found = tuple(self.member.search.find_wal())
         # With a separate WAL, a new data directory looks like a lost or an outdated database.
         is_split = self._setup.wal_dir is not None and (own.is_damaged or own.has_crashed)
@@ -350,7 +350,7 @@ class Examiner:
         setup = self._setup
         controls = self._platform.read_controls(setup, has_failed=own.process == "failed")
         is_forcing = setup.peer is not None and setup.peer.forces_new_cluster
-        has_member_list = own.is_running or bool(self.member.data and self.member.data.members)
+        has_member_list = own.is_running or bool(self.member.data is not None and self.member.data.members)
         return replace(
             controls,
             descriptor=data_dir.find_deleted_database() if own.database == "deleted" else None,

@@ -137,9 +137,9 @@ class MemberExaminer:
 
     def read_process(self, *, is_answering: bool) -> tuple[Process, str]:
         state, text = find_platform(self._setup).read_state(self._setup, self._root)
-        if is_answering or (self.data and self.data.in_use):
+        if is_answering or (self.data is not None and self.data.in_use):
             age = read_holder_age(self._setup.data_dir)
-            limit = _START_TIME + ((self.data and self.data.database_size) or 0) / _START_RATE
+            limit = _START_TIME + (0 if self.data is None else self.data.database_size or 0) / _START_RATE
             return ("starting" if age is not None and age < limit else "running"), text
         if state in system.RUNNING:
             return "restarting", text

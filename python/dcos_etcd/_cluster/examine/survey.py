@@ -324,9 +324,9 @@ def take_survey(
     inode, log, service = _core.member_inode(str(setup.data_dir)), to_log(data), find_service(setup)
     journal = journal and journal.reconcile(inode, log)
     before, present = journal.before if journal else None, (inode, *_list_aside(journal))
-    revision = status.revision or (data.highest_revision if data else None)
+    revision = status.revision or (data.highest_revision if data is not None else None)
     inspected = {path: inspect(path) for path in side_root(setup).glob(f"{SIDE_PREFIX}*")}
-    kept = {path: one.highest_revision or 0 for path, one in inspected.items() if one}
+    kept = {path: one.highest_revision or 0 for path, one in inspected.items() if one is not None}
     # The data directories may have been lost since the last recovery.
     raised = journal.recovery.new_revision if journal and journal.before else 0
     side = inspected.get(journal.side_dir) if journal else None
@@ -346,10 +346,10 @@ def take_survey(
         status=status,
         is_started=is_started,
         evidence=own,
-        member_id=data.member_id if data else None,
-        cluster_id=data.cluster_id if data else None,
-        members=data.members_at_start if data else (),
-        applied_index=data.applied_index if data else None,
+        member_id=data.member_id if data is not None else None,
+        cluster_id=data.cluster_id if data is not None else None,
+        members=data.members_at_start if data is not None else (),
+        applied_index=data.applied_index if data is not None else None,
         revision=revision,
         seen_revision=max(revision or 0, raised, *kept.values()),
         free_space=space.free if space.total else None,
@@ -360,18 +360,18 @@ def take_survey(
         unstarted=tuple(member.id for member in listed if not member.client_urls),
         log=log,
         side_log=to_log(side),
-        kept_ids=tuple(one for data in inspected.values() if data for one in _list_ids(data)),
+        kept_ids=tuple(one for data in inspected.values() if data is not None for one in _list_ids(data)),
         has_staged=journal is None
         or (journal.staged is not None and journal.staged.inode in present and not is_ruined),
         has_before=before is None or before.inode in present,
         moved_urls=_find_moved_urls(setup, data),
         dependents=service.dependents(),
         stopped_dependents=service.stopped_dependents(before.dependents if before else ()),
-        terms=data.terms[-_MAX_TERMS:] if data else (),
-        defects=tuple(dict.fromkeys(defect.code for defect in data.defects)) if data else (),
-        database_size=data.database_size or 0 if data else 0,
+        terms=data.terms[-_MAX_TERMS:] if data is not None else (),
+        defects=tuple(dict.fromkeys(defect.code for defect in data.defects)) if data is not None else (),
+        database_size=data.database_size or 0 if data is not None else 0,
         replacement=read_replacement(),
-        has_v2_keys=data.has_v2_keys if data and (data.has_v2_keys or data.ok) else None,
+        has_v2_keys=data.has_v2_keys if data is not None and (data.has_v2_keys or data.ok) else None,
         is_unused=data is not None and data.is_unused,
         auth_enabled=data is not None and data.auth_enabled,
         side_auth_enabled=side is not None and side.auth_enabled,
@@ -422,7 +422,7 @@ def _examine(
     if not is_for_plan:
         return own if own.is_running else replace(own, version=read_version(setup))
     own = examiner.add_process(own, is_alone=data is None or len(data.members_at_start) <= 1)
-    return examiner.add_keys(examiner.add_empty_start(own, data.database_size if data else None), (), {})
+    return examiner.add_keys(examiner.add_empty_start(own, data.database_size if data is not None else None), (), {})
 
 
 def to_log(data: DataDirInspection | None) -> Log | None:
@@ -452,7 +452,11 @@ def _list_aside(journal: Journal | None) -> list[int]:
 
 def _find_moved_urls(setup: MemberSetup, data: DataDirInspection | None) -> tuple[str, ...]:
     """Find `moved_urls`. `etcdctl member update` outdates the configured URLs, which etcd then ignores."""
-    urls = next((one.peer_urls for one in data.members_at_start if one.id == data.member_id), ()) if data else ()
+    urls = (
+        next((one.peer_urls for one in data.members_at_start if one.id == data.member_id), ())
+        if data is not None
+        else ()
+    )
     if setup.peer is None or not urls or set(urls) == set(setup.peer_urls):
         return ()
     return urls if leads_here(urls, setup.peer) and not leads_here(setup.peer_urls, setup.peer) else ()

@@ -79,7 +79,10 @@ def refuse_server(setup: MemberSetup | None, write_steps: Callable[[Wording, Con
 def find_address(name: str, unit: str | None) -> str:
     """Return the host of a member that the data of this machine lists by its name or id, or else the name itself."""
     data = find_own_member(unit).data
-    return next((host_of(one) for one in (data.members_at_start if data else ()) if name in (one.name, one.id)), name)
+    return next(
+        (host_of(one) for one in (data.members_at_start if data is not None else ()) if name in (one.name, one.id)),
+        name,
+    )
 
 
 def host_of(member: Member) -> str:

@@ -99,7 +99,9 @@ class Export:
             reset_warning=self.reset_warning and change(self.reset_warning),
             sharing_warning=self.sharing_warning and change(self.sharing_warning),
             salvage_warning=self.salvage_warning and change(self.salvage_warning),
-            salvage=self.salvage and replace(self.salvage, doubts=tuple(map(change, self.salvage.doubts))),
+            salvage=None
+            if self.salvage is None
+            else replace(self.salvage, doubts=tuple(map(change, self.salvage.doubts))),
         )
 
     def find_salvage_warning(self) -> str | None:

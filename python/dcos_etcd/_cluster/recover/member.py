@@ -170,10 +170,10 @@ class LocalMember:
             undo = read_undo(journal.recovery)
             before = Before(
                 inode=GONE if self._is_new() else self._inode(),
-                cluster_id=data.cluster_id if data and not self._is_new() else None,
+                cluster_id=data.cluster_id if data is not None and not self._is_new() else None,
                 was_started=self.service.is_started(),
                 had_quorum=status.has_quorum,
-                voters=sum(not member.is_learner for member in data.members_at_start) if data else 0,
+                voters=sum(not member.is_learner for member in data.members_at_start) if data is not None else 0,
                 dependents=undo.before.dependents if undo and undo.before else (),
                 committed=min(log.committed, log.end[1]) if log else 0,
             )
@@ -350,7 +350,7 @@ class LocalMember:
         data_dir = self.journal.setup.data_dir
         # A member with a WAL is never unused, and reading the WAL would add to the downtime.
         data = None if any(data_dir.glob("member/wal/*.wal")) else inspect(data_dir)
-        return self._inode() is not None and not (data and data.is_unused)
+        return self._inode() is not None and not (data is not None and data.is_unused)
 
     def _inode(self) -> int | None:
         return _core.member_inode(self._data_dir)
@@ -366,7 +366,7 @@ class LocalMember:
             raise RecoveryError(f"the new data is missing in {journal.side_dir}")
         data = inspect(journal.side_dir)
         if data is None or data.defects:
-            reason = data.defects[0] if data else "it can't be read"
+            reason = data.defects[0] if data is not None else "it can't be read"
             raise RecoveryError(f"the new data in {journal.side_dir} is corrupt: {reason}")
 
     def _check_survivor(self) -> None:

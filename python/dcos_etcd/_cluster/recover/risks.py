@@ -74,9 +74,11 @@ def check_own_member(
     if setup is None or not {setup.name, *url_hosts(setup.peer_urls)}.isdisjoint(without):
         return
     # A package that was installed for its etcdctl leaves a member with the default URL, and without keys.
-    if all(map(is_loopback, url_hosts(setup.peer_urls))) and not (data and (data.highest_revision or 0) > 1):
+    if all(map(is_loopback, url_hosts(setup.peer_urls))) and not (
+        data is not None and (data.highest_revision or 0) > 1
+    ):
         return
-    member_id = data and data.member_id
+    member_id = None if data is None else data.member_id
     if not any(
         (member_id and member_id == one.member_id) or not set(setup.peer_urls).isdisjoint(one.peer_urls)
         for one in surveys.values()
@@ -162,7 +164,7 @@ def warn_about_v2_keys(surveys: Mapping[str, Survey], source: StrPath | None = N
     if source is not None:
         path = Path(source)
         data = inspect(path.parent if path.name == "member" else path)
-        if data and data.has_v2_keys:
+        if data is not None and data.has_v2_keys:
             holders.append(str(path))
     if holders:
         yield (

@@ -224,7 +224,7 @@ def _plan(access: Access, request: Request, caller: Caller) -> ReplacementPlan:
     if request.hosts is None:
         setup, data, _ = find_own_member(request.unit)
         refuse_managed(setup, request.name)
-        listed = [host_of(member) for member in (data.members_at_start if data else ())]
+        listed = [host_of(member) for member in (data.members_at_start if data is not None else ())]
         refuse_hosts(access.named, listed, are_peer_addresses=True)
     with planning(access, caller, request.unit) as fleet:
         scene = Finder(fleet, request).find()

@@ -231,7 +231,9 @@ class Finder:
         if (masters := membership.find_masters(skipped)) is not None:
             return masters
         setup, data, _ = membership.find_own_member(self._request.unit)
-        listed = [one for one in (data.members_at_start if data else ()) if not membership.is_named(one, skipped)]
+        listed = [
+            one for one in (data.members_at_start if data is not None else ()) if not membership.is_named(one, skipped)
+        ]
         return _remote_hosts([*(setup.peer_urls[:1] if setup else ()), *(one.peer_urls[0] for one in listed)])
 
     def _configured_hosts(self) -> list[str]:

@@ -132,7 +132,7 @@ def apply_keys(span: _core.Span, request: Request, caller: Caller, planned: KeyP
             plan.apply(progress=caller.report)
     except EtcdError as error:
         failure = error.message
-    if plan.report:
+    if plan.report is not None:
         shown = set(plan.warnings)
         ledger.warnings += [warning for warning in plan.report.warnings if warning not in shown]
     try:

@@ -101,7 +101,7 @@ def _run(flags: argparse.Namespace) -> int:
     if plan.refusals:
         return _refuse(plan.refusals)
     question = f"Make {format_count(len(plan), 'change')}?"
-    if not confirm(flags, has_work=bool(plan), question=question) or not (plan or as_json):
+    if not confirm(flags, has_work=len(plan) > 0, question=question) or not (len(plan) or as_json):
         return _judge(plan)
     try:
         report = _apply(plan, progress=flags.progress)
@@ -168,12 +168,12 @@ def _print_warnings(report: PutBackReport) -> None:
 
 def _print_plan(plan: PutBackPlan, *, as_json: bool) -> None:
     row = "{:8} {:>10}  {}"
-    if plan and not as_json:
+    if len(plan) and not as_json:
         print(row.format("ACTION", "SIZE", "KEY"))
     for change in plan:
         size = "-" if change.action == "delete" else change.size
         print(dump_json(change) if as_json else row.format(change.action, size, escape_bytes(change.key)))
-    if plan and not as_json:
+    if len(plan) and not as_json:
         print()
 
 
