@@ -13,7 +13,7 @@ from support.command_line import call_main, run_and_get_error_line
 from support.etcd.sample_cluster import SampleSnapshot
 from support.faults.faulty_servers import CountingProxy
 from support.stores.age import KEYS
-from support.stores.http_server import FixedAnswerServer
+from support.stores.http_server import FixedAnswerServer, raw_answer
 from support.stores.object_stores import BUCKET, ObjectStore, S3Server, run_moto_with_read_only_user
 
 
@@ -91,20 +91,34 @@ def test_explains_errors(object_store: ObjectStore, tmp_path: Path) -> None:
             dcos_etcd.status(url)
 
 
-def test_rejects_a_list_without_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The server sends always the first 1000 objects, like servers that do not support `ListObjectsV2`."""
+def list_page(numbers) -> str:
     content = "".join(
         f"<Contents><Key>etcd/snapshots/{number}</Key><Size>1</Size>"
         "<LastModified>2026-12-17T06:00:00.000Z</LastModified></Contents>"
-        for number in range(1000, 2000)
+        for number in numbers
     )
-    answer = f"<ListBucketResult><IsTruncated>true</IsTruncated>{content}</ListBucketResult>"
+    return f"<ListBucketResult>{content}</ListBucketResult>"
 
-    with FixedAnswerServer(answer) as server:
+
+@pytest.mark.parametrize(
+    ("rest", "is_whole"),
+    [(range(1000, 2000), False), ([1998, 1000], True), ([1998, 100], False)],
+    ids=["the first page again", "sorted by time", "sorted by time and cut"],
+)
+def test_rejects_a_list_without_its_end(monkeypatch: pytest.MonkeyPatch, rest, is_whole) -> None:
+    """The server sends 1000 objects, and the `rest` if it is asked for those after the highest name."""
+
+    def answer(path: str, _: object) -> bytes:
+        numbers = rest if "start-after" in path else range(1000, 2000)
+        return raw_answer(200, list_page(numbers if "snapshots" in path else []))
+
+    with FixedAnswerServer() as server:
+        server.answer_with = lambda path, headers: answer(path, headers) if "list-type" in path else raw_answer(404)
         for name, value in S3Server(server.url).environment.items():
             monkeypatch.setenv(name, value)
-        with pytest.raises(OSError, match="only the first part of the list"):
-            dcos_etcd.Repository(f"s3://{BUCKET}/etcd").prune(keep_last=1, keep_within=0)
+        done = call_main("prune", f"s3://{BUCKET}/etcd/", "--keep-last=1", "--yes")
+
+    assert (done.returncode == 0, "only the first part of the list" in done.stderr) == (is_whole, not is_whole)
 
 
 def test_skips_objects_with_odd_names(object_store: S3Server, etcd_state: Cluster) -> None:

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::fmt;
+use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -280,17 +281,27 @@ impl ObjectClient {
         let listed = self.run_request(async move {
             let (mut objects, mut count) = (store.list(Some(&prefix)), 0);
             let (mut offset, mut last) = (None::<ObjectName>, None);
+            // Hashes need less memory than names. Equal ones can only hide an error, and never a file.
+            let (hasher, mut seen) = (RandomState::new(), HashSet::new());
             loop {
+                let (mut has_offset, mut has_earlier) = (false, false);
                 while let Some(object) = objects.try_next().await? {
                     count += 1;
-                    if !is_usable(&object) || Some(&object.location) == offset.as_ref() {
+                    if !is_usable(&object) {
                         continue;
                     }
-                    if Some(&object.location) < offset.as_ref() {
+                    let is_new = seen.insert(hasher.hash_one(&object.location));
+                    let order = Some(&object.location).cmp(&offset.as_ref());
+                    (has_offset, has_earlier) = (has_offset || order.is_eq(), has_earlier || order.is_lt());
+                    // rclone lists by time, so known objects with earlier names can follow the offset. A server that
+                    // also repeats the offset has ignored it.
+                    if has_earlier && (has_offset || (is_new && order.is_lt())) {
                         return Err(aborted("the store sent only the first part of the list"));
                     }
-                    files.add(to_file(&dir, &object));
-                    last = last.max(Some(object.location));
+                    if order.is_gt() {
+                        files.add(to_file(&dir, &object));
+                        last = last.max(Some(object.location));
+                    }
                 }
                 // Some servers send only the first page of a long list, or the same page again and again. So the list
                 // is complete only if the store has no object after the last one.
