@@ -143,7 +143,8 @@ fn judge(timeline: &Timeline, max_ages: MaxAges) -> Check {
     warnings.push_each(WarningId::FilesUnlisted, timeline.lasting_remarks(max_ages.running).cloned());
     if let Some(StoredBackup { name, .. }) = backups.last().filter(|newest| newest.without_quorum) {
         let message = format!(
-            "the newest backup {name} was taken from a member without a quorum, so it does not count as recent: {FIND_QUORUM}"
+            "the newest backup {name} was taken from a member without a quorum or with the alarm CORRUPT, so it does not \
+             count as recent: {FIND_QUORUM}"
         );
         warnings.push(WarningId::NoQuorum, message);
     }

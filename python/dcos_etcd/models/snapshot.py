@@ -206,8 +206,8 @@ class BackupReport(TabularReport):
         duration_seconds: The duration of the backup.
         warnings: The warnings. The backup is complete, and `manifest.check` has its verdict.
         kind: The format of the file, as in `VerifyReport`. `backup` always sets it.
-        without_quorum: True if the member could not reach a quorum, so that the snapshot may lack the last writes of
-            the cluster. A repository stores this with the backup.
+        without_quorum: True if the member could not reach a quorum or has the alarm CORRUPT, so that the snapshot may
+            lack the last writes of the cluster. A repository stores this with the backup.
         archive_blake3: The BLAKE3 hash of the file in hexadecimal, as `b3sum` prints it. `backup` always sets it.
         encrypted: True if the file is encrypted.
         pin: The reason for which the backup is pinned in its repository, or `None`.

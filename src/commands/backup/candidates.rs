@@ -54,10 +54,10 @@ pub(super) struct SenderPriority {
 /// Returns true if the alarm CORRUPT is set for the member with this `status`.
 ///
 /// A corrupt member still answers reads. Its status lists the alarm as an error (`maintenance.go: Status` and
-/// `AlarmMember.String` in etcd).
+/// `AlarmMember.String` in etcd). If no majority has the same data, etcd sets the alarm for the id 0, which means all.
 fn is_corrupt(status: &MemberStatus) -> bool {
     let mut alarms = status.errors.iter().filter_map(|error| Alarm::from_status_error(error));
-    alarms.any(|alarm| alarm.member_id == status.member_id && alarm.name == "CORRUPT")
+    alarms.any(|alarm| [0, status.member_id].contains(&alarm.member_id) && alarm.name == "CORRUPT")
 }
 
 pub(super) async fn probe(connector: &EndpointConnector, endpoint: &EndpointUrl) -> RequestResult<SenderCandidate> {

@@ -138,7 +138,7 @@ pub struct BackupReport {
     pub skipped: Vec<SkippedEndpoint>,
     /// The manifest in the archive, which describes the snapshot and the cluster.
     pub manifest: Manifest,
-    /// True if the sender could not reach a quorum, so that the snapshot may lack writes of the cluster.
+    /// True if the sender could not reach a quorum or has the alarm CORRUPT, so that the snapshot may lack writes.
     pub without_quorum: bool,
     /// The history that a repository has stored with the backup.
     #[serde(skip)]
@@ -250,8 +250,9 @@ async fn attempt(
         timed!("choosing a member", Box::pin(state.with_progress(start)).await)?;
     manifest.included = included.summary();
     warnings.push_each(WarningId::FileSkipped, skipped_files);
+    // No quorum confirms the data of a member with the alarm CORRUPT either, so it must replace no other backup.
     let (connection, without_quorum, member) =
-        (&sender.connection, sender.without_quorum, corrupt::name_sender(&manifest));
+        (&sender.connection, sender.unhealthy_reason.is_some(), corrupt::name_sender(&manifest));
     let is_known_corrupt = choice.is_last_resort(&manifest.endpoint);
     choice.cluster_id = known_cluster(&manifest.cluster_id).map(str::to_owned);
     let mut reset = ResetCheck::default();
@@ -270,12 +271,11 @@ async fn attempt(
             (archive.to_path(), PendingFile::create_in_repository(&archive)?, Some(Arc::new(publisher)))
         }
     };
-    let lineage =
-        publisher.as_ref().filter(|_| sender.unhealthy_reason.is_none() && !is_known_corrupt).and_then(|publisher| {
-            Lineage::read(&publisher.repository, &manifest.cluster_id, Some(manifest.revision), None)
-                .inspect_err(|error| note_unknown_history(error))
-                .ok()
-        });
+    let lineage = publisher.as_ref().filter(|_| !without_quorum && !is_known_corrupt).and_then(|publisher| {
+        Lineage::read(&publisher.repository, &manifest.cluster_id, Some(manifest.revision), None)
+            .inspect_err(|error| note_unknown_history(error))
+            .ok()
+    });
     let report = BackupReport {
         path: archive_path.clone(),
         kind: format.extension(),

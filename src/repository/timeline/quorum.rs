@@ -115,15 +115,16 @@ impl Timeline {
         }
         if chosen.without_quorum {
             warnings.push(format!(
-                "the backup {} was taken from a member without a quorum, so it may lack the last writes of the cluster",
+                "the backup {} was taken from a member without a quorum or with the alarm CORRUPT, so it may lack \
+                 the last writes of the cluster",
                 chosen.name
             ));
         }
         let period = chosen.created_at..=at.unwrap_or(u64::MAX);
         if let Some(stale) = self.stale.iter().rfind(|stale| period.contains(&stale.created_at)) {
             warnings.push(format!(
-                "the later backup {} is not used: it was taken from a member without a quorum, and the repository has \
-                 newer data",
+                "the later backup {} is not used: it was taken from a member without a quorum or with the alarm CORRUPT, and \
+                 the repository has newer data",
                 stale.name
             ));
         }

@@ -204,7 +204,8 @@ def _log_problems(report: JobReport, problems: Iterable[Problem]) -> None:
 def _judge_backup(backup: BackupReport) -> list[FailedStep]:
     """Return why a saved backup must not replace older ones."""
     if backup.without_quorum:
-        return [FailedStep(step="backup", message="it is saved, but its member had no quorum, so it may be stale")]
+        message = "it is saved, but its member had no quorum or has the alarm CORRUPT, so its data may be old or wrong"
+        return [FailedStep(step="backup", message=message)]
     if backup.manifest.check is None or backup.manifest.check.verdict == "unchecked":
         return [FailedStep(step="backup", message="it is saved, but its database could not be checked")]
     return []
