@@ -112,7 +112,7 @@ verify_new_backups() {
     local name path status
     list_good '.verified | not' '"\(.name) \(.path)"' | while read -r name path; do
         status=0
-        dcos-etcdctl verify "$path" --mark-bad --quiet || status=$?
+        dcos-etcdctl verify "$path" --quiet || status=$?
         case $status in
             0) echo "$name" >> "$verified" ;;
             # An old backup can have a retired key. If the key doesn't open the newest one, the drill fails.

@@ -41,6 +41,6 @@ pub(super) fn verify_backups(
     mark_bad: bool,
 ) -> PyStartableTask {
     let file = VerifyOptions { identities: identities.0, skip_hash_check };
-    let options = StoredOptions { file, all: all_backups, mark_bad };
+    let options = StoredOptions { file, all: all_backups, dry_run: !mark_bad };
     PyStartableTask::blocking(move |reporter| verify_stored(&open(&path)?, &options, reporter))
 }

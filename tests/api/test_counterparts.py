@@ -88,7 +88,7 @@ def test_drills_a_single_file(call):
     assert call("drill", "a.db", members=1).revision == 2
 
 
-def test_verify_marks_a_bad_backup_only_on_request(repository, call):
+def test_verify_marks_a_bad_backup_unless_it_may_not_write(repository, call):
     path = damage(repository)
     for mark_bad in (False, True):
         with pytest.raises(dcos_etcd.SnapshotError):
@@ -96,8 +96,8 @@ def test_verify_marks_a_bad_backup_only_on_request(repository, call):
         assert [one.ok for one in repository.list().drills] == [False] * mark_bad
 
     with pytest.raises(dcos_etcd.SnapshotError) as caught:
-        call("verify", shutil.copy(path, "copy.tar.zst"), mark_bad=True)
-    assert "not marked as bad: it is not a backup in a repository" in caught.value.__notes__[-1]
+        call("verify", shutil.copy(path, "copy.tar.zst"))
+    assert "not marked" not in str(getattr(caught.value, "__notes__", ""))
 
 
 def test_check_writes_metrics_even_if_it_fails(repository, call):

@@ -87,7 +87,7 @@ def test_verify_marks_nothing(cluster):
     backup = dcos_etcd.backup("repo/", **cluster.access).path
     backup.write_bytes(backup.read_bytes()[:200] + bytes(backup.stat().st_size - 200))
 
-    report = json.loads(call_main("verify", backup, "--mark-bad", "--dry-run", "--json").stdout)
+    report = json.loads(call_main("verify", backup, "--dry-run", "--json").stdout)
 
     assert (report["ok"], report["would"]) == (False, [f"mark {backup} as bad"])
     assert not dcos_etcd.Repository("repo").list().drills

@@ -26,7 +26,7 @@ CASES = {
     "diagnostic": "CLUSTER --html new.html",
     "check": "repo/ --textfile new.prom",
     "status": "a.db",
-    "verify": "repo/ --mark-bad",
+    "verify": "repo/",
     "drill": "repo/ --members 1",
     "recover": "repo/ --hosts m1 --ssh false --yes",
     "replace-member": "m1 --hosts m2 --ssh false --yes",

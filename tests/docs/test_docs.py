@@ -113,7 +113,7 @@ def needs_second_run(block: CodeBlock) -> bool:
 def repeats_a_default(block: CodeBlock) -> bool:
     """Returns whether the block has a flag that changes nothing, and so suggests that the shorter command is unsafe."""
     calls = find_calls(block, "restore", "recover", "export", "drill", "get", "keys", "objects")
-    defaults = r" (--at now|--bump-revision 1000000000|--mark-compacted)\b"
+    defaults = r" (--at now|--bump-revision 1000000000|--mark-compacted|--mark-bad)\b"
     return any(re.search(defaults, " ".join(words)) for words in calls)
 
 

@@ -109,5 +109,5 @@ def test_a_backup_that_is_still_copied_is_not_marked(small_cluster, tmp_path):
     [backup] = make_backups(small_cluster, tmp_path, 1)
     backup.path.write_bytes(backup.path.read_bytes()[:300])
 
-    assert "was not marked as bad: it is incomplete" in call_main("verify", tmp_path, "--mark-bad").stderr
+    assert "was not marked as bad: it is incomplete" in call_main("verify", tmp_path).stderr
     assert not list(tmp_path.glob("drills/*"))

@@ -260,7 +260,7 @@ COMMANDS = {
     "list": run_list,
     "check": run_check,
     "prune": run_prune,
-    "verify": run_reader('"valid": ?true', "verify", "{s.url}", "--mark-bad", "-w", "json"),
+    "verify": run_reader('"valid": ?true', "verify", "{s.url}", "-w", "json"),
     "status": run_reader('"revision": ?7,', "status", "{s.url}", "-w", "json"),
     "drill": run_drill(),
     "drill-revision": run_drill("--revision={s.revision}"),

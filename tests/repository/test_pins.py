@@ -45,7 +45,7 @@ def test_a_pin_holds_even_if_it_and_its_backup_are_corrupt(small_cluster, reposi
     [pinned] = make_backups(small_cluster, repository, 1, pin="audit")
     pinned.path.with_name(f"{pinned.name}.pin").write_text("")
     flip_bit(pinned)
-    repository.verify(mark_bad=True)
+    repository.verify()
     make_backups(small_cluster, repository, 1)
 
     assert prune(repository) == [("pinned",), ("newest", "last")]
@@ -75,7 +75,7 @@ def test_keeps_the_last_backup_of_each_year(tmp_path):
 def test_a_bad_backup_is_pinned_with_a_warning(small_cluster, repository):
     [backup] = make_backups(small_cluster, repository, 1)
     flip_bit(backup)
-    repository.verify(mark_bad=True)
+    repository.verify()
 
     with pytest.warns(dcos_etcd.SnapshotWarning, match="can't be restored"):
         assert repository.pin(backup.name, "the last copy").pinned

@@ -45,7 +45,7 @@ def test_says_how_far_each_backup_was_checked(repository, backups, tmp_path, key
     assert events[-1].done == events[-1].total == sum(backup.size for backup in backups)
 
 
-@pytest.mark.parametrize("flags", [[], ["--mark-bad", "--dry-run"], ["--mark-bad"]])
+@pytest.mark.parametrize("flags", [[], ["--dry-run"], ["--mark-bad"]])
 def test_finds_each_corrupt_backup(repository, backups, flags):
     flip_bit(backups[0])
     flip_bit(backups[2])
@@ -55,7 +55,7 @@ def test_finds_each_corrupt_backup(repository, backups, flags):
     report = json.loads(done.stdout)
     assert (done.returncode, report["ok"], report["valid"]) == (1, False, None)
     assert [result["corrupt"] for result in report["backups"]] == [True, False, True]
-    assert len(repository.check().alarms) == (2 if flags == ["--mark-bad"] else 0)
+    assert len(repository.check().alarms) == (0 if flags == ["--dry-run"] else 2)
 
 
 def test_a_flipped_bit_in_the_header_is_not_taken_for_a_wrong_key(repository, backups, tmp_path):
@@ -113,7 +113,7 @@ def test_does_not_mark_a_backup_that_is_still_copied(repository, backups):
     for backup in backups:
         backup.path.write_bytes(backup.path.read_bytes()[:1000])
 
-    report = repository.verify(all_backups=True, mark_bad=True)
+    report = repository.verify(all_backups=True)
 
     assert all(result.failure and not result.corrupt for result in report.backups)
     assert repository.list().drills == ()
@@ -135,7 +135,7 @@ def test_checks_the_backups_of_another_tool(tmp_path):
     older = tmp_path / "etcd-2020-01-01.db"
     older.write_bytes(older.read_bytes().replace(b"value", b"other"))
 
-    report = dcos_etcd.Repository(tmp_path).verify(all_backups=True, mark_bad=True)
+    report = dcos_etcd.Repository(tmp_path).verify(all_backups=True)
 
     assert [result.corrupt for result in report.backups] == [True, False]
     assert len(list(tmp_path.iterdir())) == 2

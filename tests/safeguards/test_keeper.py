@@ -64,7 +64,7 @@ def test_an_overwritten_original_changes_nothing_in_the_copy(site, keeper):
     before = keeper.read_snapshots()
 
     corrupt(backup.path)
-    assert call_main("verify", site.path, "--all", "--mark-bad").returncode == 1
+    assert call_main("verify", site.path, "--all").returncode == 1
     site.path.joinpath(f"snapshots/{backup.name}.json").write_text("overwritten")
 
     assert (keeper.run(), keeper.read_snapshots()) == (None, before)
@@ -103,7 +103,7 @@ def test_a_corrupt_backup_replaces_no_good_one(site, keeper):
     assert (keeper.run(), keeper.names()[0]) == ("check", good.name)
     assert "[backup-not-restorable]" in keeper.log
 
-    call_main("verify", site.path, "--all", "--mark-bad")
+    call_main("verify", site.path, "--all")
     site.accept()
     assert [keeper.run(), keeper.run(), keeper.names()] == [None, None, [newest.name]]
 

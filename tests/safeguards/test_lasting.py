@@ -147,7 +147,7 @@ def test_a_corrupt_backup_can_be_accepted_only_after_a_newer_good_one(site):
     [backup] = site.repository.list().backups
     content = backup.path.read_bytes()
     backup.path.write_bytes(content[:100] + bytes(50) + content[150:])
-    assert call_main("verify", str(site.path), "--all", "--mark-bad").returncode == 1
+    assert call_main("verify", str(site.path), "--all").returncode == 1
     assert site.repository.check().acceptable == ()
     assert site.run_job() == ["backup-not-restorable"]
 

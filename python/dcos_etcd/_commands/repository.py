@@ -130,7 +130,7 @@ def verify_backups(  # noqa: D417 - the method of `Repository` has no path
     path: StrPath,
     *,
     all_backups: bool = False,
-    mark_bad: bool = False,
+    mark_bad: bool = True,
     identity: IdentityFiles = None,
     skip_hash_check: bool = False,
     progress: ProgressArgument = None,
@@ -142,7 +142,8 @@ def verify_backups(  # noqa: D417 - the method of `Repository` has no path
 
     Args:
         all_backups: Check every backup and every change file.
-        mark_bad: Mark each corrupt backup, so that `check` reports it.
+        mark_bad: Mark each corrupt backup, so that `check` reports it, and `prune` keeps a good one in its place. With
+            `False`, nothing is written, as with `--dry-run`.
         identity: The file with the private key, or a list of such files.
         skip_hash_check: Accept the backups of another tool that have no SHA-256.
         progress: See `dcos_etcd.api`.

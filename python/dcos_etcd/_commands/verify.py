@@ -25,7 +25,7 @@ def verify(
     path: StrPath,
     *,
     skip_hash_check: bool = False,
-    mark_bad: bool = False,
+    mark_bad: bool = True,
     identity: IdentityFiles = None,
     progress: ProgressArgument = None,
 ) -> Task[VerifyReport]:
@@ -39,8 +39,9 @@ def verify(
         path: An archive of this package or of the old DC/OS tool, or a `.db` file, which can be compressed with gzip or
             zstd. In a repository, the newest backup and the recorded changes after it are checked.
         skip_hash_check: Accept a snapshot without a SHA-256, such as a `db` file that was copied from a data directory.
-        mark_bad: Mark a corrupt backup in its repository, so that `Repository.check` reports it. If this is not
-            possible, the exception has a note (`__notes__`) that says so.
+        mark_bad: Mark a corrupt backup in its repository, so that `Repository.check` reports it, and `prune` keeps a
+            good one in its place. If this is not possible, the exception has a note (`__notes__`) that says so. With
+            `False`, nothing is written, as with `--dry-run`.
         identity: The file with the private key, if the snapshot is encrypted, or a list of such files. `age-keygen`
             creates them.
         progress: See `dcos_etcd.api`.

@@ -51,7 +51,7 @@ def print_drill(flags: argparse.Namespace) -> None:
 
 
 def print_mark(error: SnapshotError) -> None:
-    """Say whether `--mark-bad` would mark a corrupt file."""
+    """Say whether `verify` would mark a corrupt file."""
     if not shows_damage(error):
         return
     path = error.path
@@ -60,8 +60,10 @@ def print_mark(error: SnapshotError) -> None:
     except (EtcdError, OSError) as reason:
         print_stderr("warning", f"{path} would not be marked as bad: {reason}")
         return
-    if found is None or found[1].problem == "incomplete" or found[1].read_error:
-        print_stderr("warning", f"{path} would not be marked as bad: it is not a complete backup in a repository")
+    if found is None:
+        return
+    if found[1].problem == "incomplete" or found[1].read_error:
+        print_stderr("warning", f"{path} would not be marked as bad: it may only be incomplete")
     else:
         would(f"mark {path} as bad")
 

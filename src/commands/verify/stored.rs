@@ -18,8 +18,8 @@ pub struct StoredOptions {
     pub file: VerifyOptions,
     /// False if only the backup and the change files are checked that a restore of the newest data takes.
     pub all: bool,
-    /// True if corrupt backups are marked in the repository.
-    pub mark_bad: bool,
+    /// True if corrupt backups are not marked in the repository.
+    pub dry_run: bool,
 }
 
 /// The result for one backup.
@@ -203,7 +203,7 @@ fn verify_backup(
             None
         }
     };
-    if let Some(failure) = failure.as_ref().filter(|_| corrupt && options.mark_bad)
+    if let Some(failure) = failure.as_ref().filter(|_| corrupt && is_own && !options.dry_run)
         && let Err(error) = survey.mark_corrupt(position, failure)
     {
         warnings.push(format!("{name} was not marked as bad: {error}"));

@@ -204,9 +204,9 @@ impl Product {
         check(&self.open(), &self.list_options(), max_ages, now, &NoProgress).unwrap()
     }
 
-    /// Runs `verify --all --mark-bad` without the key. Returns whether it has read the backups.
+    /// Runs `verify --all` without the key. Returns whether it has read the backups.
     pub(crate) fn verify_all(&self) -> bool {
-        let options = StoredOptions { all: true, mark_bad: true, ..StoredOptions::default() };
+        let options = StoredOptions { all: true, ..StoredOptions::default() };
         verify_stored(&self.open(), &options, &NoProgress).is_ok()
     }
 

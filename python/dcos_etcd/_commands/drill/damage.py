@@ -1,4 +1,4 @@
-"""Marks a corrupt backup without a drill (`verify --mark-bad`)."""
+"""Marks a corrupt backup without a drill, as `verify` does."""
 
 from __future__ import annotations
 
@@ -19,11 +19,13 @@ def shows_damage(error: Exception) -> bool:
 
 
 def mark_bad(error: SnapshotError) -> str | None:
-    """Mark the backup if the error proves that it is corrupt. Return a warning if this is not possible."""
-    if not shows_damage(error):
-        return None
+    """Mark the file if it is a backup in a repository, and the error proves that it is corrupt.
+
+    Return a warning if the mark can't be stored.
+    """
     try:
-        mark_damaged(error.path, error.message)
+        if shows_damage(error) and run_raw(_core.find_backup(core_path(error.path))):
+            mark_damaged(error.path, error.message)
     except (EtcdError, OSError) as reason:
         return f"{error.path} was not marked as bad: {reason}"
     return None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.compat import add_old_keys
@@ -28,8 +29,6 @@ from dcos_etcd.exceptions import CorruptSnapshotError, DataDefect, EtcdError, In
 from dcos_etcd.models import VerifyReport
 
 if TYPE_CHECKING:
-    import argparse
-
     from dcos_etcd.models import RepositoryVerification
 
 _CAUSES = ("free-list", "transfer", "zip")
@@ -47,9 +46,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         help="check all files of a repository, not only its newest data",
     )
     shared.add_hash_flag(parser)
-    parser.add_argument(
-        "--mark-bad", action="store_true", help="mark a corrupt backup in its repository, so that 'check' reports it"
-    )
+    parser.add_argument("--mark-bad", action="store_true", help=argparse.SUPPRESS)  # repeats the default
     shared.add_identity_flag(parser)
     shared.add_output_flags(parser, "table", "json")
 
@@ -71,8 +68,13 @@ def _check(path: str, flags: argparse.Namespace) -> VerifyReport | RepositoryVer
             return _check_repository(path, flags)
         print_stderr("warning", f"--all has no effect, because {path} is not a repository; a repository ends with /")
     try:
+        # `_verify` marks the file, after it has printed the error.
         return verify.verify(
-            path, skip_hash_check=flags.skip_hash_check, identity=flags.identity, progress=flags.progress
+            path,
+            skip_hash_check=flags.skip_hash_check,
+            mark_bad=False,
+            identity=flags.identity,
+            progress=flags.progress,
         )
     except InvalidArgumentError as error:
         if not error._needs_key or flags.has_identity or not is_repository(path):
@@ -88,7 +90,7 @@ def _check_repository(path: str, flags: argparse.Namespace) -> RepositoryVerific
 
     return Repository(path).verify(
         all_backups=flags.all_backups,
-        mark_bad=flags.mark_bad and not flags.dry_run,
+        mark_bad=not flags.dry_run,
         identity=flags.identity,
         skip_hash_check=flags.skip_hash_check,
         progress=flags.progress,
@@ -105,7 +107,7 @@ def _print_backups(path: str, report: RepositoryVerification, flags: argparse.Na
     document = {"path": path, "valid": is_valid or None, "defects": defects, **to_json_value(report)}
     print_result(report, flags.write_out, add_old_keys("verify", document))
     for result in failed:
-        if flags.mark_bad and flags.dry_run and result.corrupt and not (result.backup.problem or result.backup.tool):
+        if flags.dry_run and result.corrupt and not (result.backup.problem or result.backup.tool):
             would(f"mark {result.backup.path} as bad")
     if not report.ok:
         print_quiet_failure("; ".join(defect.message for defect in defects) or "no backup could be checked")
@@ -128,7 +130,7 @@ def _verify(path: str, flags: argparse.Namespace) -> int:
         is_over_limit = all(defect.code == "over-limit" for defect in error.defects)
         has_advice = error._reason is not None
         print_error(error, error.message if is_over_limit or has_advice else f"{error.path} is corrupt: {summary}")
-        _maybe_mark_bad(error, flags)
+        _mark_bad(error, flags)
         return FAILED
     except BaseException as error:
         _print_failure(path, error)
@@ -136,7 +138,7 @@ def _verify(path: str, flags: argparse.Namespace) -> int:
             raise
         status = report_error(error)
         if isinstance(error, SnapshotError):
-            _maybe_mark_bad(error, flags)
+            _mark_bad(error, flags)
         return status
     if not isinstance(report, VerifyReport):
         return _print_backups(path, report, flags)
@@ -154,9 +156,7 @@ def _print_failure(path: str, error: BaseException) -> None:
     print_json({"path": shown, **_failed_report(error_id(type(error)), message)})
 
 
-def _maybe_mark_bad(error: SnapshotError, flags: argparse.Namespace) -> None:
-    if not flags.mark_bad:
-        return
+def _mark_bad(error: SnapshotError, flags: argparse.Namespace) -> None:
     from dcos_etcd._commands.drill.damage import mark_bad  # noqa: PLC0415 - `verify` starts faster
 
     if flags.dry_run:
@@ -173,4 +173,6 @@ def _failed_report(error_id: str, message: str) -> dict[str, object]:
     return add_old_keys("verify", {"valid": valid, "defects": [DataDefect(code=error_id, message=message)]})
 
 
-SPEC = Spec(_add_args, _run, dry_run="verify, but only say what --mark-bad would mark", failed_report=_failed_report)
+SPEC = Spec(
+    _add_args, _run, dry_run="verify, but mark no corrupt backup in its repository", failed_report=_failed_report
+)

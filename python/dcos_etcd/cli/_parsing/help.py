@@ -67,7 +67,7 @@ EXAMPLES = {
     "diagnostic": ("diagnostic --endpoints http://127.0.0.1:2379",),
     "check": ("check backups/ --max-age 2h",),
     "status": ("status etcd.tar.zst",),
-    "verify": ("verify etcd.tar.zst", "verify backups/ --all --mark-bad"),
+    "verify": ("verify etcd.tar.zst", "verify backups/ --all"),
     "drill": ("drill backups/",),
     "recover": ("recover backups/ --hosts m1,m2,m3 --ask", "recover --from-member m1 --ask"),
     "replace-member": ("replace-member m3 --ask",),
