@@ -40,6 +40,8 @@ pub struct Listing {
     pub damaged: Vec<DamagedFile>,
     /// Number of change files that were not read.
     pub unchecked_files: usize,
+    /// See [`Timeline::locked_files`].
+    pub locked_files: usize,
     /// See [`Timeline::saved_until`].
     pub changes_saved_until: Option<u64>,
     /// The backups of other tools in a repository of ours.
@@ -101,6 +103,7 @@ fn describe(timeline: &Timeline) -> Listing {
         gaps: timeline.gaps(),
         damaged: timeline.damaged_files(),
         unchecked_files: timeline.unchecked_files(),
+        locked_files: timeline.locked_files(),
         changes_saved_until: timeline.saved_until(),
         others: Vec::new(),
         warnings,

@@ -113,6 +113,7 @@ into_python!(Listing, |py, listing| {
         damaged: listing.damaged,
         failed_drills: listing.failed_drills,
         unchecked_files: listing.unchecked_files,
+        locked_files: listing.locked_files,
         others: listing.others,
         warnings: listing.warnings,
         named_warnings: listing.states,

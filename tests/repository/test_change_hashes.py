@@ -33,6 +33,16 @@ def path(recorded, tmp_path):
     return shutil.copytree(recorded, tmp_path / "backups")
 
 
+def test_list_says_that_it_sees_no_gaps_without_the_key(path, tmp_path):
+    repository, key = dcos_etcd.Repository(path), tmp_path / "key.txt"
+    key.write_text(KEYS[0].private)
+
+    locked, opened = repository.list(), repository.list(identity=key)
+
+    assert (locked.locked_files >= 3, "gaps within" in str(locked)) == (True, True)
+    assert (opened.locked_files, "gaps within" in str(opened)) == (0, False)
+
+
 @pytest.mark.parametrize(
     "damage", [lambda data: data[:-30], lambda data: data[:-16] + bytes(16)], ids=["cut", "changed"]
 )

@@ -330,6 +330,8 @@ class BackupList(TabularReport):
         damaged: The change files that can't be used.
         failed_drills: The last test restore of each recorded revision, if it has failed.
         unchecked_files: The number of change files that were not read. They are assumed to be whole.
+        locked_files: The number of encrypted change files that are whole, but that no private key has opened. They can
+            hide gaps, so `restorable` may include times that a restore refuses.
         others: The backups of other tools, if the directory also has our own. Otherwise they are in `snapshots`.
         warnings: Lasting dangers, files that don't count as backups, other clusters, and other paths with backups.
         named_warnings: The lasting dangers, as in `RepositoryCheck`.
@@ -349,6 +351,7 @@ class BackupList(TabularReport):
     warnings: tuple[str, ...] = ()
     histories: tuple[StoredHistory, ...] = ()
     named_warnings: tuple[Problem, ...] = field(default=(), compare=False)
+    locked_files: int = 0
 
     def __post_init__(self) -> None:
         rebuild_fields(self, named_warnings=Problem)
@@ -414,6 +417,10 @@ class BackupList(TabularReport):
             files = format_count(self.unchecked_files, "old or encrypted change file")
             advice = _fill("pass {read_all}, and {identity} for encrypted ones")
             blocks.append(FieldList([("not checked", f"{files}, so there may be more gaps ({advice})")]))
+        if self.locked_files:
+            files = format_count(self.locked_files, "encrypted change file")
+            advice = _fill("pass {identity} with the private key")
+            blocks.append(FieldList([("not checked", f"gaps within {files}, so some times may be refused ({advice})")]))
         damage = (file.message + ("; other files have its changes" if file.has_copy else "") for file in self.damaged)
         return PrintableReport("Backups", tuple(blocks), (*damage, *self.warnings))
 

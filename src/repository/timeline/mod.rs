@@ -457,6 +457,13 @@ impl Timeline {
         self.chains.iter().filter(|name| !self.is_whole(name)).count()
     }
 
+    /// Returns how many files of all recordings are whole, but could not be decrypted. Only their headers show which
+    /// changes were received late.
+    pub fn locked_files(&self) -> usize {
+        let entries = self.chains.iter().filter_map(|name| self.files.get(name));
+        entries.filter(|entry| matches!(entry.state, Some(FileState::Unchanged))).count()
+    }
+
     /// Returns whether a change file has passed a check, with or without its key.
     fn is_whole(&self, name: &ChangeFileName) -> bool {
         self.files.get(name).is_some_and(|entry| matches!(entry.state, Some(FileState::Good(_) | FileState::Unchanged)))
