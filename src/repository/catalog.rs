@@ -7,6 +7,7 @@ use serde::{Serialize, Serializer};
 
 use super::foreign::{TimeSource, Tool};
 use super::history::HistoryFile;
+use super::leftovers::Leftovers;
 use super::marks::{HoldReason, Mark, MarkKind};
 use super::timeline::BackupProblem;
 use crate::base::clock::{format_rfc3339, format_stamp, parse_stamp};
@@ -59,7 +60,8 @@ pub struct StoredBackup {
     /// The same text for all backups that one job of another tool has written.
     #[serde(skip)]
     pub series: String,
-    /// True if the member that sent it could not reach a quorum. So its data can be much older than `created_at`.
+    /// True if the member that sent it could not reach a quorum, or had the alarm CORRUPT. So its data can be wrong, or
+    /// much older than `created_at`.
     pub without_quorum: bool,
     /// True if `prune` must keep the backup.
     pub pinned: bool,
@@ -170,8 +172,9 @@ pub(super) fn parse_backup_name(name: &str) -> Option<(u64, i64)> {
 pub(super) struct Catalog {
     /// All complete backups. The oldest backup is the first.
     pub(super) backups: Vec<StoredBackup>,
-    /// Manifests without an archive, from interrupted deletions.
+    /// Manifests without an archive, unless they are `leftovers`.
     pub(super) orphans: Vec<ListedFile>,
+    pub(super) leftovers: Leftovers,
     /// Archives without a manifest, oldest first. They can be good backups: an archive appears only when it is complete.
     pub(super) unlisted: Vec<StoredBackup>,
     /// The marks of resets and holds, and the marks that deleted backups have left.
@@ -213,7 +216,7 @@ impl Catalog {
         }
         let strays = files.iter().filter(|file| parse_file_name(&file.name).is_none()).cloned().collect();
         let histories = files.iter().filter_map(|file| HistoryFile::parse(&file.name)).collect();
-        let mut catalog = Catalog { histories, strays, ..Catalog::default() };
+        let mut catalog = Catalog { histories, strays, leftovers: Leftovers::new(files), ..Catalog::default() };
         for ((created_at, revision, name), found) in files_by_backup {
             let FilesOfOneBackup { manifest, archive, is_encrypted, marks } = found;
             let has_mark = |kind| marks.iter().any(|mark| mark.kind == kind);

@@ -38,6 +38,7 @@ pub mod foreign;
 pub mod history;
 mod integrity;
 pub mod inventory;
+mod leftovers;
 mod logins;
 pub mod marks;
 mod named;
@@ -74,6 +75,7 @@ pub use self::expected::Expected;
 use self::history::HistoryEntry;
 pub use self::integrity::Checked;
 use self::inventory::Inventory;
+pub use self::leftovers::Leftovers;
 pub use self::logins::Logins;
 pub use self::named::resolve_name;
 pub use self::pins::Pin;
@@ -185,19 +187,9 @@ impl Repository {
         {
             fs::read_dir(path).map_err(Error::io("opening", path))?;
         }
-        Ok(Catalog::new(&files, |name| self.snapshots.join(name)))
-    }
-
-    /// Deletes backups. The manifests are deleted last. If only a manifest is left, it is not listed, and is deleted later.
-    pub fn delete_backups(&self, backups: &[&StoredBackup]) -> Result<()> {
-        self.snapshots
-            .delete_all(backups.iter().filter_map(|backup| backup.location.file_name()).map(str::to_owned))?;
-        self.snapshots.delete_all(backups.iter().map(|backup| manifest_name(&backup.name)))
-    }
-
-    /// Deletes manifests that have no archive.
-    pub fn delete_orphans(&self, file_names: &[String]) -> Result<()> {
-        self.snapshots.delete_all(file_names.iter().cloned())
+        let mut catalog = Catalog::new(&files, |name| self.snapshots.join(name));
+        self.explain_orphans(&mut catalog);
+        Ok(catalog)
     }
 
     /// Returns a new, unique path for the archive of a backup, and creates the directory of the path. `extension` is

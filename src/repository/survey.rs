@@ -15,7 +15,7 @@ use super::drill::DrillFiles;
 use super::foreign::{self, Contents, Found};
 use super::tail::Tail;
 use super::timeline::{Fact, FileState, Holder, ManifestFacts, Timeline, Want};
-use super::{Repository, StoredBackup};
+use super::{Leftovers, Repository, StoredBackup};
 use crate::base::error::{Error, Result};
 use crate::base::option::READ_ALL;
 use crate::base::progress::Progress;
@@ -64,6 +64,7 @@ pub struct Survey<'a> {
     timeline: Timeline,
     /// Manifests without an archive.
     orphans: Vec<ListedFile>,
+    leftovers: Leftovers,
     /// The files in `snapshots/` that are not ours.
     strays: Vec<ListedFile>,
     /// The backups of other tools next to ours. `None` if they were not looked for.
@@ -163,6 +164,7 @@ impl<'a> Survey<'a> {
             progress,
             timeline,
             orphans: catalog.orphans,
+            leftovers: catalog.leftovers,
             strays: catalog.strays,
             others: None,
             drills: DrillFiles::default(),
@@ -330,6 +332,11 @@ impl<'a> Survey<'a> {
     /// Returns the manifests without an archive.
     pub fn orphans(&self) -> &[ListedFile] {
         &self.orphans
+    }
+
+    /// Returns what interrupted commands have left.
+    pub fn leftovers(&self) -> &Leftovers {
+        &self.leftovers
     }
 
     /// Returns the files with the results of drills.

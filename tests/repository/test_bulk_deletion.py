@@ -34,7 +34,7 @@ def prune(object_store, etcd_state, tmp_path):
         methods = []
 
         def count(request: str) -> str | None:
-            if not request.startswith(("POST", "DELETE")):
+            if not request.startswith(("POST", "DELETE")) or ".deleting" in request:
                 return None
             methods.append(request.split(maxsplit=1)[0])
             return choose_fault(methods)

@@ -1,7 +1,6 @@
 """`prune` deletes a backup only after it has read the files that decide about it."""
 
 import json
-import os
 import re
 import subprocess
 import sys
@@ -10,13 +9,11 @@ from datetime import timedelta
 import pytest
 
 import dcos_etcd
-from support.command_line import cluster_flags
+from support.command_line import OBEY_MODES, cluster_flags
 from support.file_trees import read_tree
 from support.stores.age import KEYS
 from support.stores.corruption import make_backups, manifest_of
 from support.stores.fake_backups import add_drill_result, add_fake_backup, add_fake_changes
-
-OBEY_MODES = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
 
 
 def check_refusal(path, unreadable, keep_last):

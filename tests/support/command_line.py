@@ -20,6 +20,9 @@ from support.paths import TESTS
 from support.repeated_advice import find_repeated_advice
 from support.stores.cloud_settings import isolate
 
+OBEY_MODES = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
+"""The start of a command that even as root can't read or write against the mode of a file."""
+
 
 def has_crashed(output: str) -> bool:
     """Return whether the output of a command shows an unexpected exception."""

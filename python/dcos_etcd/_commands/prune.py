@@ -35,7 +35,7 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
     dry_run: bool = False,
     identity: IdentityFiles = None,
 ) -> StartableTask[PruneReport]:
-    """Delete the backups that no rule keeps, and old manifests without an archive.
+    """Delete the backups that no rule keeps, and what interrupted backups and deletions have left.
 
     The newest good backup is always kept. No rule keeps a backup whose last test restore has failed, whose time is in
     the future, or whose archive is incomplete. Such a backup is deleted if there is a newer good one. There is one
@@ -43,6 +43,8 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
     complete archive. If the repository can't be listed completely, nothing is deleted.
 
     A backup that later ones may not replace is kept, such as the last one before a reset. See `StoredBackup.held`.
+
+    While the alert `cluster-reset` is open, no data is deleted. Such backups are kept by `open-reset`.
 
     Pinned backups and the files of other tools are never deleted. No rule counts those files.
 

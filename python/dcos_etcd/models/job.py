@@ -134,6 +134,7 @@ class JobReport(TabularReport):
         if self.prune is not None:
             kept = sum(bool(decision.keep) for decision in self.prune.decisions)
             pruned = f"{len(self.prune.decisions) - kept} deleted, {kept} kept"
+            pruned += ", until the reset is repaired or accepted" * self.prune._awaits_reset()
         checked = "failed"
         if self.check is not None:
             checked = format_count(len(self.check.alarms), "alert") if self.check.alarms else "no alert"

@@ -93,8 +93,9 @@ class StoredBackup:
         time_source: Where `created_at` comes from. `name`: the name. `local-name`: a name without a zone, which is read
             in the zone of this machine. `day`: a name with only the day. `modified`: the modification time, which
             changes when the file is copied.
-        without_quorum: True if the backup was taken from a member that could not reach a quorum, so that its data can
-            be much older than `created_at`. False if the backup does not record this.
+        without_quorum: True if the backup was taken from a member that could not reach a quorum or had the alarm
+            CORRUPT, so that its data can be wrong, or much older than `created_at`.
+            False if the backup does not record this.
         pinned: True if `Repository.prune` keeps the backup, whatever its rules are.
         pin_reason: The reason for the pin. Only `Repository.list` and `Repository.pin` fill it in.
         check: What the backup has found in its database when it was taken. `None` if the manifest has no check, or
@@ -531,8 +532,8 @@ class PruneDecision:
             because another program may still copy it. `changes` keeps the only backup to which the newest changes can
             be added. `second-cluster` keeps the newest backup of each cluster, if two share the repository.
             `newest-history` keeps the last backup after a restore, if a wrong clock makes it look old.
-            `before-reset` and `after-reset` keep the backups on both sides of an open reset. The other values of
-            `StoredBackup.held` keep a backup that later ones may not replace.
+            `before-reset` and `after-reset` keep the backups on both sides of an open reset, and `open-reset` keeps
+            all others. The other values of `StoredBackup.held` keep a backup that later ones may not replace.
             `pinned` keeps a backup until `Repository.unpin` is called. `last-checked` keeps the newest backup that
             could be checked, if a newer one could not. `just-saved` keeps the backup of the job that is pruning.
             `not-shown` keeps a backup that the plan of `prune --ask` did not list for deletion.
@@ -552,7 +553,8 @@ class PruneReport(TabularReport):
 
     Attributes:
         decisions: All backups. The oldest backup is the first.
-        incomplete: The names of old manifests without an archive, which are deleted too.
+        incomplete: The names of manifests without an archive, and of the archives of unfinished backups, which are
+            deleted too.
         change_files: The number of deleted files with recorded changes. The changes after a backup are deleted together
             with it. A small file is also deleted if a larger file contains its changes.
         dry_run: True if nothing was deleted.
@@ -572,6 +574,10 @@ class PruneReport(TabularReport):
 
     def __post_init__(self) -> None:
         rebuild_fields(self, named_warnings=Problem, notes=Problem)
+
+    def _awaits_reset(self) -> bool:
+        """Return whether an open reset keeps a backup that the rules would delete."""
+        return any("open-reset" in decision.keep for decision in self.decisions)
 
     def _list_deleted(self) -> list[str]:
         """Return the names of the backups, manifests and change files that are deleted."""
@@ -593,7 +599,15 @@ class PruneReport(TabularReport):
         summary = [
             ("kept", len(self.decisions) - len(deleted)),
             (fate, f"{len(deleted)} ({format_size(sum(deleted))})"),
-            *(("manifest without archive", f"{name} ({fate})") for name in self.incomplete),
+            *(
+                [("reason", "no data is deleted until the reset is repaired or accepted")]
+                if self._awaits_reset()
+                else []
+            ),
+            *(
+                ("manifest without archive" if name.endswith(".json") else "unfinished backup", f"{name} ({fate})")
+                for name in self.incomplete
+            ),
             *([("files with changes", f"{self.change_files} ({fate})")] if self.change_files else []),
         ]
         table = ReportTable("backups", columns, rows, right_aligned=["SIZE"])
@@ -627,7 +641,7 @@ def _backup_notes(backup: StoredBackup, last_drill: DrillResult | None, *, names
         keys = " and ".join(backup.recipients or ()) if names_keys else ""
         notes.append(f"encrypted for {keys}" if keys else "encrypted")
     if backup.without_quorum:
-        notes.append("taken without a quorum")
+        notes.append("taken without a quorum or with alarm CORRUPT")
     if backup.problem:
         notes.append(NOTES_BY_PROBLEM[backup.problem])
     elif last_drill is not None and last_drill.ok:

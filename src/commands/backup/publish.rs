@@ -173,6 +173,7 @@ impl Publisher {
             inventory: inventory.as_ref(),
         };
         repository.add_manifest(&report.path, &manifest)?;
+        repository.end_upload(&name);
         if let Err(error) = review.release(repository, &name) {
             let message = format!("the lost data is back, but the end of its alert was not stored: {error}");
             report.warnings.push(WarningId::MarkNotStored, message);

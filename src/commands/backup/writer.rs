@@ -19,6 +19,7 @@ use crate::base::progress::{Progress, ProgressStage};
 use crate::base::threads::{set_cancel_flag, spawn_named};
 use crate::base::version::EtcdVersion;
 use crate::base::warning::{WarningId, Warnings};
+use crate::repository::backup_name;
 use crate::repository::inventory::NewFiles;
 use crate::snapshot::file::{ArchiveWriter, HASH_LEN, Included, KeyRevisionCollector, Manifest, SnapshotFileFormat};
 use crate::snapshot::verify::{EntryList, HashedEntry, KeyConfig, ReceivedDatabase, StreamCheck};
@@ -77,11 +78,16 @@ impl BackupFileWriter {
     fn run(mut self, new_file: PendingFile, messages: mpsc::Receiver<SnapshotChunks>) -> Result<Saved> {
         let (state, path) = (Arc::clone(&self.state), self.report.path.clone());
         let (mut defects, mut keys) = (Vec::new(), None);
+        let repository = self.publisher.as_ref().map(|publisher| publisher.repository.clone());
         let (configs, mut files) = include::examine(mem::take(&mut self.included), self.read_config);
         self.report.archive_size = new_file.write(
             &path,
             |out| self.receive(out, messages, &configs, &mut files).map(|found| (defects, keys) = found),
-            || state.begin_commit(),
+            || {
+                state
+                    .begin_commit()
+                    .inspect(|()| repository.iter().for_each(|one| one.begin_upload(&backup_name(&path))))
+            },
         )?;
         Ok(Saved { report: self.report, defects, keys, files })
     }

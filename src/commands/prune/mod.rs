@@ -18,7 +18,7 @@ use crate::base::timing::timed;
 use crate::base::warning::{WarningId, Warnings};
 use crate::repository::changes::ChangeFileName;
 use crate::repository::history::HistoryFile;
-use crate::repository::marks::HoldReason;
+use crate::repository::marks::{HoldReason, MarkKind};
 use crate::repository::timeline::{BackupProblem, Fact, Timeline};
 use crate::repository::{Checked, DrillResult, Repository, StoredBackup, Survey, new_backup_name};
 use crate::storage::encryption::Identities;
@@ -59,7 +59,7 @@ pub struct PruneDecision {
 pub struct PruneReport {
     /// All backups. The oldest backup is the first.
     pub decisions: Vec<PruneDecision>,
-    /// Names of old manifests without an archive, which are deleted too.
+    /// Names of manifests without an archive, and of the archives of unfinished backups, which are deleted too.
     pub incomplete: Vec<String>,
     /// Number of change files that are deleted, because the backup before them is deleted, or because their changes
     /// are also in a larger file.
@@ -112,7 +112,10 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     survey.learn(confirmed.map(Fact::Verified));
     let Findings { mut warnings, hopeless, fallbacks } =
         timed!("checking the newest backup", check_newest(survey, &options.rules))?;
-    warnings.push_each(WarningId::ClusterReset, survey.ask(Timeline::reset_alarm)?);
+    // Any of the older backups may be the one to restore, and the later ones have the only copy of the new writes.
+    let reset = survey.ask(Timeline::reset_alarm)?;
+    let has_reset = reset.is_some();
+    warnings.push_each(WarningId::ClusterReset, reset);
     let mut decisions = timed!("choosing the backups", survey.ask(|timeline| decide(timeline, &options.rules)))??;
     for backup in fallbacks {
         decisions.get_mut(backup).into_iter().for_each(|decision| decision.keep.push("last-checked"));
@@ -124,7 +127,9 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     // A backup or a merge can have arrived during the question.
     let is_shown = |name: &str| options.shown.as_ref().is_none_or(|shown| shown.contains(name));
     let spare = |mut decision: PruneDecision| {
-        if decision.keep.is_empty() && !is_shown(&decision.backup.name) {
+        if decision.keep.is_empty() && has_reset {
+            decision.keep.push("open-reset");
+        } else if decision.keep.is_empty() && !is_shown(&decision.backup.name) {
             decision.keep.push("not-shown");
         }
         decision
@@ -133,7 +138,7 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     let kept = decisions.iter().enumerate().filter(|(_, decision)| !decision.keep.is_empty());
     let kept: BTreeSet<_> = kept.map(|(position, _)| position).collect();
     let (mut files, locked) =
-        timed!("choosing the change files", survey.ask(|timeline| deletable_files(timeline, &kept)))?;
+        timed!("choosing the change files", survey.ask(|timeline| deletable_files(timeline, &kept, has_reset)))?;
     files.retain(|file| is_shown(&file.to_string()));
     let histories = survey.ask(|timeline| timeline.unneeded_histories(&kept))?;
     survey.timeline().check_all_readable()?;
@@ -169,10 +174,16 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     let age = |modified: std::time::SystemTime| {
         now.saturating_sub(modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()))
     };
-    let orphans = survey.orphans().iter().filter(|file| age(file.modified) > MIN_ORPHAN_AGE && is_shown(&file.name));
+    let orphans = survey.orphans().iter().filter(|file| age(file.modified) > MIN_ORPHAN_AGE);
+    let mut incomplete: Vec<_> = orphans.map(|file| file.name.clone()).collect();
+    incomplete.extend_from_slice(&survey.leftovers().manifests);
+    if !has_reset {
+        incomplete.extend(expired_uploads(survey, &options.rules, &decisions));
+    }
+    incomplete.retain(|name| is_shown(name));
     let report = PruneReport {
         decisions,
-        incomplete: orphans.map(|file| file.name.clone()).collect(),
+        incomplete,
         change_files: files.len(),
         change_names: files.iter().map(ToString::to_string).collect(),
         dry_run: options.dry_run,
@@ -226,7 +237,9 @@ fn check_group(
     let stale = decide_stale(survey.timeline(), rules);
     let loses_data = |decision: &PruneDecision| decision.keep.is_empty() && decision.backup.problem.is_none();
     let watched = backups.iter().filter(|backup| **backup >= first);
-    if !watched.filter_map(|backup| decisions.get(*backup)).chain(&stale).any(loses_data) {
+    if !watched.filter_map(|backup| decisions.get(*backup)).chain(&stale).any(loses_data)
+        && expired_uploads(survey, rules, &decisions).is_empty()
+    {
         return Ok(None);
     }
     let mut flaws = Vec::new();
@@ -297,6 +310,29 @@ fn decide(timeline: &Timeline, rules: &KeepRules) -> Result<Vec<PruneDecision>> 
     Ok(backups.into_iter().zip(keep).map(|(backup, keep)| PruneDecision { backup, keep }).collect())
 }
 
+/// Returns the file names of the archives of unfinished backups that would be deleted even if they were complete.
+///
+/// Their proof alone is not enough: a key that can't delete leaves it beside a complete backup, whose manifest can get
+/// lost later.
+fn expired_uploads(survey: &Survey<'_>, rules: &KeepRules, decisions: &[PruneDecision]) -> Vec<String> {
+    let timeline = survey.timeline();
+    let is_good = |backup: &&StoredBackup| {
+        !backup.without_quorum
+            && timeline.find_backup(&backup.name).is_some_and(|one| timeline.corruption(one).is_none())
+    };
+    let is_expired = |archive: &&StoredBackup| {
+        let kept = decisions.iter().filter(|decision| !decision.keep.is_empty()).map(|decision| &decision.backup);
+        let mut backups: Vec<_> = kept.filter(is_good).cloned().collect();
+        let position = backups.partition_point(|backup| backup.place() < archive.place());
+        backups.insert(position, (*archive).clone());
+        rules.reasons(&backups).get(position).is_some_and(Vec::is_empty)
+            && !timeline.marks_of(&archive.name).any(|mark| matches!(mark.kind, MarkKind::Held(_)))
+    };
+    let abandoned =
+        timeline.unlisted().iter().filter(|archive| survey.leftovers().is_abandoned(archive, timeline.now()));
+    abandoned.filter(is_expired).filter_map(|archive| archive.location.file_name()).map(str::to_owned).collect()
+}
+
 /// Decides about the [stale](Timeline::stale) backups. The rules keep them in addition to the others.
 fn decide_stale(timeline: &Timeline, rules: &KeepRules) -> Vec<PruneDecision> {
     let newest = timeline.positions().map(|backup| timeline.described(backup)).rfind(|backup| backup.problem.is_none());
@@ -317,9 +353,10 @@ fn decide_stale(timeline: &Timeline, rules: &KeepRules) -> Vec<PruneDecision> {
 }
 
 /// Returns the change files in the order in which they are deleted, and how many more could be deleted with a key.
-fn deletable_files(timeline: &Timeline, kept: &BTreeSet<usize>) -> (Vec<ChangeFileName>, usize) {
+/// With `has_reset`, only files go whose changes are in another file.
+fn deletable_files(timeline: &Timeline, kept: &BTreeSet<usize>, has_reset: bool) -> (Vec<ChangeFileName>, usize) {
     let (superseded, locked) = timeline.superseded_files();
-    let mut files = timeline.unneeded_files(kept);
+    let mut files = if has_reset { Vec::new() } else { timeline.unneeded_files(kept) };
     files.extend(superseded);
     // A superseded file is found only through the one after it, so the older one must go first.
     files.sort_by_key(|file| (file.last_revision, std::cmp::Reverse(file.first_revision), *file));
@@ -334,8 +371,15 @@ fn delete(survey: &Survey<'_>, report: &PruneReport, files: &[ChangeFileName]) -
     for backup in &backups {
         log::info!("deleting {}", backup.name);
     }
+    let is_listed = |name: &str| report.decisions.iter().any(|decision| decision.backup.name == name);
+    repository.delete_leftovers(
+        &report.incomplete,
+        survey.leftovers(),
+        timeline.unlisted(),
+        is_listed,
+        timeline.now(),
+    )?;
     repository.delete_backups(&backups)?;
-    repository.delete_orphans(&report.incomplete)?;
     timeline.unneeded_marks().try_for_each(|mark| repository.delete_mark(mark))?;
     repository.changes().delete_files(files)?;
     // Another user may have made their folder, and a note that stays does no harm.
@@ -344,7 +388,7 @@ fn delete(survey: &Survey<'_>, report: &PruneReport, files: &[ChangeFileName]) -
     }
     // The results for data that was deleted just now are deleted next time.
     let is_stored = |drill: &DrillResult| match (&drill.backup, drill.revision) {
-        (Some(name), _) => report.decisions.iter().any(|decision| decision.backup.name == *name),
+        (Some(name), _) => is_listed(name),
         (None, revision) => revision.is_some_and(|revision| timeline.has_file_with(revision)),
     };
     survey.drill_files().delete_unneeded(repository, timeline.now(), is_stored)

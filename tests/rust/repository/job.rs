@@ -1,4 +1,6 @@
-//! Tests what a scheduled job promises, in worlds with cut-off members, corrupt backups and repeated restores.
+//! Tests what a scheduled job promises, in worlds with cut-off or corrupt members, corrupt backups and repeated restores.
+
+use std::collections::BTreeSet;
 
 use crate::dice::Dice;
 use crate::files::{Backup, Damage};
@@ -9,6 +11,7 @@ use crate::{Faults, for_each_world};
 
 pub(crate) const HEALTHY_IS_RESTORABLE: &str = "a healthy check means that recent data can be restored";
 pub(crate) const GOOD_BACKUP_STAYS: &str = "prune never deletes the last good backup";
+pub(crate) const CORRUPT_DISPLACES_NONE: &str = "no corrupt backup or member takes the place of a good one";
 
 fn all_backups(world: &World) -> impl Iterator<Item = &Backup> {
     world.scene.files.backups.iter().chain(&world.scene.files.cut_off)
@@ -58,6 +61,7 @@ fn a_job_keeps_its_promises() {
         check_health(world, product, is_verified, &mut faults);
         let count_good = |world: &World| all_backups(world).filter(|it| is_good(it, product)).count();
         let good_before = count_good(world);
+        let intact_before = world.scene.files.good_backups().count();
 
         let rules = KeepRules { last: dice.pick(&[1, 1, 2]), ..KeepRules::default() };
         let kept = product.prune(rules, dice.chance(30), false);
@@ -68,6 +72,11 @@ fn a_job_keeps_its_promises() {
         let good_after = count_good(world);
         if good_before > 0 && good_after == 0 {
             faults.insert(GOOD_BACKUP_STAYS, format!("all {good_before} are gone"));
+        }
+        // The backups of a member with the alarm CORRUPT have the same mark as those of a cut-off one.
+        let with_quorum = world.scene.files.backups.iter().filter(|it| is_good(it, product)).count();
+        if is_verified && with_quorum < rules.last.min(intact_before) {
+            faults.insert(CORRUPT_DISPLACES_NONE, format!("{with_quorum} of {intact_before} are left"));
         }
         check_health(world, product, is_verified || good_after < good_before, &mut faults);
         faults
@@ -85,8 +94,20 @@ fn a_rollback_is_an_alarm_after_any_restores() {
 
         let alarms = product.alarms().unwrap();
 
-        Faults::from_iter(
-            (!alarms.contains_key(Product::RESET)).then(|| ("a rollback is an alarm", format!("{alarms:?}"))),
-        )
+        if !alarms.contains_key(Product::RESET) {
+            return Faults::from([("a rollback is an alarm", format!("{alarms:?}"))]);
+        }
+        let describe = |world: &World| {
+            let backups = all_backups(world).filter(|it| it.file.is_intact()).count();
+            let ranges = product.list().unwrap().restorable.into_iter().map(|it| it.revisions);
+            (backups, ranges.flatten().collect::<BTreeSet<_>>())
+        };
+        let before = describe(world);
+
+        product.prune(KeepRules { last: 1, ..KeepRules::default() }, seed % 2 == 0, false).unwrap();
+
+        world.scene.files.note_deletions(&product.repository());
+        let after = describe(world);
+        Faults::from_iter((before != after).then(|| ("an open reset keeps all data", format!("{before:?}, {after:?}"))))
     });
 }

@@ -52,8 +52,13 @@ const SAMPLES: usize = 12;
 /// Of this many seeds, one asks for all revisions and seconds.
 const EXHAUSTIVE_EVERY: u64 = 20;
 
+/// The seconds that each policy keeps, unless it has its own window.
+const DEFAULT_WINDOW: u64 = 2 * 24 * 3600;
+
+const WINDOW_STAYS: &str = "prune keeps each good backup of its window";
+
 /// The properties that hold also if no history is stored, or if a writer could not see it. The others need one.
-const NO_WRONG_DATA: [&str; 11] = [
+const NO_WRONG_DATA: [&str; 13] = [
     "a cluster had the data, or a warning says that none may have",
     "the revision is the wanted one",
     "a revision of two histories has a warning",
@@ -65,6 +70,8 @@ const NO_WRONG_DATA: [&str; 11] = [
     "prune loses nothing",
     job::HEALTHY_IS_RESTORABLE,
     job::GOOD_BACKUP_STAYS,
+    job::CORRUPT_DISPLACES_NONE,
+    WINDOW_STAYS,
 ];
 
 type Faults = BTreeMap<&'static str, String>;
@@ -131,6 +138,7 @@ fn prune_keeps_what_the_kept_backups_need() {
         let rules = match dice.number(0..=5) {
             0 => KeepRules { hourly: 1 + dice.index(3), ..KeepRules::default() },
             1 => KeepRules { within_seconds: dice.pick(&[10, 100, 3600]), ..KeepRules::default() },
+            2 => KeepRules { last: 1, within_seconds: dice.pick(&[600, DEFAULT_WINDOW]), ..KeepRules::default() },
             _ => KeepRules { last: dice.pick(&[1, 1, 2, 3, 100]), ..KeepRules::default() },
         };
         let has_key = dice.chance(50);
@@ -140,6 +148,12 @@ fn prune_keeps_what_the_kept_backups_need() {
         };
         if let Some(lost) = world.backups_before_loss().iter().find(|it| !kept.iter().any(|name| name == it.name())) {
             return Faults::from([("prune keeps the last backup before a loss", lost.name().to_owned())]);
+        }
+        let files = &world.scene.files;
+        let newest = files.backups.iter().chain(&files.cut_off).map(|it| it.stamp).max().unwrap_or_default();
+        let mut recent = files.good_backups().filter(|it| it.stamp + rules.within_seconds > newest);
+        if let Some(lost) = recent.find(|it| !kept.iter().any(|name| name == it.name())) {
+            return Faults::from([(WINDOW_STAYS, lost.name().to_owned())]);
         }
         let queries = dice.sample(world.queries_of_backups(&kept), samples(seed));
         let before: Vec<_> = queries.iter().map(|query| product.read(query)).collect();

@@ -1,6 +1,7 @@
 //! An encrypted job without the private key. The product decides, prunes and checks; only the archives are stand-ins.
 
 use std::io::Write;
+use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use dcos_etcd::base::facts::Member;
@@ -75,6 +76,21 @@ impl Job {
         }
     }
 
+    /// Leaves an archive without a manifest: as a killed backup does, or as an incomplete copy does.
+    pub(super) fn leave_archive(&self, cluster: &Cluster, is_killed: bool) -> PathBuf {
+        let path =
+            self.repository.prepare_archive((self.now + 1) * 1000, cluster.revision, "tar.zst.age").unwrap().to_path();
+        if is_killed {
+            self.repository.begin_upload(&backup_name(&path));
+        }
+        std::fs::write(&path, &*ENCRYPTED).unwrap();
+        path
+    }
+
+    pub(super) fn skip_a_day(&mut self) {
+        self.now += 24 * 3600;
+    }
+
     pub(super) fn accept(&self, name: &str) {
         let acceptances = Acceptances { reset: Some(name.to_owned()), ..Acceptances::default() };
         accept(&self.repository, &acceptances, &ListOptions::default(), self.now, &NoProgress).unwrap();
@@ -95,6 +111,7 @@ impl Job {
 
         let path = repository.prepare_archive(self.now * 1000, revision, "tar.zst.age").unwrap().to_path();
         let (name, archive) = (backup_name(&path), [&ENCRYPTED[..], &vec![0; keys.len()]].concat());
+        repository.begin_upload(&name);
         std::fs::write(&path, &archive).unwrap();
         repository.add_history(&decision, self.now).unwrap();
         review.protect(repository, &name).unwrap();
@@ -109,6 +126,7 @@ impl Job {
             inventory: None,
         };
         repository.add_manifest(&path, &file).unwrap();
+        repository.end_upload(&name);
         review.release(repository, &name).unwrap();
         (name, review)
     }

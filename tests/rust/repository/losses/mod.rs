@@ -159,6 +159,8 @@ fn survive_loss(life: &mut Life) -> Result<(), &'static str> {
         return require(after.iter().all(|it| it.alarms.is_empty()), "replaced young keys have only a hold");
     }
     require(after.iter().all(|it| it.alarms.contains(&"cluster-reset")), "a loss has an alert")?;
+    let mut all = before.kept.iter().chain(after.iter().map(|it| &it.name));
+    require(all.all(|name| after[3].kept.contains(name)), "an open reset keeps all backups")?;
     match life.choose(&["accepted", "repaired"]) {
         "accepted" => life.job.accept(&after[0].name),
         _ => life.restore(&saved),
@@ -198,6 +200,20 @@ fn a_cluster_that_is_only_a_queue_has_no_alert() {
             assert!(outcome.alarms.is_empty() && outcome.kept.len() <= 6, "seed {seed}");
         }
     }
+}
+
+#[test]
+fn only_the_archive_of_a_killed_backup_expires() {
+    for_each_life(|life| {
+        let is_killed = life.choose(&["killed", "manifest lost"]) == "killed";
+        let archive = life.job.leave_archive(&life.cluster, is_killed);
+        let hours = life.dice.number(0..=3);
+        life.live_healthily(hours)?;
+        require(archive.exists(), "a backup may run for a day")?;
+        life.job.skip_a_day();
+        life.live_healthily(3)?;
+        require(archive.exists() != is_killed, "only an unfinished backup is deleted")
+    });
 }
 
 #[test]
