@@ -11,7 +11,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The etcd backups in {{ $labels.repository }} have a problem"
-          description: "The log of the backup job names the failed step or the alert"
+          description: "The log of the backup job names the failed step, the alert or the warning that has failed the run"
       - alert: EtcdBackupWarning
         expr: max without (severity) (dcos_etcd_repository_problem{severity="warning"}) > 0
         labels: {severity: warning}

@@ -34,8 +34,8 @@ spec:
           containers:
             - name: backup
               image: localhost/dcos-etcd:0.7.0
-              # For alerts, add --strict and "--ping-url=URL" with the quotes.
-              args: [backup, --keep-within=2d, --keep-daily=14, --max-age=2h, --max-rate=50MiB]
+              # For alerts, add "--ping-url=URL" with the quotes.
+              args: [backup, --keep-daily=14, --max-age=2h, --max-rate=50MiB]
               env:
                 - {name: ETCDCTL_ENDPOINTS, value: "https://127.0.0.1:2379"}
                 - {name: ETCDCTL_CACERT, value: /pki/ca.crt}

@@ -40,8 +40,8 @@ spec:
           containers:
             - name: backup
               image: localhost/dcos-etcd:0.7.0  # EDIT: the image in your registry
-              # For alerts, add --strict and "--ping-url=URL" with the quotes.
-              args: [backup, --keep-within=2d, --keep-daily=14, --max-age=2h, --max-rate=50MiB]
+              # For alerts, add "--ping-url=URL" with the quotes.
+              args: [backup, --keep-daily=14, --max-age=2h, --max-rate=50MiB]
               env:
                 - {name: ETCDCTL_ENDPOINTS, value: "http://etcd:2379"}  # EDIT: etcd's Service
                 - {name: DCOS_ETCD_REPOSITORY, value: /backups/etcd/}  # or a bucket, such as s3://backups/etcd/

@@ -10,8 +10,8 @@ networks:
 services:
   backup:
     image: ${DCOS_ETCD_IMAGE:-localhost/dcos-etcd:0.7.0}
-    # For alerts, add --strict and --ping-url URL, or --metrics-address :9479 for a Prometheus in the same network.
-    command: backup --every 1h --keep-within 2d --keep-daily 14 --max-age 2h --max-rate 50MiB
+    # For alerts, add --ping-url URL, or --metrics-address :9479 for a Prometheus in the same network.
+    command: backup --every 1h --keep-daily 14 --max-rate 50MiB
     environment:
       ETCDCTL_ENDPOINTS: http://etcd:2379  # EDIT: the client URLs in that network, with commas
       DCOS_ETCD_REPOSITORY: /backups/  # or a bucket, such as s3://backups/etcd/

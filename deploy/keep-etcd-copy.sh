@@ -149,7 +149,7 @@ run() {
     # The drill comes before the check, because only another drill ends the alert of a failed one.
     # shellcheck disable=SC2086 # the settings have several flags
     step drill dcos-etcdctl drill "$REPOSITORY" ${DRILL_FLAGS:-}
-    step check dcos-etcdctl check "$REPOSITORY" --max-age "$MAX_AGE" --strict --textfile "$metrics"
+    step check dcos-etcdctl check "$REPOSITORY" --max-age "$MAX_AGE" --textfile "$metrics"
     # shellcheck disable=SC2086
     step prune dcos-etcdctl prune "$REPOSITORY" $KEEP --yes --quiet
     echo finished > "$step_file"

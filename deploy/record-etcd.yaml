@@ -32,8 +32,8 @@ spec:
       containers:
         - name: record
           image: localhost/dcos-etcd:0.7.0
-          # For alerts, add --strict and "--ping-url=URL" with the quotes, or --metrics-address=:9479, which opens that port on the node.
-          args: [record, --backup-every=1h, --keep-within=2d, --keep-daily=14, --max-age=2h, --max-rate=50MiB]
+          # For alerts, add "--ping-url=URL" with the quotes, or --metrics-address=:9479, which opens that port on the node.
+          args: [record, --backup-every=1h, --keep-daily=14, --max-rate=50MiB]
           env:
             - {name: ETCDCTL_ENDPOINTS, value: "https://127.0.0.1:2379"}
             - {name: ETCDCTL_CACERT, value: /pki/ca.crt}

@@ -536,7 +536,7 @@ class RecoveryError(EtcdError, RuntimeError):
 
 
 class JobError(EtcdError, RuntimeError):
-    """The backup of a job is saved, but it may be stale, a later step has failed, or the repository has an alert.
+    """The backup is saved in a repository, but it may be stale, a later step has failed, or there is a danger.
 
     Any backup raises it if the data is saved, but a path of `include` is not.
 

@@ -4,6 +4,7 @@
 
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 
 use pyo3::prelude::*;
 
@@ -16,6 +17,49 @@ use crate::repository::{self, Purpose, Repository, resolve_name, resolve_url};
 use crate::storage::cloud::ObjectUrl;
 use crate::storage::encryption::Identities;
 use crate::storage::{Location, spelling};
+
+/// The repository for one run of a job. Its tasks share a client that waits for the end of an outage, so a store that
+/// stays down holds the run only once.
+#[pyclass(name = "Store", module = "dcos_etcd._core", frozen, from_py_object)]
+#[derive(Clone)]
+pub(super) struct PyStore {
+    path: PathBuf,
+    location: Arc<OnceLock<Location>>,
+}
+
+#[pymethods]
+impl PyStore {
+    #[new]
+    fn new(path: PathBuf) -> Self {
+        Self { path, location: Arc::default() }
+    }
+}
+
+/// The path or URL for a task that can be a step of a job.
+#[derive(FromPyObject)]
+pub(super) enum PyLocation {
+    Store(PyStore),
+    Path(PathBuf),
+}
+
+impl PyLocation {
+    fn parse(&self) -> Result<Location> {
+        match self {
+            Self::Path(path) => Location::parse(path),
+            Self::Store(PyStore { path, location }) => {
+                if let Some(location) = location.get() {
+                    return Ok(location.clone());
+                }
+                let parsed = Location::parse(path)?.outlasting_outages();
+                Ok(location.get_or_init(|| parsed).clone())
+            }
+        }
+    }
+
+    pub(super) fn open(&self) -> Result<Repository> {
+        Ok(Repository::open(&self.parse()?))
+    }
+}
 
 /// The snapshot or repository that a task reads.
 #[derive(FromPyObject)]
@@ -70,7 +114,7 @@ pub(super) fn locate_source(source: PySource, identities: PyIdentities) -> PySta
 
 /// Creates a task that returns a path or URL, with a slash if the URL means a repository, and warnings.
 #[pyfunction]
-pub(super) fn locate_url(path: PathBuf, purpose: &str) -> Result<PyStartableTask> {
+pub(super) fn locate_url(path: PyLocation, purpose: &str) -> Result<PyStartableTask> {
     let purpose = match purpose {
         "backup" => Purpose::Backup,
         "read" => Purpose::Read,
@@ -79,7 +123,8 @@ pub(super) fn locate_url(path: PathBuf, purpose: &str) -> Result<PyStartableTask
         _ => return Err(Error::invalid_argument(format!("unknown purpose {purpose}"))),
     };
     Ok(PyStartableTask::blocking(move |_| {
-        let location = resolve_url(Location::parse(&path)?, purpose)?;
+        let location = resolve_url(path.parse()?, purpose)?;
+        let (PyLocation::Path(path) | PyLocation::Store(PyStore { path, .. })) = path;
         let path = if location.as_local().is_some() { path } else { location.to_path() };
         Ok((path.into_os_string(), location.warnings()))
     }))

@@ -84,7 +84,7 @@ mod _core {
     };
     #[pymodule_export]
     use super::location::{
-        check_quotes, clean_local_path, clean_repository_path, is_bare_url, is_object_url, is_repository,
+        PyStore, check_quotes, clean_local_path, clean_repository_path, is_bare_url, is_object_url, is_repository,
         locate_source, locate_url, resolve_path,
     };
     #[pymodule_export]
@@ -105,8 +105,8 @@ mod _core {
     use super::replace::{add_learner, promote_member, remove_member, stage_join};
     #[pymodule_export]
     use super::repository::{
-        accept_dangers, check_repository, confirm_backup, list_repository, parse_history, prune_backups, set_pin,
-        take_events,
+        accept_dangers, check_repository, confirm_backup, list_backup_times, list_repository, parse_history,
+        prune_backups, set_pin, take_events,
     };
     #[pymodule_export]
     use super::restore::{export_file, restore_snapshot};

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use pyo3::prelude::*;
 
 use super::access::PyIdentities;
+use super::location::PyLocation;
 use super::work::PyStartableTask;
 use crate::base::clock::now_seconds;
 use crate::base::error::Result;
@@ -34,11 +35,17 @@ pub(super) fn list_repository(path: PathBuf, identities: PyIdentities, read_all:
     PyStartableTask::blocking(move |progress| list(&open(&path)?, &options, now_seconds(), progress))
 }
 
+/// Creates a task that returns the Unix time of each of our own backups by its name. It reads no file.
+#[pyfunction]
+pub(super) fn list_backup_times(path: PyLocation) -> PyStartableTask {
+    PyStartableTask::blocking(move |_| path.open()?.backup_times())
+}
+
 /// Creates a task that checks a repository. The ages are in seconds.
 #[pyfunction]
 #[pyo3(signature = (path, *, identities, read_all, max_age, max_drill_age, running_age = 0))]
 pub(super) fn check_repository(
-    path: PathBuf,
+    path: PyLocation,
     identities: PyIdentities,
     read_all: bool,
     max_age: Option<u64>,
@@ -47,7 +54,7 @@ pub(super) fn check_repository(
 ) -> PyStartableTask {
     let options = ListOptions { identities: identities.0, read_all };
     let max_ages = MaxAges { data: max_age, drill: max_drill_age, running: running_age };
-    PyStartableTask::blocking(move |progress| check(&open(&path)?, &options, max_ages, now_seconds(), progress))
+    PyStartableTask::blocking(move |progress| check(&path.open()?, &options, max_ages, now_seconds(), progress))
 }
 
 /// Creates a task that accepts alerts and states, and returns the names that were not accepted before.
@@ -69,8 +76,8 @@ pub(super) fn accept_dangers(
 /// Creates a task that returns the events that no job has reported, apart from those of the backup `own`.
 #[pyfunction]
 #[pyo3(signature = (path, own, *, is_monitored))]
-pub(super) fn take_events(path: PathBuf, own: Option<String>, is_monitored: bool) -> PyStartableTask {
-    PyStartableTask::blocking(move |_| Ok(Vec::from_iter(open(&path)?.take_events(own.as_deref(), is_monitored)?)))
+pub(super) fn take_events(path: PyLocation, own: Option<String>, is_monitored: bool) -> PyStartableTask {
+    PyStartableTask::blocking(move |_| Ok(Vec::from_iter(path.open()?.take_events(own.as_deref(), is_monitored)?)))
 }
 
 /// Creates a task that pins a backup, or removes its pin if there is no reason.
@@ -83,8 +90,8 @@ pub(super) fn set_pin(path: PathBuf, name: String, reason: Option<&str>, dry_run
 
 /// Creates a task that reads a new backup back.
 #[pyfunction]
-pub(super) fn confirm_backup(path: PathBuf, name: String) -> PyStartableTask {
-    PyStartableTask::blocking(move |progress| open(&path)?.confirm(&name, progress))
+pub(super) fn confirm_backup(path: PyLocation, name: String) -> PyStartableTask {
+    PyStartableTask::blocking(move |progress| path.open()?.confirm(&name, progress))
 }
 
 /// Rules of `prune`, from a Python dictionary.
@@ -104,7 +111,7 @@ pub(super) struct PyKeepRules {
 #[pyfunction]
 #[pyo3(signature = (path, rules, *, identities, dry_run, confirmed = None, shown = None))]
 pub(super) fn prune_backups(
-    path: PathBuf,
+    path: PyLocation,
     rules: PyKeepRules,
     identities: PyIdentities,
     dry_run: bool,
@@ -115,5 +122,5 @@ pub(super) fn prune_backups(
     let rules = KeepRules { last, hourly, daily, weekly, monthly, yearly, within_seconds };
     let options =
         PruneOptions { rules, identities: identities.0, dry_run, confirmed, shown: shown.map(FromIterator::from_iter) };
-    PyStartableTask::blocking(move |progress| prune(&open(&path)?, &options, now_seconds(), progress))
+    PyStartableTask::blocking(move |progress| prune(&path.open()?, &options, now_seconds(), progress))
 }

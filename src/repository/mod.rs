@@ -158,6 +158,12 @@ impl Repository {
         self.location.as_local().is_some_and(|path| matches!(path.try_exists(), Ok(false)))
     }
 
+    /// Returns the name and the Unix time of each of our own backups. A missing directory has none.
+    pub fn backup_times(&self) -> Result<Vec<(String, u64)>> {
+        let backups = if self.is_missing() { Vec::new() } else { self.catalog()?.backups };
+        Ok(backups.into_iter().map(|backup| (backup.name, backup.created_at)).collect())
+    }
+
     /// Returns the recorded changes.
     pub fn changes(&self) -> &ChangeLog {
         &self.changes

@@ -144,11 +144,10 @@ def test_service_that_records_changes_reads_its_settings_itself(tmp_path: Path, 
     assert f"{tmp_path}/ (tar.zst, encrypted)" in done.stdout + done.stderr
 
 
-def test_each_job_checks_the_repository_without_its_keep_flags() -> None:
-    lines = [line for path in DEPLOY.iterdir() for line in path.read_text().splitlines()]
-    jobs = [line for line in lines if "--keep-daily" in line and not line.startswith("KEEP=")]
+def test_no_job_repeats_a_default() -> None:
+    text = "".join(path.read_text() for path in DEPLOY.iterdir())
 
-    assert ["--max-age" in job for job in jobs] == [True] * 6
+    assert re.findall("--strict|--keep-within|--max-age.26h|every.1h.*--max-age.2h", text) == []
 
 
 def test_deployment_records_changes_with_the_settings_of_the_backup_job() -> None:
@@ -157,6 +156,8 @@ def test_deployment_records_changes_with_the_settings_of_the_backup_job() -> Non
     pod = deployment["template"]["spec"]
     [recorder], backup = pod.pop("containers"), job["containers"][0]
 
+    # A service takes this age from its interval.
+    backup["args"].remove("--max-age=2h")
     assert recorder.pop("args") == ["record", "--backup-every=1h", *backup["args"][1:]]
     assert {**recorder, "name": "backup"}.items() <= backup.items()
     assert pod.items() <= job.items()

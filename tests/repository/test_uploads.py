@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from datetime import datetime, timezone
+from functools import partial
 from uuid import uuid4
 
 import pytest
@@ -12,6 +13,7 @@ import pytest
 import dcos_etcd
 from support.command_line import call_main, cluster_flags
 from support.faults.faulty_servers import FaultyHttpProxy
+from support.stores.http_server import FixedAnswerServer
 
 
 @pytest.fixture
@@ -42,6 +44,40 @@ def test_outlasts_outages(object_store, etcd_state, url) -> None:
     assert dcos_etcd.verify(url).hash_checked
     # The data is from before the outage, so the name must be too.
     assert dcos_etcd.Repository(url).list().snapshots[0].created_at <= request_times[0]
+
+
+def test_each_step_of_a_job_outlasts_an_outage(object_store, etcd_state, url, monkeypatch) -> None:
+    """Each outage is longer than the nine attempts of other commands."""
+    left = Counter()
+
+    def begin_outage(step, *arguments, **options):
+        left["faults"] = 10
+        left["steps"] += 1
+        return step(*arguments, **options)
+
+    def choose_fault(_: str) -> int | None:
+        left["faults"] -= 1
+        return 503 if left["faults"] >= 0 else None
+
+    for name in ("confirm_backup", "prune_backups", "check_repository"):
+        monkeypatch.setattr(dcos_etcd._core, name, partial(begin_outage, getattr(dcos_etcd._core, name)))
+    with FaultyHttpProxy(object_store.endpoint, choose_fault) as proxy:
+        done = call_main("backup", url, "--keep-last=1", *cluster_flags(etcd_state.access), AWS_ENDPOINT_URL=proxy.url)
+
+    assert (done.returncode, left["steps"]) == (0, 3), done.stderr
+
+
+@pytest.mark.parametrize("denied", ["GET |HEAD ", r"(GET|HEAD) (?!.*list-type)"], ids=["write", "write and list"])
+def test_a_key_that_cannot_read_fails_only_for_flags_that_need_it(object_store, etcd_state, url, denied) -> None:
+    with (
+        FaultyHttpProxy(object_store.endpoint, lambda line: 403 if re.match(denied, line) else None) as proxy,
+        FixedAnswerServer() as service,
+    ):
+        command = ("backup", url, *cluster_flags(etcd_state.access), f"--ping-url={service.url}/job")
+        runs = [call_main(*command, *flags, AWS_ENDPOINT_URL=proxy.url) for flags in ([], [], ["--max-age=2h"])]
+
+    assert [done.returncode for done in runs] == [0, 0, 1], [done.stderr for done in runs]
+    assert [path for _, path, _ in service.requests] == ["/job", "/job", "/job/fail"]
 
 
 @pytest.mark.parametrize(("fault", "variables"), [("403 InvalidAccessKeyId", {}), (503, {"AWS_MAX_ATTEMPTS": "1"})])

@@ -44,12 +44,11 @@ class Site:
     def files(self):
         return set(self.path.rglob("*"))
 
-    def assert_lasts(self, name, *flags):
+    def assert_lasts(self, name, *flags, fails=True):
         for _ in range(3):
             assert self.run_job("--keep-last=1", "--keep-within=0", *flags) == [name]
-        lenient, strict = self.check(), self.check("--strict")
-        assert (lenient.returncode, strict.returncode) == (0, 1)
-        assert lenient.stdout.startswith(f"no alert, but at risk: {name}\n")
+        assert self.check("--strict").stdout.startswith(f"failed: {name}\n")
+        assert (self.check().returncode, self.check("--strict").returncode) == (int(fails), 1)
         assert [warning.id for warning in self.repository.list().named_warnings] == [name]
 
     def assert_quiet(self, *flags):

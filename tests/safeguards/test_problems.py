@@ -15,6 +15,7 @@ import pytest
 import dcos_etcd
 from dcos_etcd import FailedStep, Problem, RepositoryAlarm
 from dcos_etcd._calls.tasks import BlockingTask
+from dcos_etcd._commands.check import check_task
 from dcos_etcd._commands.job import schedule, upkeep
 from dcos_etcd.models._warnings import add_warnings, make_warning
 from dcos_etcd.testing import Cluster
@@ -32,12 +33,16 @@ from support.waiting import TIMEOUT, wait_for_next_second, wait_until
 
 @pytest.fixture
 def run_job(tmp_path):
-    """Returns the command, with its `metrics`, the severity of their `problems` by id, and its `ping`."""
+    """Returns the command, with its `metrics`, the severity of their `problems` by id, and its `ping`.
+
+    Without a cluster, the command is `check`.
+    """
 
     def run(cluster, *flags, waits=True):
         with FixedAnswerServer() as service:
             monitors = (f"--ping-url={service.url}/job", f"--textfile={tmp_path}/etcd.prom")
-            done = call_main("backup", f"{tmp_path}/repo/", *cluster_flags(cluster.access), *monitors, *flags)
+            command = ["check"] if cluster is None else ["backup", *cluster_flags(cluster.access)]
+            done = call_main(*command, f"{tmp_path}/repo/", *monitors, *flags)
         [(_, path, body)] = service.requests
         done.ping, done.metrics = f"{path} {body}", (tmp_path / "etcd.prom").read_text()
         series = re.findall(r'_problem\{.*,id="(.+)",severity="(.+)"\} 1', done.metrics)
@@ -103,14 +108,38 @@ def test_every_id_is_in_all_five_outputs(cluster, run_job, monkeypatch):
             assert text.count(f"[{name}]") == 1
 
 
+# Whether each state and event fails a run without `--strict`. The other ids are notes, which fail nothing.
+FAILS = {
+    "backup-corrupt": True,
+    "before-restore": False,
+    "cluster-not-checked": False,
+    "etcd-alarm": True,
+    "files-dropped": True,
+    "hold-not-stored": False,
+    "key-missing": True,
+    "keys-deleted": False,
+    "mark-not-stored": False,
+    "member-corrupt": True,
+    "member-split": True,
+    "not-compared": False,
+    "not-encrypted": True,
+    "recipient-dropped": True,
+    "recipient-skipped": True,
+    "settings-rejected": True,
+    "snapshot-behind": True,
+    "writes-lost": True,
+}
+
+
 @pytest.mark.parametrize("is_strict", [False, True])
-def test_every_warning_acts_as_its_class_says(cluster, run_job, monkeypatch, is_strict):
-    """Each run gets one warning, from the steps in turn."""
+def test_every_id_has_its_effect_on_status_ping_metrics_and_json(cluster, run_job, tmp_path, monkeypatch, is_strict):
+    """Each run gets one warning, from the steps in turn. `check` gets the same one."""
     check, added, reports = upkeep.Upkeep._check, {}, []
+    strict = ["--strict"] * is_strict
 
     async def check_with_warning(self, run, report):
         def add(step, result):
-            return add_warnings(result, added.get(step, ()))
+            return add_warnings(result, added[step]) if step in added else result
 
         async def add_to_check(task):
             result = await run(task)
@@ -120,25 +149,40 @@ def test_every_warning_acts_as_its_class_says(cluster, run_job, monkeypatch, is_
         reports.append(await check(self, add_to_check, report))
         return reports[-1]
 
-    monkeypatch.setattr(upkeep.Upkeep, "_check", check_with_warning)
+    def check_alone(*arguments, **options):
+        task = check_task(*arguments, **options)
+        return BlockingTask(lambda: add_warnings(task.run(), *added.values()))
 
-    for (name, kind), step in zip(CLASSES.items(), cycle(["backup", "prune", "check"])):
+    monkeypatch.setattr(upkeep.Upkeep, "_check", check_with_warning)
+    monkeypatch.setattr("dcos_etcd._commands.check.check_task", check_alone)
+    assert sorted(FAILS) == sorted(WARNINGS)
+
+    for name, step in zip(CLASSES, cycle(["backup", "prune", "check"])):
         added.clear()
         added[step] = [make_warning(name, "injected")]
-        expected = {} if kind == "note" else {name: "warning"}
-        fails = is_strict and kind != "note"
+        expected = {name: "warning"} if name in FAILS else {}
+        fails = name in FAILS and (is_strict or FAILS[name])
 
-        done = run_job(cluster, "--keep-last=1", "--keep-within=0", "--json", *["--strict"] * is_strict, waits=False)
+        job = run_job(cluster, "--keep-last=1", "--keep-within=0", "--json", *strict, waits=False)
+        alone = run_job(None, "--json", *strict, waits=False)
 
-        report, printed = reports[-1], json.loads(done.stdout)
+        report, printed = reports[-1], json.loads(job.stdout)
         assert ({one.id: one.severity for one in report.all_problems}, report.ok) == (expected, not fails), name
-        assert ({one["id"]: one["severity"] for one in printed["problems"]}, printed["ok"]) == (expected, not fails)
+        assert {one["id"]: one["severity"] for one in printed["problems"]} == expected
+        assert [one["fails"] for one in printed["problems"]] == [FAILS[name] for name in expected]
         notes = (printed if step == "backup" else printed["job"][step])["notes"]
-        assert [note["id"] for note in notes] == [name] * (kind == "note")
+        assert [note["id"] for note in notes] == [name] * (name not in FAILS)
         assert printed["warnings"] == list(report.warnings) == ["injected"]
-        assert (done.problems, read_gauge(done, "alarms")) == (expected, 0), name
-        assert done.ping == (f"/job/fail injected [{name}]" if fails else "/job ")
-        assert (done.returncode, done.stderr.count("injected")) == (int(fails), 1), name
+        assert job.stderr.count("injected") == 1, name
+        assert json.loads(alone.stdout)["healthy"] is not FAILS.get(name, False)
+        for done in (job, alone):
+            assert (done.returncode, json.loads(done.stdout)["ok"]) == (int(fails), not fails), name
+            assert (done.problems, read_gauge(done, "alarms")) == (expected, int(fails)), name
+            assert done.ping == (f"/job/fail injected [{name}]" if fails else "/job ")
+        if name in FAILS and not is_strict:
+            added["backup"] = added.pop(step)
+            plain = call_main("backup", f"{tmp_path}/repo/", *cluster_flags(cluster.access), "--json")
+            assert (plain.returncode, json.loads(plain.stdout)["ok"]) == (int(fails), not fails), name
 
 
 def test_a_warning_needs_an_id_of_the_table():
@@ -164,7 +208,7 @@ def test_a_new_hold_warns_once_and_fails_only_a_strict_job(cluster, run_job, fla
     done = run_job(cluster, "--keep-last=1", "--keep-within=0", *flags)
 
     assert (done.returncode, done.problems) == (status, {"keys-deleted": "warning"})
-    assert (read_gauge(done, "alarms"), read_gauge(done, "newest_backup_keys")) == (0, 61)
+    assert (read_gauge(done, "alarms"), read_gauge(done, "newest_backup_keys")) == (status, 61)
     assert done.ping.startswith(path)
     assert "[keys-deleted]" in done.stderr
     assert "2 deleted, 2 kept" in done.stdout

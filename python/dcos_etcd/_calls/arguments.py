@@ -94,6 +94,11 @@ def core_path(path_or_url: StrPath) -> str:
     return expand_path(path_or_url)
 
 
+def core_store(repository: StrPath | _core.Store) -> str | _core.Store:
+    """Like `core_path`, for a task that can be a step of a job."""
+    return repository if isinstance(repository, _core.Store) else core_path(repository)
+
+
 def list_identities(identity: IdentityFiles) -> list[str]:
     """Return the paths of the files with private keys, as they were written."""
     paths = [identity] if isinstance(identity, (str, bytes, os.PathLike)) else identity or []

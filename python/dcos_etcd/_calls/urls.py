@@ -3,7 +3,7 @@
 from typing import Literal
 
 from dcos_etcd import _core
-from dcos_etcd._calls.arguments import StrPath, core_path, is_repository
+from dcos_etcd._calls.arguments import StrPath, core_path, core_store, is_repository
 from dcos_etcd._calls.tasks import StartableTask
 from dcos_etcd.models._warnings import make_warning
 from dcos_etcd.models.problem import Problem
@@ -16,10 +16,10 @@ def locate_url(path: StrPath, purpose: Purpose) -> StartableTask[tuple[str, list
     return StartableTask(_core.locate_url(core_path(path), purpose), lambda found: found)
 
 
-def locate_repository(path: StrPath) -> StartableTask[tuple[str, list[Problem]]]:
+def locate_repository(path: StrPath | _core.Store) -> StartableTask[tuple[str, list[Problem]]]:
     """Return the path of a job's repository, and warnings."""
     return StartableTask(
-        _core.locate_url(core_path(path), "repository"),
+        _core.locate_url(core_store(path), "repository"),
         lambda found: (found[0], [make_warning("store", message) for message in found[1]]),
     )
 

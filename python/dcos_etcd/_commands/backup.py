@@ -7,6 +7,7 @@ from functools import cache, partial
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypedDict
 
 from dcos_etcd import _core
+from dcos_etcd._base.notes import add_note
 from dcos_etcd._base.output.formats import format_bytes, format_count
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
@@ -95,8 +96,11 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     a signal or a `progress` callback raises an exception after the archive is complete, the archive is kept. The
     exception then has a note (`__notes__`) that says so.
 
-    Each argument from `every` to `on_report` turns the backup into a *job*, which needs a repository. The job reads the
-    archive back, prunes if the backup is good and a `keep_` argument is set, and checks the repository. It sends one
+    After a backup into a repository, the repository is checked, unless the key can only write. If the cluster may not
+    come back from it, for example after a wipe, the backup is kept, and `JobError` is raised.
+
+    Each argument from `every` to `on_report` turns the backup into a *job*, which needs a repository. Before the check,
+    the job reads the archive back, and prunes if the backup is good and a `keep_` argument is set. It sends one
     result for all steps to the metrics, `ping_url` and `on_report`, even if the backup has failed. `ping_url` alone
     also works for a single file, and then reports only the backup. It does not change where the backup goes.
 
@@ -138,9 +142,9 @@ def backup(  # noqa: PLR0913 - one argument for each flag
         keep_monthly: As in `Repository.prune`.
         keep_yearly: As in `Repository.prune`.
         keep_within: As in `Repository.prune`.
-        max_age: As in `Repository.check`.
+        max_age: As in `Repository.check`. With `every`, the default is two intervals, and at least an hour.
         max_drill_age: As in `Repository.check`.
-        strict: Let each warning in `JobReport.all_problems` fail the run and its ping, after all steps.
+        strict: Let each warning in `JobReport.all_problems` fail the run, and not only those with `Problem.fails`.
         textfile: As in `Repository.check`. Each failed step counts as an alert.
         metrics_address: `HOST:PORT` at which `/metrics` and `/healthz` are served. It needs `every`.
         ping_url: The URL for `dcos_etcd.ping`. A failed ping is only logged.
@@ -149,8 +153,8 @@ def backup(  # noqa: PLR0913 - one argument for each flag
 
     Raises:
         ArchiveExistsError: `path` already exists.
-        JobError: The backup of a job is saved, but a step has failed, the repository has an alert, or a strict job
-            has a warning. Any backup raises it if the data is saved, but a path of `include` is not.
+        JobError: The backup is saved in a repository, but its member had no quorum, a step has failed, or there is an
+            alert or a warning that fails the run. Any backup raises it if a path of `include` is not saved.
         SnapshotTransferError: The connection ended too early, or the SHA-256 of the received data is wrong.
         StalledError: The server stopped sending data.
 
@@ -279,7 +283,19 @@ class BackupTask(Task[BackupReport]):
 
     async def _save_once(self, run: Runner) -> BackupReport:
         self.read_options()  # a wrong argument must fail before a tunnel is opened
-        return _require_files(await run(self.save(self.path)))
+        report = await run(self.save(self.path))
+        # A bare URL is a repository if the archive has got a name with an extension.
+        if not (is_repository(self.path) or (is_bare_url(self.path) and not is_bare_url(report.path))):
+            return _require_files(report)
+        from dcos_etcd._commands.job.upkeep import Upkeep  # noqa: PLC0415 - a backup to a file starts faster
+
+        upkeep = Upkeep(self.path, self.job)
+        upkeep.own_warnings = self.read_warnings()
+        try:
+            return await upkeep.conclude(run, report)
+        except BaseException as error:
+            add_note(error, f"the archive {report.path} is complete")
+            raise
 
     def read_warnings(self) -> tuple[Problem, ...]:
         return self.read_options().warnings
@@ -350,7 +366,7 @@ class BackupPlan(TabularReport):
         encrypted: True if the file would be encrypted.
         included_files: The number of files that `include` would save.
         include_error: Names the paths of `include` that can't be saved, or `None`.
-        is_job: True if the backup would be read back, and the repository checked.
+        is_job: True if the backup would be read back before its repository is checked.
         prunes: True if the job would delete old backups. `Repository.prune` with `dry_run` lists them.
         warnings: The warnings about the cluster, the destination and the arguments.
     """

@@ -10,6 +10,7 @@ from dcos_etcd import _core
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import (
     core_path,
+    core_store,
     read_identities,
     to_list,
     to_seconds,
@@ -22,6 +23,7 @@ from dcos_etcd._calls.tasks import (
     make_blocking,
     model_task,
 )
+from dcos_etcd._commands.job.settings import MAX_AGE
 from dcos_etcd.models import RepositoryCheck
 
 if TYPE_CHECKING:
@@ -50,7 +52,7 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
 
     Args:
         max_age: The maximum age of the newest saved data, such as `"2h"`. This data is the newest good
-            backup, with the changes that were recorded after it without a gap. `None` means no limit.
+            backup, with the changes that were recorded after it without a gap. `None` means 26 hours.
         max_drill_age: The maximum age of the last successful test restore. `None` means no limit.
         identity: As in `list`. If it does not open the newest backup, that is an alert.
         read_all: As in `list`.
@@ -58,11 +60,12 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
             comes back. This stores a mark, and deletes nothing.
         accept_reset: The name that the alert `cluster-reset` gives. This reset is stored as intended, so that its
             alert ends, and `prune` can delete the backups before it.
-        strict: Let each of `RepositoryCheck.named_warnings` fail the check.
+        strict: Let each of `RepositoryCheck.named_warnings` fail the check, and not only those with `Problem.fails`.
         textfile: A file that is replaced with metrics for Prometheus, even if the repository can't be read.
     """
     identities = read_identities(identity)
     accepting = accept_task(path, accept, accept_reset, identity=identities, read_all=read_all)
+    max_age = MAX_AGE if max_age is None else max_age
     checking = check_task(path, max_age, max_drill_age, identity=identities, read_all=read_all)
 
     async def work(run: Runner) -> RepositoryCheck:
@@ -95,7 +98,7 @@ def accept_task(
 
 
 def check_task(
-    path: StrPath,
+    path: StrPath | _core.Store,
     max_age: Duration | None,
     max_drill_age: Duration | None,
     *,
@@ -109,7 +112,7 @@ def check_task(
         for name, age in (("max_age", max_age), ("max_drill_age", max_drill_age))
     )
     core_task = _core.check_repository(
-        core_path(path),
+        core_store(path),
         identities=read_identities(identity),
         read_all=read_all,
         max_age=data_age,

@@ -18,7 +18,7 @@ def write_metrics(
     if isinstance(outcome, Exception):
         report = JobReport(failed_steps=(FailedStep(step=step, message=str(outcome)),))
     else:
-        report = JobReport(check=outcome)
+        report = JobReport(check=outcome, strict=outcome.strict)
     try:
         write_textfile(textfile, format_metrics(repository_path, report))
     except OSError as error:
@@ -43,10 +43,9 @@ def _quote_label(text: str) -> str:
 def format_metrics(repository_path: str, report: JobReport) -> str:
     """Format a report as Prometheus text metrics."""
     check, problems = report.check, report.all_problems
-    alarms = sum(problem.severity != "warning" for problem in problems)
     metrics: list[tuple[str, str, int | datetime | None]] = [
         ("check_timestamp_seconds", "Time of the last check.", int(time.time())),
-        ("alarms", "Number of problems that the last check found.", alarms),
+        ("alarms", "Number of problems that have failed the last run or check.", len(report._errors())),
     ]
     if check is not None:
         backup_time = check.newest.created_at if check.newest else None

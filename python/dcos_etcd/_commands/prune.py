@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import (
-    core_path,
+    core_store,
     read_identities,
 )
 from dcos_etcd._calls.tasks import (
@@ -74,7 +74,7 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
 
 
 def prune_task(
-    path: StrPath,
+    path: StrPath | _core.Store,
     retention: Retention,
     *,
     identity: IdentityFiles = None,
@@ -85,6 +85,6 @@ def prune_task(
     """`confirmed` names a backup that was just read back, and need not be read again. Only files in `shown` go."""
     rules, identities = retention.to_rules(), read_identities(identity)
     core_task = _core.prune_backups(
-        core_path(path), rules, identities=identities, dry_run=dry_run, confirmed=confirmed, shown=shown
+        core_store(path), rules, identities=identities, dry_run=dry_run, confirmed=confirmed, shown=shown
     )
     return model_task(PruneReport, core_task)

@@ -84,8 +84,8 @@ def record_changes_and_back_up_regularly(  # noqa: D417, PLR0913 - the method of
     If a server or the repository fails, the call continues when it works again. Errors at the start are raised,
     and `InvalidArgumentError` if another cluster has replaced the recorded one; see `allow_other_cluster`.
 
-    Arguments that are not listed here are the same as in `dcos_etcd.backup`. The steps of a job follow each backup on
-    another thread, which also calls `on_report`. A failed step never stops the recording.
+    Arguments that are not listed here are the same as in `dcos_etcd.backup`. Each backup is judged on another
+    thread, which also runs the steps of a job and calls `on_report`. A failure is logged, and the recording goes on.
 
     Args:
         endpoints: The members. If one fails, the next one is used.
@@ -157,8 +157,6 @@ def record_task(
     task = StartableTask(
         core_task, lambda _: None, progress, handlers, completion_note=CHANGES_SAVED_NOTE, ends_by_cancellation=True
     )
-    if not job.is_set:
-        return task
     from dcos_etcd._commands.job.recorder import add_upkeep  # noqa: PLC0415 - the other commands start faster
 
     return add_upkeep(task, path, job, interval, options.warnings)

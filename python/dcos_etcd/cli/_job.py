@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from dcos_etcd._base.output.formats import dump_json, to_json_value
 from dcos_etcd._base.paths import clean_repository_path
 from dcos_etcd._calls.steps import Steps
-from dcos_etcd._commands.job.settings import JobSettings
+from dcos_etcd._commands.job.settings import MAX_AGE, JobSettings
 from dcos_etcd._commands.retention import Retention
 from dcos_etcd.cli._output import current_outcome, print_json, print_problems, print_warning, would
 from dcos_etcd.cli._parsing import shared
@@ -44,8 +44,8 @@ def add_keep_flags(parser: argparse._ActionsContainer) -> None:
     )
 
 
-def add_check_flags(parser: argparse._ActionsContainer) -> None:
-    shared.add_duration_flag(parser, "--max-age", "fail if the newest saved data is older, such as 2h")
+def add_check_flags(parser: argparse._ActionsContainer, max_age: str = MAX_AGE) -> None:
+    shared.add_duration_flag(parser, "--max-age", f"fail if the newest saved data is older (default {max_age})")
     shared.add_duration_flag(parser, "--max-drill-age", "fail if the last successful 'drill' is older")
     parser.add_argument(
         "--textfile", metavar="FILE", help="also write metrics for Prometheus to FILE; replaces an existing file"
@@ -57,15 +57,15 @@ def add_job_flags(parser: argparse.ArgumentParser) -> argparse._ActionsContainer
     add_ping_flag(parser)
     group = parser.add_argument_group(
         "job flags",
-        "With any of these, each backup is read back, and the repository is checked. After a good backup, those that "
-        "no --keep flag keeps are deleted. Without a --keep flag, nothing is deleted.",
+        "A repository is checked after each backup. With any of these, the backup is read back first. After a good "
+        "backup, those that no --keep flag keeps are deleted. Without a --keep flag, nothing is deleted.",
     )
     add_keep_flags(group)
-    add_check_flags(group)
+    add_check_flags(group, f"{MAX_AGE}; for a service two intervals, and at least 1h")
     group.add_argument(
         "--strict",
         action="store_true",
-        help="also fail after a warning that is an event or a state, such as deleted keys or lost encryption",
+        help="also fail after the warnings that a healthy cluster can cause, such as deleted keys or a restore",
     )
     group.add_argument("--metrics-address", metavar="HOST:PORT", help="let a service answer at /metrics and /healthz")
     return group
@@ -112,7 +112,7 @@ def counting_errors(flags: argparse.Namespace) -> Generator[None]:
         raise
 
 
-def print_run(report: JobReport, flags: argparse.Namespace) -> None:
+def print_run(report: JobReport, flags: argparse.Namespace, *, is_plain: bool = False) -> None:
     """Print the result of a single run. If it has failed, its problems follow as the error of the command."""
     current_outcome().job_failure = report._describe_failure()
     print_problems(report._notes())
@@ -120,6 +120,8 @@ def print_run(report: JobReport, flags: argparse.Namespace) -> None:
         print_problems(report.all_problems)
     if flags.write_out == "json":
         print_json(_to_json(report))
+    elif is_plain and report.backup is not None:
+        print_report(report.backup._printable())
     else:
         print_report(report._printable(with_messages=False))
     if report.backup is None:

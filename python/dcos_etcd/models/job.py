@@ -18,7 +18,8 @@ class FailedStep:
     """A step of the job that has failed.
 
     Attributes:
-        step: `backup`, `include`, `confirm`, `prune`, `check` or `metrics`, or `job` after a crash in a recorder.
+        step: `backup`, `include`, `repository`, `confirm`, `prune`, `check` or `metrics`, or `job` after a crash in a
+            recorder.
         message: The error.
     """
 
@@ -37,16 +38,17 @@ class JobReport(TabularReport):
         backup: The new backup, or `None` if it has failed.
         confirmed: True if the archive was read back, and has the bytes that were written. It is false without a
             failed step if another job has already pruned the backup. Then that job's backup was read instead.
+            `None` without the arguments of a job, and with a key that can only write.
         prune: What was deleted. `None` without a retention policy, and unless the backup is good and confirmed.
         check: The state of the repository at the end, or `None` if it could not be checked.
         failed_steps: The steps that have failed. An alert of `check` is not among them.
-        strict: True if a warning in `all_problems` fails the run.
+        strict: True if each warning in `all_problems` fails the run, and not only those with `Problem.fails`.
         earlier_events: The warnings about events that no job had reported, such as those of a backup by hand.
         own_warnings: The warnings about the settings of the job, which each run repeats.
     """
 
     backup: BackupReport | None = None
-    confirmed: bool = False
+    confirmed: bool | None = False
     prune: PruneReport | None = None
     check: RepositoryCheck | None = None
     failed_steps: tuple[FailedStep, ...] = ()
@@ -59,7 +61,7 @@ class JobReport(TabularReport):
 
     @property
     def ok(self) -> bool:
-        """True if no step has failed, `check` has raised no alert, and a strict job has no event or state to report."""
+        """True if no step has failed, `check` has raised no alert, and no warning fails the run."""
         return not self.problems
 
     @property
@@ -103,8 +105,8 @@ class JobReport(TabularReport):
         return [warning for warning in unique if warning.severity != "note" or not self._is_alert(warning.message)]
 
     def _errors(self) -> tuple[Problem, ...]:
-        """Return the problems that fail the run. Only a strict job reads the warnings, which a mock may lack."""
-        return self.all_problems if self.strict else self._list_failures()
+        """Return the problems that fail the run."""
+        return tuple(problem for problem in self.all_problems if problem.fails or self.strict)
 
     def _describe_failure(self) -> str | None:
         """Return the text for the ping and the error of a failed run."""
@@ -118,7 +120,9 @@ class JobReport(TabularReport):
             return [("backup", "failed")]
         encryption = "encrypted" if self.backup.encrypted else "not encrypted"
         confirmation = "read back and unchanged" if self.confirmed else "not confirmed"
-        if not (self.confirmed or self.failed_steps):
+        if self.confirmed is None:
+            confirmation = "not read back"
+        elif not (self.confirmed or self.failed_steps):
             confirmation = "already replaced by the backup of another job"
         return [
             ("backup", str(self.backup.path)),
@@ -135,7 +139,7 @@ class JobReport(TabularReport):
             kept = sum(bool(decision.keep) for decision in self.prune.decisions)
             pruned = f"{len(self.prune.decisions) - kept} deleted, {kept} kept"
             pruned += ", until the reset is repaired or accepted" * self.prune._awaits_reset()
-        checked = "failed"
+        checked = "failed" if any(failed.step == "check" for failed in self.failed_steps) else "left out"
         if self.check is not None:
             checked = format_count(len(self.check.alarms), "alert") if self.check.alarms else "no alert"
         return [*self._describe_backup(), ("prune", pruned), ("check", checked)]

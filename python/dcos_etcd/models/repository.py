@@ -444,7 +444,7 @@ class RepositoryCheck(TabularReport):
     """The result of checking a repository. The verdict is `ok`.
 
     Attributes:
-        healthy: True if there is no alert. This says nothing about `named_warnings`, or about what is in `not_checked`.
+        healthy: True if there is no alert, and no warning with `Problem.fails`. It does not cover `not_checked`.
         alarms: The alerts, one for each problem.
         backups: The number of backups, including bad ones.
         total_size: The size of all archives in bytes.
@@ -453,8 +453,9 @@ class RepositoryCheck(TabularReport):
             One that was taken without a quorum counts only if there is no other.
         last_drill: The last successful test restore, or `None` if there is none.
         changes_saved_until: As in `BackupList`.
-        not_checked: What was not checked. `age`: the age of the newest data, because `max_age` was not given.
-            `drill-age`: the same for `max_drill_age`. `backup-data`: the data in the newest good backup, which has had
+        not_checked: What was not checked. `age`: the age of the newest data, just after a backup that is no job.
+            `drill-age`: that of the last test restore, without `max_drill_age`.
+            `backup-data`: the data in the newest good backup, which has had
             no test restore. `change-data`: the data in the recorded changes. `change-files`: whether old or encrypted
             change files are whole. `recording`: whether changes are still recorded, because the repository has no
             recording status. Only for the backups of other tools: `backup-file`: whether the newest one is whole,
@@ -485,10 +486,12 @@ class RepositoryCheck(TabularReport):
 
     def __post_init__(self) -> None:
         rebuild_fields(self, named_warnings=Problem, notes=Problem)
+        if any(warning.fails for warning in self.named_warnings):
+            object.__setattr__(self, "healthy", False)
 
     @property
     def ok(self) -> bool:
-        """True if there is no alert, and a strict check has none of `named_warnings`."""
+        """True if the repository is `healthy`, and a strict check has none of `named_warnings`."""
         return self.healthy and not (self.strict and self.named_warnings)
 
     def _printable(self) -> PrintableReport:
@@ -506,17 +509,12 @@ class RepositoryCheck(TabularReport):
             *(("not checked", _fill(_UNCHECKED_DESCRIPTIONS[name])) for name in self.not_checked),
         ]
         verdict = FieldList((), "healthy", "good")
-        if "age" in self.not_checked:
-            verdict = FieldList(
-                (), _fill("healthy, but the age of the backups was not checked: add {max_age}"), "warning"
-            )
         if self.warnings and newest and not newest.tool:
             verdict = FieldList((), "no alert, but see the warnings", "warning")
         elif self.warnings or {"backup-file", "backup-time", "clusters"} & set(self.not_checked):
             verdict = FieldList((), "no alert, but not everything could be checked", "warning")
-        if self.named_warnings:
-            dangers = ", ".join(dict.fromkeys(warning.id for warning in self.named_warnings))
-            verdict = FieldList((), f"no alert, but at risk: {dangers}", "critical" if self.strict else "warning")
+        if dangers := dict.fromkeys(warning.id for warning in self.named_warnings if warning.fails or self.strict):
+            verdict = FieldList((), f"failed: {', '.join(dangers)}", "critical")
         blocks = alarms or [verdict]
         return PrintableReport("Repository", (*blocks, FieldList(pairs)), self.warnings)
 

@@ -1,4 +1,4 @@
-//! Lets the requests of a backup wait for the end of an outage of the store.
+//! Lets the requests of a backup, and of the steps of its job, wait for the end of an outage of the store.
 //!
 //! The retries of the crate `object_store` last some seconds, so that a mistyped address is reported soon. They can't
 //! simply be made longer for a backup: they begin again for each request, and a backup goes on after failed reads, so a

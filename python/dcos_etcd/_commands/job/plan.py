@@ -20,8 +20,7 @@ if TYPE_CHECKING:
 async def check_steps(path: str, settings: JobSettings, run: Runner) -> None:
     """Raise the error of a step that can't work."""
     settings.check()
-    if _core.is_object_url(path):
-        # A write-only key is enough for a backup, but not for a job.
+    if settings.must_read and _core.is_object_url(path):
         await run(check_task(path, None, None))
     if settings.textfile is not None:
         _check_textfile(expand_path(os.fspath(settings.textfile)), expand_path(path))

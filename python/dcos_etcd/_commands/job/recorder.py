@@ -35,7 +35,7 @@ def add_upkeep(
     recorder: StartableTask[None], path: StrPath, settings: JobSettings, interval: float, warnings: Iterable[Problem]
 ) -> StartableTask[None]:
     """Return the task of a recorder whose backups are followed by the steps of the job. Each run repeats `warnings`."""
-    upkeep = Upkeep(path, settings, "record")
+    upkeep = Upkeep(path, settings, "record", interval)
     upkeep.own_warnings = tuple(warnings)
     worker, on_start = _Worker(upkeep, interval), recorder.handlers["started"]
 

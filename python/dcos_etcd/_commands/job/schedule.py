@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn, Protocol
 
+from dcos_etcd import _core
 from dcos_etcd._base import clock
 from dcos_etcd._base.output.formats import format_age
 from dcos_etcd._base.output.options import either, option
 from dcos_etcd._calls import log
-from dcos_etcd._calls.arguments import to_seconds
+from dcos_etcd._calls.arguments import core_path, to_seconds
 from dcos_etcd._calls.steps import Pause, Steps
 from dcos_etcd._calls.urls import locate_repository, may_be_repository
 from dcos_etcd._commands.job.advice import advising_prune
 from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep, describe_failure
 from dcos_etcd._commands.ping import send_result
-from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, InvalidArgumentError, JobError
+from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, InvalidArgumentError
 from dcos_etcd.models import Problem
 from dcos_etcd.models._warnings import add_warnings
 
@@ -59,8 +59,8 @@ def schedule(
     check_schedule(backup.path, settings, every)
     if every is None:
         return Steps(partial(_run_once, backup, Upkeep(backup.path, settings)))
-    upkeep = Upkeep(backup.path, settings, "backup")
-    return Steps(_Service(backup, upkeep, to_seconds("every", every), before_retry).serve)
+    interval = to_seconds("every", every)
+    return Steps(_Service(backup, Upkeep(backup.path, settings, "backup", interval), interval, before_retry).serve)
 
 
 def check_schedule(path: StrPath, settings: JobSettings, every: Duration | None) -> None:
@@ -96,7 +96,7 @@ def monitor(back_up: Task[BackupReport], settings: JobSettings) -> Task[BackupRe
 
 
 async def _back_up(backup: Backup, run: Runner) -> BackupReport:
-    repository, warnings = await run(locate_repository(backup.path))
+    repository, warnings = await run(locate_repository(_core.Store(core_path(backup.path))))
     with advising_prune():
         return add_warnings(await run(backup.save(repository)), warnings)
 
@@ -109,10 +109,7 @@ async def _run_once(backup: Backup, upkeep: Upkeep, run: Runner) -> BackupReport
     except Exception as error:
         await upkeep.finish(run, describe_failure("backup", error))
         raise
-    report = await upkeep.finish(run, saved)
-    if failure := report._describe_failure():
-        raise JobError(failure, report=report)
-    return replace(saved, warnings=report.warnings, named_warnings=report.all_problems, notes=report._notes())
+    return await upkeep.conclude(run, saved)
 
 
 class _Service:

@@ -18,6 +18,9 @@ if TYPE_CHECKING:
     from dcos_etcd._commands.retention import Retention
     from dcos_etcd.models import JobReport
 
+MAX_AGE = "26h"
+"""The default of `max_age`: a daily job, and time for a late or slow run."""
+
 
 class JobSettings(NamedTuple):
     """What happens after each backup. See `dcos_etcd.backup`."""
@@ -32,6 +35,8 @@ class JobSettings(NamedTuple):
     strict: bool = False
     is_pinged: bool = False
     """True if the command sends the ping itself."""
+    is_plain: bool = False
+    """True if the command has no job flags, and has only added `on_report` and `is_pinged`."""
 
     @property
     def prunes(self) -> bool:
@@ -39,8 +44,13 @@ class JobSettings(NamedTuple):
 
     @property
     def is_set(self) -> bool:
-        """True if any argument asks for more than a backup."""
-        return self.prunes or self != JobSettings(self.retention)
+        """True if any argument asks for more than a backup and its verdict."""
+        return not self.is_plain and (self.prunes or self != JobSettings(self.retention))
+
+    @property
+    def must_read(self) -> bool:
+        """True if an argument asks for something that a key that can only write can't do."""
+        return self._replace(ping_url=None, on_report=None, is_pinged=False).is_set
 
     @property
     def has_monitor(self) -> bool:

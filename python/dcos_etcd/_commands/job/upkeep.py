@@ -12,19 +12,19 @@ from dcos_etcd._base import clock
 from dcos_etcd._base.bugs import describe_bug
 from dcos_etcd._base.paths import clean_local_path, clean_repository_path
 from dcos_etcd._calls import log
-from dcos_etcd._calls.arguments import core_path
 from dcos_etcd._calls.results import log_problem
 from dcos_etcd._calls.steps import Callback
 from dcos_etcd._calls.tasks import BlockingTask, StartableTask
 from dcos_etcd._commands.check import check_task
-from dcos_etcd._commands.job.settings import split_address
+from dcos_etcd._commands.job.presence import Presence
+from dcos_etcd._commands.job.settings import MAX_AGE, split_address
 from dcos_etcd._commands.metrics import format_metrics, write_textfile
 from dcos_etcd._commands.ping import send_result
 from dcos_etcd._commands.prune import prune_task
-from dcos_etcd.exceptions import EtcdError
+from dcos_etcd.exceptions import EtcdError, JobError
 from dcos_etcd.models import BackupReport, FailedStep, JobReport, Problem
 from dcos_etcd.models._convert import build_model
-from dcos_etcd.models._warnings import list_warnings
+from dcos_etcd.models._warnings import add_warnings, list_warnings, make_warning
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterable
@@ -40,23 +40,41 @@ REFRESH_SECONDS = 600.0
 # The time for which the backup of another host may be running.
 _PEER_SECONDS = 3600
 
+# The lowest default of `max_age` for a service, whose backups can take longer than a short interval.
+_MIN_MAX_AGE = 3600.0
+
 
 class Upkeep:
     """The steps after each backup, and the last result.
 
     A service logs each result, because no caller gets it. A recorder has already logged the warnings of its backup.
+    `interval` is the time between two backups of a service.
+
+    Without the arguments of a job, a backup is judged in the same way, but is not read back: nothing is deleted for it.
 
     Attributes:
         own_warnings: The warnings about the settings, which each result repeats.
     """
 
     def __init__(
-        self, path: StrPath, settings: JobSettings, service: Literal["backup", "record"] | None = None
+        self,
+        path: StrPath,
+        settings: JobSettings,
+        service: Literal["backup", "record"] | None = None,
+        interval: float = 0,
     ) -> None:
         settings.check()
         self.own_warnings: tuple[Problem, ...] = ()
         self._service = service
         self._path, self._settings = clean_repository_path(path), settings
+        self._store: str | _core.Store = self._path
+        self._confirms = settings.is_set or service == "backup"
+        self._max_age = settings.max_age
+        if self._max_age is None and service is not None:
+            self._max_age = max(2 * interval, _MIN_MAX_AGE)
+        elif self._max_age is None and settings.is_set:
+            self._max_age = MAX_AGE
+        self._presence = Presence()
         self._last: JobReport | None = None
         self._checked_at = clock.monotonic()
         self._metrics = ""
@@ -69,14 +87,24 @@ class Upkeep:
 
     def move_to(self, path: StrPath) -> None:
         """Use another repository from the next backup on."""
-        self._path = clean_repository_path(path)
+        if (path := clean_repository_path(path)) != self._path:
+            self._path, self._presence = path, Presence()
 
     def note_connection(self, is_connected: bool) -> None:  # noqa: FBT001 - an event of the core
         """Note whether a recorder reaches etcd. Only `/healthz` shows it at once, so that a restart pages nobody."""
         self._is_connected = is_connected
 
+    async def conclude(self, run: Runner, saved: BackupReport) -> BackupReport:
+        """Finish a single run. Return its backup with the warnings of all steps, or raise `JobError`."""
+        report = await self.finish(run, saved)
+        if failure := report._describe_failure():
+            raise JobError(failure, report=report)
+        return replace(saved, warnings=report.warnings, named_warnings=report.all_problems, notes=report._notes())
+
     async def finish(self, run: Runner, backup: BackupReport | FailedStep) -> JobReport:
         """Confirm a backup, prune and check, and report the result."""
+        # The steps wait for the store as the backup does. After a failed backup, that would only delay the report.
+        self._store = self._path if isinstance(backup, FailedStep) else _core.Store(self._path)
         report = JobReport(failed_steps=(backup,)) if isinstance(backup, FailedStep) else await self._prune(run, backup)
         report = await self._check(run, await self._add_events(run, report))
         if self._service is not None:
@@ -94,6 +122,7 @@ class Upkeep:
         settings, last = self._settings, JobReport() if self._last is None else self._last
         if not settings.has_monitor:
             return
+        self._store = _core.Store(self._path)
         lasting = tuple(failed for failed in last.failed_steps if failed.step not in ("check", "metrics"))
         report = await self._check(run, replace(_without_states(last), failed_steps=lasting))
         known = {problem.id for problem in last.all_problems}
@@ -137,24 +166,38 @@ class Upkeep:
             report, [problem for problem in report.all_problems if problem in errors or problem not in logged]
         )
 
+    def _is_write_only(self, backup: BackupReport | None) -> bool:
+        """Return whether the steps that read are left out, because the key may not read, and no argument needs them."""
+        is_denied = backup is not None and any(note.id == "listing-denied" for note in backup.notes)
+        return is_denied and not self._settings.must_read
+
     async def _prune(self, run: Runner, backup: BackupReport) -> JobReport:
         failures, name = _judge_backup(backup), _name_backup(backup)
         if backup.include_error:
             failures.append(FailedStep(step="include", message=f"the data is saved, but {backup.include_error}"))
-        confirmed, pruned = False, None
-        with _step("confirm", failures):
-            confirmed = await run(StartableTask(_core.confirm_backup(core_path(self._path), name), bool))
+        confirmed, pruned = None, None
+        if self._service is not None and not self._is_write_only(backup):
+            with _step("repository", failures):
+                times = await run(StartableTask(_core.list_backup_times(self._store), dict))
+                if loss := self._presence.find_loss(times, name):
+                    failures.append(FailedStep(step="repository", message=loss))
+        if self._confirms and not self._is_write_only(backup):
+            confirmed = False
+            with _step("confirm", failures):
+                confirmed = await run(StartableTask(_core.confirm_backup(self._store, name), bool))
         if self._settings.prunes and confirmed and not failures:
             with _step("prune", failures):
-                pruned = await run(prune_task(self._path, self._settings.retention, confirmed=name))
+                pruned = await run(prune_task(self._store, self._settings.retention, confirmed=name))
         return JobReport(backup=backup, confirmed=confirmed, prune=pruned, failed_steps=tuple(failures))
 
     async def _add_events(self, run: Runner, report: JobReport) -> JobReport:
         """Add the events that no job has reported. If they can't be read, they wait for the next run."""
+        if self._is_write_only(report.backup):
+            return report
         own = None if report.backup is None else _name_backup(report.backup)
         is_monitored = self._settings.strict or self._settings.has_monitor or self._settings.is_pinged
         with suppress(EtcdError, OSError):  # the check reports a repository that can't be read
-            core_task = _core.take_events(core_path(self._path), own, is_monitored=is_monitored)
+            core_task = _core.take_events(self._store, own, is_monitored=is_monitored)
             events = await run(StartableTask(core_task, list))
             return replace(report, earlier_events=tuple(build_model(Problem, event) for event in events))
         return report
@@ -162,10 +205,18 @@ class Upkeep:
     async def _check(self, run: Runner, report: JobReport) -> JobReport:
         """Add a new check to a report, and renew the metrics."""
         settings, failures, check = self._settings, list(report.failed_steps), None
-        with _step("check", failures):
-            check = await run(
-                check_task(self._path, settings.max_age, settings.max_drill_age, running_age=_PEER_SECONDS)
-            )
+        if not self._is_write_only(report.backup):
+            with _step("check", failures):
+                task = check_task(self._store, self._max_age, settings.max_drill_age, running_age=_PEER_SECONDS)
+                try:
+                    check = await run(task)
+                except PermissionError as error:
+                    # A backup into an empty repository reads nothing, so only the check meets the limits of its key.
+                    if report.backup is None or settings.must_read:
+                        raise
+                    reason = describe_failure("check", error).message
+                    note = make_warning("listing-denied", f"the repository was not checked: {reason}")
+                    report = replace(report, backup=add_warnings(report.backup, [note]))
         return await self._publish(run, replace(report, check=check, failed_steps=tuple(failures)))
 
     async def _publish(self, run: Runner, report: JobReport) -> JobReport:

@@ -1,5 +1,7 @@
 """The command `dcos-etcdctl backup`: saves a snapshot of a cluster to a file."""
 
+from __future__ import annotations
+
 import argparse
 import os
 import shutil
@@ -10,7 +12,7 @@ from contextlib import redirect_stdout, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM
@@ -34,6 +36,7 @@ from dcos_etcd.cli._memory import tune_malloc
 from dcos_etcd.cli._output import (
     DONE,
     UsageError,
+    current_outcome,
     failure_note,
     print_json,
     print_problems,
@@ -50,6 +53,9 @@ from dcos_etcd.cli._reload import reload_settings
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.exceptions import ArchiveExistsError, CorruptSnapshotError, JobError
 from dcos_etcd.models import BackupReport
+
+if TYPE_CHECKING:
+    from dcos_etcd.models import JobReport
 
 _SLASH_HINT = "to keep many backups in a repository, give a new name that ends with a slash, such as backups/"
 _PLAN_FIELDS = (
@@ -202,7 +208,8 @@ def _save(flags: argparse.Namespace) -> None:
         job = task.job._replace(on_report=partial(_job.print_run, flags=flags), is_pinged=flags.ping_url is not None)
         replace(task, job=job).run()
         return
-    print_problems(task.read_warnings())
+    if flags.dry_run or not is_repository(flags.path):  # the verdict on a repository has them
+        print_problems(task.read_warnings())
     if flags.dry_run:
         _print_plan(task, flags)
     elif flags.path == "-":
@@ -212,14 +219,24 @@ def _save(flags: argparse.Namespace) -> None:
 
 
 def _save_file(task: BackupTask, flags: argparse.Namespace) -> None:
+    """Take a backup without job flags. Only a backup into a repository gets a verdict."""
+    verdicts: list[JobReport] = []
+
+    def print_verdict(verdict: JobReport) -> None:
+        verdicts.append(verdict)
+        _job.print_run(verdict, flags, is_plain=True)
+        current_outcome().note = f"the archive {verdict.backup and verdict.backup.path} is complete"
+
+    job = task.job._replace(on_report=print_verdict, is_pinged=flags.ping_url is not None, is_plain=True)
     try:
-        report = task.run()
+        report = replace(task, job=job).run()
     except JobError as error:
         # The data is saved, even though an included path is not.
-        if error.report.backup is not None:
+        if not verdicts and error.report.backup is not None:
             _print_report(error.report.backup, flags)
         raise
-    _print_report(report, flags)
+    if not verdicts:
+        _print_report(report, flags)
 
 
 def _save_to_stdout(task: BackupTask, flags: argparse.Namespace) -> None:

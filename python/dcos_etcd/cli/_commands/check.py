@@ -17,7 +17,9 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_repository(parser)
     add_check_flags(parser)
     parser.add_argument(
-        "--strict", action="store_true", help="also fail while there is a lasting warning, such as a missing key"
+        "--strict",
+        action="store_true",
+        help="also fail for the other lasting warnings, such as one missing included file",
     )
     parser.add_argument(
         "--accept",

@@ -70,11 +70,10 @@ def _record(flags: argparse.Namespace) -> int:
     access = to_access(complete_connection(connection))
     job = _job.read_job_flags(flags)._replace(ping_url=flags.ping_url)
     path, options = open_repository(flags.path).path, read_backup_flags(flags)
-    if flags.dry_run or not job.is_set:  # a job reports them in each run
-        print_problems(options.warnings)
     if flags.dry_run:
         from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
 
+        print_problems(options.warnings)
         route = Route(access, None, None, None, None)
         backup = BackupTask(path, lambda: route, lambda: options, JobSettings(Retention()), None, None)
         plan = review_plan(Steps(backup.plan).run())

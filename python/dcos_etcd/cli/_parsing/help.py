@@ -65,7 +65,7 @@ EXAMPLES = {
     "pin": ("pin backups/ 20261217T060000Z-r12345-4f2a9c --reason audit",),
     "unpin": ("unpin backups/ 20261217T060000Z-r12345-4f2a9c",),
     "diagnostic": ("diagnostic --endpoints http://127.0.0.1:2379",),
-    "check": ("check backups/ --max-age 2h",),
+    "check": ("check backups/", "check hourly/ --max-age 2h"),
     "status": ("status etcd.tar.zst",),
     "verify": ("verify etcd.tar.zst", "verify backups/ --all"),
     "drill": ("drill backups/",),
