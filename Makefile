@@ -163,7 +163,7 @@ test-integrations: $(TOOLS) $(MODULE) etcd-binaries target/old-pytest ## Test th
 test-stores: $(TOOLS) $(MODULE) etcd-binaries target/stores ## Run the tests of object stores with MinIO, Azurite and rclone
 	DCOS_ETCD_TEST_STORES='minio azurite rclone moto_as_google_storage' \
 		$(PYTEST) -m any_store -k 'not directory' $(ARGS) tests/repository
-	$(PYTEST) tests/repository/check_object_stores.py tests/repository/check_protection.py
+	$(PYTEST) tests/repository/check_object_stores.py tests/repository/check_protection.py tests/repository/check_lives.py
 
 # One process, because all tests share one control plane.
 test-kubernetes: $(TOOLS) $(MODULE) etcd-binaries target/kubernetes ## Run the tests that need a real Kubernetes control plane

@@ -1,0 +1,17 @@
+"""Plays each healthy life with a faked clock. `make test-stores` installs the library for that."""
+
+from datetime import timedelta
+
+import pytest
+
+from support.lives import LIVES, play
+from support.stores.object_stores import PROGRAMS
+
+
+@pytest.mark.parametrize("hours", [1, 24])
+@pytest.mark.parametrize("name", LIVES)
+def test_a_healthy_life_fails_no_run(name, hours, tmp_path):
+    life = play(name, tmp_path, PROGRAMS / "lib/faketime/libfaketime.so.1", timedelta(hours=hours))
+
+    print(f"\n{name}, every {hours} h: {life.runs} runs, {len(life.failures)} failed, {life.acceptances} accepted")
+    assert life.failures == []
