@@ -96,6 +96,7 @@ warning_ids! {
         FilesUnlisted = "files-unlisted",
         FreeListBroken = "free-list-broken",
         HashMissing = "hash-missing",
+        IncludeFailed = "include-failed",
         KeyElsewhere = "key-elsewhere",
         ListingDenied = "listing-denied",
         ManifestIncomplete = "manifest-incomplete",

@@ -535,6 +535,12 @@ impl Recorder {
         for warning in report.warnings.iter() {
             (self.notify)(Notice::Warning(warning.id), format!("warning: {warning}"));
         }
+        if let Some(error) = report.include_error.as_ref().filter(|_| !self.options.has_job) {
+            (self.notify)(
+                Notice::Warning(WarningId::IncludeFailed),
+                format!("error: the data is saved, but {error} [include-failed]"),
+            );
+        }
         if self.backups.note_backup(report, &self.builder.position, &self.notify) {
             self.builder.position.history = self.builder.position.history.or(report.history);
             self.mark_backed_up(report.manifest.revision);
