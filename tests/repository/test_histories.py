@@ -16,6 +16,7 @@ from dcos_etcd.testing import Cluster
 from support.command_line import call_main
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect, put_op
+from support.stores.backups import save
 from support.stores.selections import Selection
 from support.waiting import wait_for_next_second, wait_for_time_between_changes, wait_until
 
@@ -44,7 +45,7 @@ class Site:
         return revision
 
     def back_up(self):
-        return dcos_etcd.backup(f"{self.path}/", **self.cluster.access).path
+        return save(f"{self.path}/", **self.cluster.access).path
 
     @contextmanager
     def record(self):

@@ -15,6 +15,7 @@ from support.command_line import call_main
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 from support.stores import age
+from support.stores.backups import save
 from support.waiting import wait_for_next_second, wait_until
 
 BACKED_UP, RECORDED = 13, 16
@@ -160,7 +161,7 @@ def test_a_reset_is_refused_until_it_is_accepted(path):
         cluster.start()
         cluster.put("/new/0", "value")
         wait_for_next_second()
-        after = repository.backup(**cluster.access)
+        after = save(repository, **cluster.access)
     choices = {
         "the data before the reset": ("revision 16, 12 keys at revision 13", 15),
         "the data after the reset": ("revision 2, 1 key", 1),

@@ -12,6 +12,7 @@ from support.command_line import call_main
 from support.etcd.flags import STABLE_LEADER
 from support.etcd.gateway import connect, wait_until_writes_are_applied
 from support.faults.faulty_servers import put_proxies_between_members
+from support.stores.backups import save
 from support.stores.fake_backups import add_fake_backup
 from support.waiting import wait_for_next_second
 
@@ -31,7 +32,7 @@ def backups(tmp_path_factory):
 
         def back_up(endpoint, timeout=60):
             wait_for_next_second()
-            return repository.backup(endpoints=endpoint, command_timeout=timeout)
+            return save(repository, endpoints=endpoint, command_timeout=timeout)
 
         reports = {"oldest": back_up(healthy)}
         cluster.put("key", "old")

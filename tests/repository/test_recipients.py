@@ -7,6 +7,7 @@ import pytest
 import dcos_etcd
 from support.command_line import call_main, cluster_flags
 from support.stores.age import KEYS
+from support.stores.backups import save
 
 OWN, OTHER = KEYS[:2]
 
@@ -20,8 +21,8 @@ def repository(tmp_path):
 def run_job(repository, small_cluster):
     def run(*keys):
         small_cluster.put("key", "value")
-        return repository.backup(
-            keep_last=1, keep_within=0, recipients=[key.public for key in keys], **small_cluster.access
+        return save(
+            repository, keep_last=1, keep_within=0, recipients=[key.public for key in keys], **small_cluster.access
         ).warnings
 
     return run

@@ -15,6 +15,7 @@ from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 from support.etcd.restoring import restore_with_old_ids
 from support.stores.backup_directories import k3s, write_files
+from support.stores.backups import save
 from support.stores.fake_backups import add_fake_backup
 from support.waiting import wait_for_next_second
 
@@ -42,7 +43,7 @@ def write(cluster, prefix, count):
 
 def back_up(cluster, repository):
     wait_for_next_second()
-    return repository.backup(**cluster.access)
+    return save(repository, **cluster.access)
 
 
 def start_empty(cluster):

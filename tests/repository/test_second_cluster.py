@@ -13,6 +13,7 @@ from dcos_etcd._cluster.recover.export import export_snapshot
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags
 from support.etcd.flags import QUICK_START
+from support.stores.backups import save
 from support.waiting import wait_for_next_second
 
 pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
@@ -21,7 +22,7 @@ pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
 def back_up(cluster, path):
     cluster.put("/site", cluster.members[0].name)
     wait_for_next_second()
-    return dcos_etcd.Repository(path).backup(allow_other_cluster=True, **cluster.access)
+    return save(dcos_etcd.Repository(path), allow_other_cluster=True, **cluster.access)
 
 
 @pytest.fixture(scope="module")

@@ -18,6 +18,7 @@ from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 from support.etcd.recording import record
 from support.stores.age import KEYS
+from support.stores.backups import save
 from support.waiting import wait_for_next_second
 
 
@@ -33,7 +34,7 @@ class Story:
 
     def back_up(self, **options):
         wait_for_next_second()
-        return self.repository.backup(**self.cluster.access, **options)
+        return save(self.repository, **self.cluster.access, **options)
 
     def save(self):
         self.cluster.etcdctl("snapshot", "save", str(self.directory / "saved.db"))

@@ -71,7 +71,7 @@ def test_the_advised_command_hands_the_repository_over(site, clone):
 
     assert site.run_job(cluster=clone) == []
     assert_refused(site, site.cluster)
-    assert site.back_up(ALLOW).returncode == 0
+    assert "[second-cluster]" in site.back_up(ALLOW).stderr
     assert_refused(site, clone)
 
 

@@ -80,7 +80,7 @@ def test_a_backup_by_hand_reports_an_older_state(site):
 
     done = site.back_up(NEW_KEY)
 
-    assert done.returncode == 0
+    assert done.returncode == 1
     assert [warning["id"] for warning in json.loads(done.stdout)["named_warnings"]] == ["recipient-dropped"]
 
 
