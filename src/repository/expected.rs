@@ -4,25 +4,15 @@
 //! chooses backups by their names, so such a file would restore other data than was asked for.
 
 use bbolt::Defect;
-use serde::Deserialize;
 
 use super::Repository;
-use super::catalog::{backup_name, manifest_name, parse_file_name};
+use super::catalog::{backup_name, parse_file_name};
+use super::manifest::Hashes;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::snapshot::file::Manifest;
 use crate::storage::Location;
 use crate::storage::hash::hash_file;
-
-/// The hashes in the manifest next to an archive. A missing one is empty.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Hashes {
-    /// SHA-256 of the database.
-    pub(super) sha256: String,
-    /// BLAKE3 of the stored bytes. Releases up to 0.3.0 stored none.
-    pub(super) archive_blake3: String,
-}
 
 /// What a repository says about one of its archives.
 #[derive(Debug, Clone)]
@@ -43,9 +33,9 @@ impl Expected {
     pub fn read(archive: &Location) -> Option<Self> {
         let (repository, name) = Repository::containing(archive).filter(|(_, name)| parse_file_name(name).is_some())?;
         // The user may have the right to read only the archive. Its name can still be compared.
-        let read = repository.snapshots.read_json(&manifest_name(&backup_name(name.as_ref())));
-        let hashes = read.inspect_err(|error| log::warn!("{error}")).ok().flatten().and_then(std::result::Result::ok);
-        Some(Self::new(archive, hashes.unwrap_or_default()))
+        let read = repository.read_manifest(&backup_name(name.as_ref()));
+        let manifest = read.inspect_err(|error| log::warn!("{error}")).ok().flatten().and_then(std::result::Result::ok);
+        Some(Self::new(archive, manifest.unwrap_or_default().hashes))
     }
 
     /// Checks the manifest inside the archive, if it has one.

@@ -40,6 +40,7 @@ mod integrity;
 pub mod inventory;
 mod leftovers;
 mod logins;
+mod manifest;
 pub mod marks;
 mod named;
 mod peers;
@@ -55,10 +56,8 @@ mod tail;
 pub(crate) mod tests;
 pub mod timeline;
 
+use std::fs;
 use std::path::Path;
-use std::{fs, io};
-
-use serde::Serialize;
 
 #[cfg(feature = "client")]
 pub use self::bare_url::{Purpose, is_bare_url, is_url_warning, resolve_url};
@@ -68,15 +67,13 @@ pub use self::catalog::{StoredBackup, backup_name};
 use self::changes::ChangeLog;
 pub use self::choose::{Chosen, OpenData, Peers, Policy, Request, SeenRevision, choose, open_reader, read};
 pub use self::cluster_check::{Admission, ClusterIdentity};
-use self::continuity::Continuity;
 pub use self::drill::DrillResult;
 pub use self::earlier::{Earlier, open_earlier};
 pub use self::expected::Expected;
-use self::history::HistoryEntry;
 pub use self::integrity::Checked;
-use self::inventory::Inventory;
 pub use self::leftovers::Leftovers;
 pub use self::logins::Logins;
+pub use self::manifest::{NewManifest, StoredManifest};
 pub use self::named::resolve_name;
 pub use self::pins::Pin;
 pub(crate) use self::rejection::log_rejection;
@@ -87,7 +84,7 @@ pub use self::source::{Composite, Source};
 pub use self::survey::{Budget, Survey, is_refusal};
 pub use self::timeline::LATEST;
 use crate::base::error::{Error, Result};
-use crate::snapshot::file::{Manifest, member_dir};
+use crate::snapshot::file::member_dir;
 use crate::storage::{Dir, Location};
 
 /// Directory of the archives and their manifests.
@@ -100,31 +97,6 @@ pub struct Repository {
     snapshots: Dir,
     changes: ChangeLog,
     drills: Dir,
-}
-
-/// Content of the manifest file next to an archive.
-#[derive(Serialize)]
-pub struct ManifestFile<'a> {
-    /// Size of the archive in bytes.
-    pub archive_size: u64,
-    /// BLAKE3 of the stored bytes in hex.
-    pub archive_blake3: &'a str,
-    /// See [`StoredBackup::without_quorum`].
-    pub without_quorum: bool,
-    /// The manifest in the archive.
-    #[serde(flatten)]
-    pub manifest: &'a Manifest,
-    /// The history of the cluster, if it is known.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub history: Option<&'a HistoryEntry>,
-    /// The fingerprints of the public keys for which the archive is encrypted.
-    pub recipients: &'a [String],
-    /// What has happened to the data since the previous backup, if the keys were compared.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub continuity: Option<&'a Continuity>,
-    /// The included files, without their names.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub inventory: Option<&'a Inventory>,
 }
 
 impl Repository {
@@ -204,26 +176,5 @@ impl Repository {
         self.snapshots.ensure()?;
         let name = new_ordered_name(started_at_millis, revision);
         Ok(self.snapshots.join(&format!("{name}.{extension}")))
-    }
-
-    /// Writes the manifest of a backup whose archive is complete. The backup is listed from now on.
-    ///
-    /// # Errors
-    /// [`Error::Io`], also if the store returns another manifest than was sent. Then the manifest is deleted.
-    pub fn add_manifest(&self, archive_path: &Path, manifest: &ManifestFile<'_>) -> Result<()> {
-        let text =
-            serde_json::to_vec_pretty(manifest).map_err(|error| Error::io("describing", archive_path)(error.into()))?;
-        let name = manifest_name(&backup_name(archive_path));
-        self.snapshots.create(&name, &text)?;
-        // A manifest that can't be read is accepted, because the store has confirmed the write.
-        let differs = |stored: Vec<u8>| stored != text && self.snapshots.confirm_len(&name, stored.len()).is_ok();
-        if self.snapshots.read(&name).is_ok_and(differs) {
-            // If the deletion fails, `check` reports a manifest that is not valid.
-            let _ = self.snapshots.delete(&name);
-            let message =
-                "the store has other data than was sent; try again, and check the server if this happens again";
-            return Err(Error::io("checking", &self.snapshots.join(&name).to_path())(io::Error::other(message)));
-        }
-        Ok(())
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-use super::catalog::{manifest_name, parse_file_name};
+use super::catalog::parse_file_name;
 use super::changes::{ChangeFileName, ChangeLog, gardener};
 use super::drill::DrillFiles;
 use super::foreign::{self, Contents, Found};
@@ -499,8 +499,10 @@ impl Reader<'_> {
         Ok(Some(match *want {
             Want::Manifest(position) => {
                 let Some(backup) = self.backups.get(position) else { return Ok(None) };
-                let facts = match snapshots.read_json(&manifest_name(&backup.name)) {
-                    Ok(Some(Ok(manifest))) => ManifestFacts::Read(manifest),
+                let facts = match self.repository.read_manifest(&backup.name) {
+                    Ok(Some(Ok(manifest))) => manifest
+                        .demand(&["archive_size"])
+                        .map_or(ManifestFacts::Invalid, |manifest| ManifestFacts::Read(Box::new(manifest))),
                     Ok(_) => ManifestFacts::Invalid,
                     Err(error) if is_refusal(&error) => ManifestFacts::Refused(error),
                     Err(error) => return Err(error),

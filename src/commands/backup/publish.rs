@@ -15,7 +15,7 @@ use crate::repository::continuity::{FileHold, NewBackup, Observation, Review};
 use crate::repository::history::Decision;
 use crate::repository::inventory::{Files, Inventory, NewFiles};
 use crate::repository::marks::{HoldReason, MarkKind};
-use crate::repository::{Admission, ClusterIdentity, ManifestFile, Pin, Repository, backup_name};
+use crate::repository::{Admission, ClusterIdentity, NewManifest, Pin, Repository, backup_name};
 use crate::snapshot::file::{Manifest, SnapshotFileFormat};
 use crate::snapshot::verify::HashedEntry;
 use crate::storage::Location;
@@ -162,7 +162,7 @@ impl Publisher {
             repository.write_pin(&name, pin)?;
             report.pin = Some(pin.reason().to_owned());
         }
-        let manifest = ManifestFile {
+        let manifest = NewManifest {
             archive_size: report.archive_size,
             archive_blake3: &report.archive_blake3,
             without_quorum: report.without_quorum,

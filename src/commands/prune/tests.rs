@@ -12,7 +12,7 @@ use crate::base::progress::NoProgress;
 use crate::commands::list::{ListOptions, list};
 use crate::repository::changes::{ChangeFile, ListedChangeFile, RecordedChange, encode_revision};
 use crate::repository::tests::new_backup_name;
-use crate::repository::timeline::{Fact, FileState, ManifestFacts, ManifestFile, Want};
+use crate::repository::timeline::{Fact, FileState, ManifestFacts, Want};
 use crate::storage::Location;
 use std::time::{Duration, SystemTime};
 
@@ -43,7 +43,7 @@ fn find_unneeded(
         Want::Drills(_) => {
             Fact::Drills(0, failed.iter().map(|time| make_failed_drill(&time.to_string(), *time)).collect())
         }
-        Want::Manifest(backup) => Fact::Manifest(backup, ManifestFacts::Read(ManifestFile::default())),
+        Want::Manifest(backup) => Fact::Manifest(backup, ManifestFacts::Read(Box::default())),
         Want::Archive(backup) => Fact::Archive(backup, Ok(())),
         Want::File(name) => Fact::File(name, FileState::Locked),
         Want::Contents(_) => unreachable!("all backups are ours"),

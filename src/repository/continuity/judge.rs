@@ -265,14 +265,15 @@ impl<'a> Step<'a> {
     /// Returns whether the raft log has begun again, as after a restore. The rollback of a disk keeps the log.
     fn has_new_log(&self) -> bool {
         let (old, new) = (self.old.manifest, self.new.manifest);
+        let old_revision = old.revision.unwrap_or_default();
         // After `--bump-revision`, a cluster has inherited revisions for years. A rollback shortens its log a little.
         let is_much_shorter =
-            (1..new.revision.abs_diff(old.revision).max(old.raft_index / 2)).contains(&new.raft_index);
-        is_much_shorter || (self.is_inherited() && !is_inherited(old.revision, old.raft_index, &old.members))
+            (1..new.revision.abs_diff(old_revision).max(old.raft_index / 2)).contains(&new.raft_index);
+        is_much_shorter || (self.is_inherited() && !is_inherited(old_revision, old.raft_index, &old.members))
     }
 
     fn histories(&self) -> Option<(&'a HistoryEntry, Observation<'a>)> {
-        self.old.manifest.history.as_ref().zip(self.new.observation)
+        self.old.manifest.history.as_deref().zip(self.new.observation)
     }
 
     /// Two writers that begin at once give one history two names with the same number.

@@ -16,7 +16,7 @@ mod past;
 mod review;
 mod sample;
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use self::census::Census;
 pub use self::files::FileHold;
@@ -78,11 +78,6 @@ pub struct Continuity {
 }
 
 impl Continuity {
-    /// Reads the key of a manifest. A backup must stay usable if a later release has stored it in another form.
-    pub fn read_leniently<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<Self>>, D::Error> {
-        Ok(serde_json::from_value(serde_json::Value::deserialize(deserializer)?).ok())
-    }
-
     /// Returns the number of all live keys of the backup.
     pub fn key_count(&self) -> u64 {
         self.sample.key_count()

@@ -3,18 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use serde::Deserialize;
-
 use super::Continuity;
 use crate::base::error::{Error, Result};
-use crate::base::facts::Member;
 use crate::repository::catalog::manifest_name;
-use crate::repository::history::HistoryEntry;
-use crate::repository::inventory::{Files, Inventory};
+use crate::repository::inventory::Files;
 use crate::repository::marks::{HoldReason, Loss, Mark};
 use crate::repository::timeline::is_future;
-use crate::repository::{Repository, StoredBackup};
-use crate::snapshot::file::{DatabaseCheck, IncludedSummary, Verdict};
+use crate::repository::{Repository, StoredBackup, StoredManifest};
+use crate::snapshot::file::Verdict;
 
 /// Number of backups among which one with a sample, or the source of a restore, is searched. Each needs a request.
 const MAX_SEARCHED: usize = 100;
@@ -32,30 +28,6 @@ pub struct Past {
     pub(super) open_losses: Vec<Loss>,
     /// The names of the backups that are marked for their included files.
     pub(super) file_marks: BTreeMap<String, HoldReason>,
-}
-
-/// The fields of a stored manifest with which a new backup is compared.
-#[derive(Debug, Deserialize)]
-pub(in crate::repository) struct StoredManifest {
-    pub(in crate::repository) cluster_id: String,
-    pub(in crate::repository) members: Vec<Member>,
-    #[serde(default)]
-    pub(super) revision: i64,
-    #[serde(default)]
-    pub(super) raft_index: u64,
-    #[serde(default)]
-    pub(super) raft_term: u64,
-    pub(super) history: Option<HistoryEntry>,
-    check: Option<DatabaseCheck>,
-    #[serde(default)]
-    member_id: String,
-    included: Option<IncludedSummary>,
-    #[serde(default, deserialize_with = "Inventory::read_leniently")]
-    inventory: Option<Box<Inventory>>,
-    /// `None` for releases up to 0.4.0.
-    pub(super) recipients: Option<Vec<String>>,
-    #[serde(default, deserialize_with = "Continuity::read_leniently")]
-    continuity: Option<Box<Continuity>>,
 }
 
 /// An earlier backup that has a sample.
@@ -90,10 +62,11 @@ impl Past {
 
     /// Returns `None` if `prune` has just deleted the backup.
     pub(in crate::repository) fn manifest(&self, position: usize) -> Option<Result<&StoredManifest>> {
-        let (dir, name) = (&self.repository.snapshots, manifest_name(&self.backups.get(position)?.name));
+        let name = &self.backups.get(position)?.name;
         let read = || {
-            let parsed = dir.read_json(&name)?.transpose();
-            parsed.map_err(|error| Error::io("reading", &dir.join(&name).to_path())(error.into()))
+            let parsed = self.repository.read_manifest(name)?.map(|read| read?.demand(&["cluster_id", "members"]));
+            let path = self.repository.snapshots.join(&manifest_name(name)).to_path();
+            parsed.transpose().map_err(|error| Error::io("reading", &path)(error.into()))
         };
         self.manifests
             .get(position)?
@@ -119,12 +92,7 @@ impl Past {
     }
 
     pub(super) fn files(&self, position: usize) -> Option<Files<'_>> {
-        let manifest = self.manifest(position)?.ok()?;
-        Some(Files {
-            summary: manifest.included,
-            inventory: manifest.inventory.as_deref(),
-            member_id: &manifest.member_id,
-        })
+        Some(self.manifest(position)?.ok()?.files())
     }
 
     /// Returns the backup with which a new one is compared. A backup that could not be judged is skipped, so that it hides

@@ -6,10 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
-use super::Repository;
-use super::catalog::manifest_name;
 use super::marks::HoldReason;
 use crate::base::hex::hex;
 use crate::snapshot::file::{Included, IncludedSummary};
@@ -90,11 +88,6 @@ impl Inventory {
         Self { salt: salt.to_owned(), host, earlier_hosts, after: None, paths, has_config: new.has_config, keys }
     }
 
-    /// Reads the field of a manifest. A form that this release does not know must not make the backup bad.
-    pub fn read_leniently<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<Self>>, D::Error> {
-        Ok(serde_json::from_value(serde_json::Value::deserialize(deserializer)?).ok())
-    }
-
     /// Returns the keys, if they are those of a configuration.
     pub fn config_keys(&self) -> Option<&KeyList> {
         self.keys.as_ref().filter(|_| self.has_config)
@@ -102,17 +95,6 @@ impl Inventory {
 
     fn paths(&self) -> BTreeSet<&[u8]> {
         self.paths.as_bytes().chunks(2 * HASH_LEN).collect()
-    }
-}
-
-impl Repository {
-    /// Returns the inventory of the backup with this name, if it has one that can be read.
-    pub fn read_inventory(&self, name: &str) -> Option<Inventory> {
-        #[derive(Deserialize)]
-        struct Field {
-            inventory: Inventory,
-        }
-        Some(self.snapshots.read_json::<Field>(&manifest_name(name)).ok()??.ok()?.inventory)
     }
 }
 

@@ -6,19 +6,18 @@
 use std::collections::BTreeMap;
 
 use bbolt::Defect;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, Want};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
-use crate::base::facts::{Member, known_cluster};
+use crate::base::facts::known_cluster;
 use crate::repository::continuity::Continuity;
-use crate::repository::expected::{Expected, Hashes};
-use crate::repository::history::HistoryEntry;
-use crate::repository::inventory::Inventory;
+use crate::repository::expected::Expected;
+use crate::repository::manifest::Hashes;
 use crate::repository::marks::MarkKind;
-use crate::repository::{DrillResult, SNAPSHOT_DIR, StoredBackup};
-use crate::snapshot::file::{DatabaseCheck, IncludedSummary, Verdict};
+use crate::repository::{DrillResult, SNAPSHOT_DIR, StoredBackup, StoredManifest};
+use crate::snapshot::file::Verdict;
 
 /// Reason why a backup is not good.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -36,43 +35,11 @@ pub enum BackupProblem {
     Unreadable,
 }
 
-/// The fields of the manifest next to an archive that the timeline needs.
-#[derive(Debug, Default, Deserialize)]
-pub struct ManifestFile {
-    /// Size of the whole archive in bytes.
-    pub(super) archive_size: u64,
-    #[serde(default)]
-    pub(super) cluster_id: String,
-    /// 0 if it is unknown.
-    #[serde(default)]
-    pub(super) raft_index: u64,
-    #[serde(default)]
-    pub(super) sha256: String,
-    #[serde(default)]
-    archive_blake3: String,
-    revision: Option<i64>,
-    check: Option<DatabaseCheck>,
-    #[serde(default)]
-    pub(super) member_id: String,
-    #[serde(default)]
-    without_quorum: bool,
-    #[serde(default)]
-    pub(super) members: Vec<Member>,
-    #[serde(default)]
-    pub(super) history: Option<Box<HistoryEntry>>,
-    pub(super) recipients: Option<Vec<String>>,
-    pub(super) included: Option<IncludedSummary>,
-    #[serde(default, deserialize_with = "Inventory::read_leniently")]
-    pub(super) inventory: Option<Box<Inventory>>,
-    #[serde(default, deserialize_with = "Continuity::read_leniently")]
-    continuity: Option<Box<Continuity>>,
-}
-
 /// The result of reading the manifest next to an archive.
 #[derive(Debug)]
 pub enum ManifestFacts {
     /// The manifest was read.
-    Read(ManifestFile),
+    Read(Box<StoredManifest>),
     /// The manifest is damaged, or was just deleted.
     Invalid,
     /// The disk or the store refuses this file.
@@ -169,7 +136,7 @@ impl Timeline {
         Some(self.manifest_file(backup)?.raft_index).filter(|index| *index > 0)
     }
 
-    pub(super) fn manifest_file(&self, backup: usize) -> Option<&ManifestFile> {
+    pub(super) fn manifest_file(&self, backup: usize) -> Option<&StoredManifest> {
         match self.manifest(backup)? {
             ManifestFacts::Read(manifest) => Some(manifest),
             _ => None,
@@ -208,10 +175,7 @@ impl Timeline {
 
     /// Returns what the name and the manifest of a backup say about its archive.
     pub fn expected(&self, backup: usize) -> Expected {
-        let hashes = self.manifest_file(backup).map(|manifest| Hashes {
-            sha256: manifest.sha256.clone(),
-            archive_blake3: manifest.archive_blake3.clone(),
-        });
+        let hashes = self.manifest_file(backup).map(|manifest| manifest.hashes.clone());
         Expected::new(&self.stored(backup).location, hashes.unwrap_or_default())
     }
 

@@ -102,11 +102,6 @@ impl Timeline {
     }
 
     fn files(&self, backup: usize) -> Option<Files<'_>> {
-        let manifest = self.manifest_file(backup)?;
-        Some(Files {
-            summary: manifest.included,
-            inventory: manifest.inventory.as_deref(),
-            member_id: &manifest.member_id,
-        })
+        Some(self.manifest_file(backup)?.files())
     }
 }

@@ -70,8 +70,6 @@ mod window;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-#[cfg(test)]
-pub use self::backups::ManifestFile;
 pub use self::backups::{BackupProblem, ManifestFacts};
 pub(super) use self::clusters::COMPARED_BACKUPS;
 pub use self::clusters::{Origin, Rivals};
