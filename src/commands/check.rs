@@ -11,7 +11,7 @@ use crate::base::warning::{WarningId, Warnings};
 use crate::repository::changes::GapReason;
 use crate::repository::foreign::TimeSource;
 use crate::repository::timeline::{BackupProblem, Rivals, Timeline};
-use crate::repository::{DrillResult, Repository, Sighting, StoredBackup, Survey};
+use crate::repository::{AlertId, DrillResult, Repository, Sighting, StoredBackup, Survey};
 use crate::snapshot::file::SnapshotFile;
 use crate::storage::encryption::Identities;
 
@@ -41,7 +41,7 @@ pub struct MaxAges {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Alarm {
     /// Stable name of the problem.
-    pub id: &'static str,
+    pub id: AlertId,
     /// The problem, and what to do.
     pub message: String,
     /// `None` unless `check --accept` can end the alert.
@@ -50,14 +50,22 @@ pub struct Alarm {
 }
 
 impl Alarm {
-    fn new(id: &'static str, message: String) -> Self {
+    fn new(id: AlertId, message: String) -> Self {
         Self { id, message, sighting: None }
     }
 
     /// Creates an alert that an operator can accept, or `None` if that was done. `message` ends with the condition for that.
-    fn acceptable(id: &'static str, message: &str, sighting: Sighting, timeline: &Timeline) -> Option<Self> {
-        let message = format!("{message}, {}", timeline.advise_acceptance(&sighting));
-        (!timeline.has_accepted(&sighting)).then_some(Self { id, message, sighting: Some(sighting) })
+    fn acceptable(id: AlertId, message: &str, sighting: Sighting, timeline: &Timeline) -> Option<Self> {
+        (!timeline.has_accepted(&sighting)).then(|| Self { id, message: message.to_owned(), sighting: Some(sighting) })
+    }
+}
+
+/// Ends each acceptable alert with the command that accepts all alerts of its id.
+fn add_commands(alarms: &mut [Alarm], timeline: &Timeline) {
+    let open: Vec<_> = alarms.iter().filter_map(|alarm| Some((alarm.id, alarm.sighting.clone()?))).collect();
+    for alarm in alarms.iter_mut().filter(|alarm| alarm.sighting.is_some()) {
+        let alike = open.iter().filter(|(id, _)| *id == alarm.id).map(|(_, sighting)| sighting);
+        alarm.message += &timeline.advise_acceptance(alike);
     }
 }
 
@@ -109,14 +117,15 @@ fn judge(timeline: &Timeline, max_ages: MaxAges) -> Check {
     let last_drill = drills.iter().rfind(|drill| drill.failure.is_none());
     let mut alarms: Vec<_> = timeline.positions().filter_map(|backup| backup_alarm(timeline, backup)).collect();
     let lost = timeline.lost_backup().into_iter().chain(timeline.lost_pins());
-    alarms.extend(lost.map(|message| Alarm::new("backup-incomplete", message)));
+    alarms.extend(lost.map(|message| Alarm::new(AlertId::BackupIncomplete, message)));
     alarms.extend(age_alarm(timeline, newest, max_ages.data));
     alarms.extend(max_ages.drill.and_then(|max_age| drill_alarm(timeline, last_drill, max_age)));
     alarms.extend(change_alarms(timeline));
-    alarms.extend(timeline.reset_alarm().map(|message| Alarm::new("cluster-reset", message)));
+    alarms.extend(timeline.reset_alarm().map(|message| Alarm::new(AlertId::ClusterReset, message)));
     alarms.extend(timeline.rivals().and_then(|rivals| cluster_alarm(timeline, &rivals)));
     let rivals = newest.and_then(|newest| timeline.warn_about_rivals(newest));
-    alarms.extend(rivals.map(|message| Alarm::new("second-cluster", message)));
+    alarms.extend(rivals.map(|message| Alarm::new(AlertId::SecondCluster, message)));
+    add_commands(&mut alarms, timeline);
     let foreign = newest.filter(|_| timeline.is_foreign());
     let newest_drill = newest.and_then(|backup| {
         let name = Some(&timeline.stored(backup).name);
@@ -175,14 +184,14 @@ fn identity_alarm(newest: &StoredBackup, identities: &Identities) -> Result<Opti
     Ok(Some(match SnapshotFile::open(&newest.location, identities) {
         Ok(_) => return Ok(None),
         Err(Error::NoKey { .. }) => Alarm::new(
-            "backup-wrong-key",
+            AlertId::BackupWrongKey,
             format!(
                 "no key of {IDENTITY} opens the newest backup {name}: give the backup job the public key that belongs to \
                  your private key, and take a new backup"
             ),
         ),
         Err(error) if error.is_damage() => {
-            Alarm::new("backup-not-restorable", format!("{name} can't be restored: {error}"))
+            Alarm::new(AlertId::BackupNotRestorable, format!("{name} can't be restored: {error}"))
         }
         Err(error) => return Err(error),
     }))
@@ -198,18 +207,18 @@ fn backup_alarm(timeline: &Timeline, backup: usize) -> Option<Alarm> {
                 "{name} is from the future: correct the clock of the machine that backs up, or of this one, or delete \
                  this backup if its time is wrong"
             );
-            return Some(Alarm::new("backup-from-future", message));
+            return Some(Alarm::new(AlertId::BackupFromFuture, message));
         }
         BackupProblem::NotRestorable => (
-            "backup-not-restorable",
+            AlertId::BackupNotRestorable,
             format!("{name} can't be restored: {}", timeline.failure(backup).unwrap_or_default()),
         ),
         BackupProblem::Incomplete => (
-            "backup-incomplete",
+            AlertId::BackupIncomplete,
             format!("the archive or the manifest of {name} is incomplete: copy both again, or delete this backup"),
         ),
         BackupProblem::Unreadable => {
-            ("backup-unreadable", format!("{name} can't be read: {}", read_error.unwrap_or_default()))
+            (AlertId::BackupUnreadable, format!("{name} can't be read: {}", read_error.unwrap_or_default()))
         }
     };
     if timeline.is_foreign() {
@@ -220,7 +229,7 @@ fn backup_alarm(timeline: &Timeline, backup: usize) -> Option<Alarm> {
         return Some(Alarm::new(id, format!("{message}. There is no newer good backup: {}", advise_backup(timeline))));
     }
     let message = format!("{message}. There is a newer good backup. If you can do without the data of that time");
-    Alarm::acceptable(id, &message, Sighting::new(id, &name, created_at), timeline)
+    Alarm::acceptable(id, &message, id.sighting(&name, created_at), timeline)
 }
 
 fn age_alarm(timeline: &Timeline, newest: Option<usize>, max_age: Option<u64>) -> Option<Alarm> {
@@ -230,19 +239,19 @@ fn age_alarm(timeline: &Timeline, newest: Option<usize>, max_age: Option<u64>) -
             None if timeline.is_foreign() => "there is no good backup: check the job that backs up".to_owned(),
             None => "there is no good backup: run 'dcos-etcdctl backup REPO/'".to_owned(),
         };
-        return Some(Alarm::new("no-backup", message));
+        return Some(Alarm::new(AlertId::NoBackup, message));
     };
     let (max_age, created_at) = (max_age?, timeline.stored(backup).created_at);
     if timeline.stored(backup).without_quorum {
         let message =
             format!("every good backup was taken without a quorum, so the age of its data is unknown: {FIND_QUORUM}");
-        return Some(Alarm::new("backup-too-old", message));
+        return Some(Alarm::new(AlertId::BackupTooOld, message));
     }
     let saved_until = timeline.covered_until(backup).min(created_at + MAX_TIME_WITHOUT_BACKUP);
     is_older(saved_until, max_age, timeline.now()).then(|| {
         let age = format_age(timeline.now().saturating_sub(created_at));
         let message = format!("the newest good backup is {age} old: check the job that backs up");
-        Alarm::new("backup-too-old", message)
+        Alarm::new(AlertId::BackupTooOld, message)
     })
 }
 
@@ -257,7 +266,7 @@ fn drill_alarm(timeline: &Timeline, last_success: Option<&DrillResult>, max_age:
             "the time of the last test restore is not known, because 'drill' stores no result in the directory of \
              another tool: omit {MAX_DRILL_AGE}, and watch the exit status of 'dcos-etcdctl drill REPO'"
         );
-        return Some(Alarm::new("drill-too-old", message));
+        return Some(Alarm::new(AlertId::DrillTooOld, message));
     }
     let now = timeline.now();
     let since = match last_success {
@@ -266,7 +275,7 @@ fn drill_alarm(timeline: &Timeline, last_success: Option<&DrillResult>, max_age:
         None => "yet".to_owned(),
     };
     let message = format!("no test restore was successful {since}: run 'dcos-etcdctl drill REPO'");
-    Some(Alarm::new("drill-too-old", message))
+    Some(Alarm::new(AlertId::DrillTooOld, message))
 }
 
 fn change_alarms(timeline: &Timeline) -> Vec<Alarm> {
@@ -277,8 +286,8 @@ fn change_alarms(timeline: &Timeline) -> Vec<Alarm> {
             "revision {revision} can't be restored from the recorded changes: {failure}. Mend the cause, and repeat the \
              drill. If you have a newer backup and don't need that revision"
         );
-        let sighting = Sighting::new("changes-not-restorable", &revision.to_string(), finished_at);
-        alarms.extend(Alarm::acceptable("changes-not-restorable", &message, sighting, timeline));
+        let sighting = AlertId::ChangesNotRestorable.sighting(&revision.to_string(), finished_at);
+        alarms.extend(Alarm::acceptable(AlertId::ChangesNotRestorable, &message, sighting, timeline));
     }
     let damaged = timeline.damaged_files();
     if let Some(worst) = damaged.iter().rfind(|file| !file.has_copy).or(damaged.last()) {
@@ -291,9 +300,9 @@ fn change_alarms(timeline: &Timeline) -> Vec<Alarm> {
         };
         let more =
             if damaged.len() > 1 { format!(". 'list' shows all {} files", damaged.len()) } else { String::new() };
-        alarms.push(Alarm::new("changes-damaged", format!("{}. {advice}{more}", worst.message)));
+        alarms.push(Alarm::new(AlertId::ChangesDamaged, format!("{}. {advice}{more}", worst.message)));
     }
-    alarms.extend(explain_baseless(timeline).map(|message| Alarm::new("changes-without-backup", message)));
+    alarms.extend(explain_baseless(timeline).map(|message| Alarm::new(AlertId::ChangesWithoutBackup, message)));
     if let Some(time) = timeline.saved_until().filter(|time| is_older(*time, MAX_RECORDING_DELAY, now))
         && let Some(end) = timeline.recording_end()
     {
@@ -302,9 +311,9 @@ fn change_alarms(timeline: &Timeline) -> Vec<Alarm> {
              clock of its machine. If you have stopped it on purpose",
             format_age(now - time)
         );
-        alarms.extend(Alarm::acceptable("changes-not-recorded", &message, end, timeline));
+        alarms.extend(Alarm::acceptable(AlertId::ChangesNotRecorded, &message, end, timeline));
     }
-    alarms.extend(timeline.lost_end().map(|message| Alarm::new("changes-missing", message)));
+    alarms.extend(timeline.lost_end().map(|message| Alarm::new(AlertId::ChangesMissing, message)));
     if let Some(time) = timeline.future_end() {
         let message = format!(
             "changes were recorded at {}, which is in the future, so {AT} can choose wrong data: correct the clock of \
@@ -312,7 +321,7 @@ fn change_alarms(timeline: &Timeline) -> Vec<Alarm> {
             format_rfc3339(time),
             if timeline.is_foreign() { "Gardener" } else { "'dcos-etcdctl record'" }
         );
-        alarms.push(Alarm::new("changes-from-future", message));
+        alarms.push(Alarm::new(AlertId::ChangesFromFuture, message));
     }
     alarms
 }
@@ -346,5 +355,5 @@ fn cluster_alarm(timeline: &Timeline, rivals: &Rivals) -> Option<Alarm> {
         rivals.first,
         rivals.second
     );
-    Alarm::acceptable("second-cluster", &message, rivals.sighting(), timeline)
+    Alarm::acceptable(AlertId::SecondCluster, &message, rivals.sighting(), timeline)
 }

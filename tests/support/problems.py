@@ -13,6 +13,6 @@ def search(pattern, files):
 
 
 FAILURES = [f"{step}-failed" for step in search(r'(?:_step\(|step=)"(\w+)"', "python/dcos_etcd/_commands/job/*.py")]
-ALERTS = search(r'(?:Alarm::\w+|=> (?:\{\s*)?)\(\s*"([a-z-]+)",', "src/commands/check.rs")
+ALERTS = search(r'AlertId::\w+ => "([a-z-]+)",', "src/repository/dangers.rs")
 CLASSES = _core.warning_classes()
 WARNINGS = [name for name, kind in CLASSES.items() if kind != "note"]

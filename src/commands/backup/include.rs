@@ -17,9 +17,10 @@ use crate::base::option::{INCLUDE, STALL_TIMEOUT};
 use crate::base::size::format_size;
 use crate::base::threads::spawn_named;
 use crate::base::warning::{Warning, WarningId};
+use crate::repository::Danger;
 use crate::repository::inventory::NewFiles;
 use crate::snapshot::file::{Included, IncludedFile};
-use crate::snapshot::verify::KeyConfig;
+use crate::snapshot::verify::{KeyConfig, KeyProof};
 
 /// Maximum number of names that are listed. Links between folders can multiply the paths without any loop or file.
 const MAX_NAMES: usize = 10 * Included::MAX_COUNT;
@@ -58,15 +59,23 @@ pub(super) fn examine(included: Included, read_config: ReadConfig) -> (Vec<Box<d
     (configs, files)
 }
 
-/// Returns a warning if the files lack a key that the data needs. Without any configuration, that is only a note.
-pub(super) fn warn_about_keys(files: &NewFiles) -> Option<Warning> {
-    let lacks = &files.proof.as_ref().filter(|proof| !proof.lacks.is_empty())?.lacks;
+/// Returns warnings if the files of `backup` lack keys that the data needs. Without any configuration, that is only a note.
+pub(super) fn warn_about_keys(files: &NewFiles, backup: &Path) -> Vec<Warning> {
+    let Some(KeyProof { lacks, .. }) = files.proof.as_ref().filter(|proof| !proof.lacks.is_empty()) else {
+        return Vec::new();
+    };
+    if files.has_config {
+        let backup = backup.display().to_string();
+        let missing =
+            |key: &String| Danger::KeyMissing { backup: backup.clone(), key: key.clone(), since: 0, held: None };
+        return lacks.iter().take(MAX_NAMED).map(|key| missing(key).warning()).collect();
+    }
     let message = format!(
         "no included file has these keys, with which values are encrypted at rest: {}. After a total loss, this \
          backup alone can't open those values. Add the API server's --encryption-provider-config file to {INCLUDE}",
         shorten(lacks.clone()).join(", ")
     );
-    Some(Warning::new(if files.has_config { WarningId::KeyMissing } else { WarningId::KeyElsewhere }, message))
+    vec![Warning::new(WarningId::KeyElsewhere, message)]
 }
 
 #[derive(Default)]

@@ -78,7 +78,7 @@ pub async fn plan(location: &Location, options: &BackupOptions) -> Result<Backup
             keys = received.take_entries().as_ref().map(EntryList::live_keys);
         }
         warnings.extend(publisher.admit(&manifest, keys.as_deref())?);
-        warnings.push_each(WarningId::RecipientDropped, publisher.review(&manifest, None, None).warnings);
+        warnings.extend(publisher.review(&manifest, None, None).danger.map(|danger| danger.warning()));
         let (_, holds) = publisher.review_files(&files, &manifest, true);
         warnings.extend(holds.iter().filter_map(|hold| publisher.warn_about_files(hold)));
         warnings.extend(publisher.warnings());

@@ -1,6 +1,7 @@
 //! Adds a backup to a repository: checks that it belongs there, and writes the small files next to its archive.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use bbolt::Defect;
 
@@ -8,14 +9,14 @@ use super::reset::ResetCheck;
 use super::{BackupOptions, BackupReport, corrupt, states};
 use crate::base::clock::now_millis;
 use crate::base::error::Result;
-use crate::base::option::{INCLUDE, RECIPIENT};
+use crate::base::option::RECIPIENT;
 use crate::base::threads::uncancellable;
 use crate::base::warning::{Warning, WarningId, Warnings};
 use crate::repository::continuity::{FileHold, NewBackup, Observation, Review};
 use crate::repository::history::Decision;
 use crate::repository::inventory::{Files, Inventory, NewFiles};
 use crate::repository::marks::{HoldReason, MarkKind};
-use crate::repository::{Admission, ClusterIdentity, NewManifest, Pin, Repository, backup_name};
+use crate::repository::{Admission, ClusterIdentity, Danger, NewManifest, Pin, Repository, backup_name};
 use crate::snapshot::file::{Manifest, SnapshotFileFormat};
 use crate::snapshot::verify::HashedEntry;
 use crate::storage::Location;
@@ -36,6 +37,7 @@ pub(super) struct Publisher {
     pub(super) admission: Admission,
     fingerprints: Vec<String>,
     pin: Option<Pin>,
+    include: Vec<PathBuf>,
     started_at_millis: u64,
 }
 
@@ -49,7 +51,14 @@ impl Publisher {
         let admission = repository.admission(options.allow_other_cluster);
         admission.check_cluster(&ClusterIdentity::from(manifest), || admission.can_compare_keys())?;
         let fingerprints = Recipients::parse(&options.recipients)?.fingerprints();
-        Ok(Self { repository, admission, fingerprints, pin: options.pin.clone(), started_at_millis })
+        Ok(Self {
+            repository,
+            admission,
+            fingerprints,
+            pin: options.pin.clone(),
+            include: options.include.clone(),
+            started_at_millis,
+        })
     }
 
     /// Returns the warnings that are known before the download.
@@ -78,27 +87,17 @@ impl Publisher {
             Some(past) => past.inventory(files, manifest),
             None => Inventory::new(files, &manifest.cluster_id, None, None, self.started_at_millis / 1000),
         });
+        let inventory = inventory.map(|inventory| inventory.with_roots(&self.include));
         let new = Files { summary: manifest.included, inventory: inventory.as_ref(), member_id: &manifest.member_id };
         let holds = past.map(|past| past.file_holds(new, has_quorum)).unwrap_or_default();
         (inventory, holds)
     }
 
     /// Returns the warning for a hold, if files were dropped, or if the backups begin to lack a key.
-    pub(super) fn warn_about_files(&self, FileHold { name, reason, gap }: &FileHold) -> Option<Warning> {
-        let unpin = format!("dcos-etcdctl unpin {} {name}", self.repository.location().quoted());
-        let message = match gap.describe_files() {
-            _ if *reason != HoldReason::FilesDropped => return None,
-            Some(files) => format!(
-                "{name} is the last backup with {files}, so 'prune' keeps that backup until {INCLUDE} saves them \
-                 again. If you no longer need its files, release it with: {unpin}"
-            ),
-            None if gap.is_self_contained => format!(
-                "this backup lacks a key that its data needs, so 'prune' keeps {name}, the last one that can be \
-                 restored by itself. If you keep that key elsewhere, release it with: {unpin}"
-            ),
-            None => return None,
-        };
-        Some(Warning::new(WarningId::FilesDropped, message))
+    pub(super) fn warn_about_files(&self, FileHold { held, reason, gap }: &FileHold) -> Option<Warning> {
+        let (held, gap, repository) = (held.clone(), gap.clone(), self.repository.location().clone());
+        (*reason == HoldReason::FilesDropped && gap.is_reported())
+            .then(|| Danger::FilesDropped { held, gap, is_same_job: true, repository }.warning())
     }
 
     /// Returns a new path for the archive, and creates its directory.
@@ -138,10 +137,10 @@ impl Publisher {
         }
         // A member without a quorum may only be behind.
         let mut review = self.review(&report.manifest, keys.as_deref().filter(|_| !report.without_quorum), observation);
-        report.warnings.push_each(WarningId::RecipientDropped, review.warnings.drain(..));
+        report.warnings.extend(review.danger.as_ref().map(Danger::warning));
         let (inventory, file_holds) = self.review_files(files, &report.manifest, !report.without_quorum);
         report.warnings.extend(file_holds.iter().filter_map(|hold| self.warn_about_files(hold)));
-        review.holds.extend(file_holds.into_iter().map(|hold| (hold.name, hold.reason)));
+        review.holds.extend(file_holds.into_iter().map(|hold| (hold.held.name, hold.reason)));
         // Marks come before the manifest, so that no other command sees the backup without them.
         if let Err(error) = review.protect(repository, &name) {
             let message = format!("an older backup has data that this one lacks, but can't be marked: {error}");

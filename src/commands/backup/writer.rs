@@ -19,8 +19,8 @@ use crate::base::progress::{Progress, ProgressStage};
 use crate::base::threads::{set_cancel_flag, spawn_named};
 use crate::base::version::EtcdVersion;
 use crate::base::warning::{WarningId, Warnings};
-use crate::repository::backup_name;
 use crate::repository::inventory::NewFiles;
+use crate::repository::{Danger, backup_name};
 use crate::snapshot::file::{ArchiveWriter, HASH_LEN, Included, KeyRevisionCollector, Manifest, SnapshotFileFormat};
 use crate::snapshot::verify::{EntryList, HashedEntry, KeyConfig, ReceivedDatabase, StreamCheck};
 use crate::storage::PendingFile;
@@ -141,11 +141,13 @@ impl BackupFileWriter {
         }
         report.warnings.extend(complete_manifest(&mut report.manifest, &received));
         report.warnings.extend(mem::take(&mut received.warnings));
+        let lost = |revision| Danger::WritesLost { backup: report.path.display().to_string(), revision }.warning();
+        report.warnings.extend(received.lost_revision.map(lost));
         let entries = if format.is_indexed() { received.take_entries() } else { None };
         files.proof = if files.included.saved.is_empty() { None } else { received.prove_keys(configs) };
         drop(received);
         files.included.lacks_keys = files.proof.as_ref().map(|proof| !proof.lacks.is_empty());
-        report.warnings.extend(include::warn_about_keys(files));
+        report.warnings.extend(include::warn_about_keys(files, &report.path));
         report.manifest.included = files.included.summary();
         let key_revisions = entries.as_ref().and_then(EntryList::key_revisions);
         let finished = writer.finish(&report.manifest, key_revisions, &files.included);

@@ -1,6 +1,7 @@
 //! Compares the included files of a new backup with those of earlier ones.
 
 use super::Past;
+use crate::repository::Held;
 use crate::repository::inventory::{Files, Gap, Inventory, NewFiles};
 use crate::repository::marks::HoldReason;
 use crate::snapshot::file::Manifest;
@@ -11,8 +12,8 @@ const MAX_COMPARED: usize = 16;
 /// An earlier backup that needs a new mark.
 #[derive(Debug)]
 pub struct FileHold {
-    /// The name of the backup.
-    pub name: String,
+    /// The backup.
+    pub held: Held,
     /// The mark.
     pub reason: HoldReason,
     /// What the later backups lack.
@@ -41,7 +42,7 @@ impl Past {
             let Some(gap) = old.gap(&later) else { continue };
             let reason = old.hold(&gap, new, has_quorum);
             if self.file_marks.get(&backup.name).is_none_or(|marked| *marked < reason) {
-                holds.push(FileHold { name: backup.name.clone(), reason, gap });
+                holds.push(FileHold { held: backup.into(), reason, gap });
             }
             later.push(old);
         }

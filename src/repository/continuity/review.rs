@@ -7,10 +7,9 @@ use super::judge::Step;
 use super::sample::KeySample;
 use super::{Continuity, Course, NewBackup, Past, Turn, Twin};
 use crate::base::error::{Error, Result};
-use crate::base::option::RECIPIENT;
-use crate::repository::Repository;
 use crate::repository::marks::{HoldReason, Loss, MarkKind};
 use crate::repository::timeline::COMPARED_BACKUPS;
+use crate::repository::{Danger, Repository};
 
 /// Number of cluster ids that a manifest remembers.
 const MAX_TURNS: usize = 8;
@@ -30,7 +29,7 @@ pub struct Review {
     /// True if its keys show that it is of the same cluster as the previous backup, or of a clone, whatever its id is.
     pub is_same_cluster: bool,
     /// Dropped recipients.
-    pub warnings: Vec<String>,
+    pub danger: Option<Danger>,
     /// The name of the last backup before a new loss.
     lost: Option<String>,
     /// The backups that are held for deleted keys, each with the number of long-lived keys that were lost after it.
@@ -160,15 +159,11 @@ impl Past {
         }
         review.holds.push((backup.name.clone(), HoldReason::RecipientDropped));
         // A backup without any recipient has a stronger warning.
-        review.warnings.extend((!recipients.is_empty()).then(|| {
-            format!(
-                "the recipients have changed: this backup is encrypted for {}, and no longer for {}. {} is kept, because \
-                 it is the last backup for the old key. Unless you have replaced that key, correct {RECIPIENT}",
-                recipients.join(", "),
-                dropped.join(", "),
-                backup.name
-            )
-        }));
+        review.danger = (!recipients.is_empty()).then(|| Danger::RecipientDropped {
+            held: backup.into(),
+            current: recipients.to_vec(),
+            dropped,
+        });
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +33,9 @@ pub struct Inventory {
     pub(super) after: Option<String>,
     /// The sorted hashes of the saved paths, without separators.
     paths: String,
+    /// Those of the paths that the job was given. Releases up to 0.7.0 stored none.
+    #[serde(default)]
+    roots: String,
     /// True if a file is an encryption configuration, even an invalid one.
     pub has_config: bool,
     /// `None` if the database was not checked, or no file was saved.
@@ -72,7 +76,7 @@ impl Inventory {
     pub fn new(new: &NewFiles, cluster_id: &str, previous: Option<&Self>, earlier: Option<&KeyList>, now: u64) -> Self {
         // Masters that take their first backups at the same time must choose the same salt.
         let salt = previous.map_or(cluster_id, |previous| &previous.salt);
-        let hash = |text: &str| hex(blake3::hash(format!("{salt}\0{text}").as_bytes()).as_bytes().split_at(HASH_LEN).0);
+        let hash = |text: &str| hash(salt, text);
         let paths: BTreeSet<_> = new.included.saved.iter().map(|file| hash(&mask_dates(&file.path))).collect();
         let since = |name: &String| earlier.and_then(|earlier| earlier.lacks.get(name)).copied().unwrap_or(now);
         let keys = new.proof.clone().map(|KeyProof { opens, lacks, spare }| KeyList {
@@ -85,7 +89,27 @@ impl Inventory {
             iter::once(&previous.host).chain(previous.earlier_hosts.iter().filter(|host| **host != previous.host))
         });
         let earlier_hosts = earlier_hosts.take(MAX_MACHINES).cloned().collect();
-        Self { salt: salt.to_owned(), host, earlier_hosts, after: None, paths, has_config: new.has_config, keys }
+        Self {
+            salt: salt.to_owned(),
+            host,
+            earlier_hosts,
+            after: None,
+            paths,
+            roots: String::new(),
+            has_config: new.has_config,
+            keys,
+        }
+    }
+
+    /// Adds the paths that the job was given.
+    #[must_use]
+    pub fn with_roots(self, roots: &[PathBuf]) -> Self {
+        let hash = |root: &PathBuf| {
+            let root: PathBuf = std::path::absolute(root).as_ref().unwrap_or(root).components().collect();
+            hash(&self.salt, &mask_dates(&root.to_string_lossy()))
+        };
+        let roots = roots.iter().map(hash).collect::<BTreeSet<_>>().into_iter().collect();
+        Self { roots, ..self }
     }
 
     /// Returns the keys, if they are those of a configuration.
@@ -94,8 +118,16 @@ impl Inventory {
     }
 
     fn paths(&self) -> BTreeSet<&[u8]> {
-        self.paths.as_bytes().chunks(2 * HASH_LEN).collect()
+        split_hashes(&self.paths)
     }
+}
+
+fn hash(salt: &str, text: &str) -> String {
+    hex(blake3::hash(format!("{salt}\0{text}").as_bytes()).as_bytes().split_at(HASH_LEN).0)
+}
+
+fn split_hashes(hashes: &str) -> BTreeSet<&[u8]> {
+    hashes.as_bytes().chunks(2 * HASH_LEN).collect()
 }
 
 /// Replaces each date, so that a rotated file such as `kubelet-client-2026-12-17-06-00-00.pem` keeps its hash.
@@ -130,6 +162,8 @@ pub struct Files<'a> {
 pub struct Gap {
     /// The number of paths, as far as it is known.
     paths: usize,
+    /// True if these are no stray files: the job has lost one of the paths that it was given.
+    root: bool,
     /// True if the later backups have no files, or have missed a path.
     is_incomplete: bool,
     config: bool,
@@ -138,7 +172,9 @@ pub struct Gap {
     /// True if it is unknown whether the later backups have such a key.
     unproven_key: bool,
     /// True if the backup can be restored by itself, and the later ones need a key that their files lack.
-    pub is_self_contained: bool,
+    is_self_contained: bool,
+    /// True if, in that case, the newest backup has no configuration. Otherwise each missing key is reported.
+    needs_config: bool,
 }
 
 impl Files<'_> {
@@ -154,7 +190,9 @@ impl Files<'_> {
         let gap = self.inventory.map_or_else(|| guess_gap(old, later), |old| find_gap(old, later));
         let mut lacking = later.iter().filter_map(|files| files.summary?.lacks_keys).peekable();
         let is_self_contained = old.lacks_keys == Some(false) && lacking.peek().is_some() && lacking.all(|lacks| lacks);
-        Some(Gap { is_incomplete, is_self_contained, ..gap }).filter(|gap| *gap != Gap::default())
+        let needs_config =
+            is_self_contained && !later.first().and_then(|new| new.inventory).is_some_and(|new| new.has_config);
+        Some(Gap { is_incomplete, is_self_contained, needs_config, ..gap }).filter(|gap| *gap != Gap::default())
     }
 
     /// Returns a gap if this backup opens values with a key that none of the `later` ones has proven.
@@ -187,12 +225,15 @@ impl Files<'_> {
 
 fn find_gap(old: &Inventory, later: &[Files<'_>]) -> Gap {
     let inventories = || later.iter().filter_map(|files| files.inventory);
-    let mut paths = old.paths();
+    let (mut paths, mut roots) = (old.paths(), split_hashes(&old.roots));
     for new in inventories().filter(|new| new.salt == old.salt) {
         paths = &paths - &new.paths();
+        roots = &roots - &split_hashes(&new.roots);
     }
+    let has_roots = !old.roots.is_empty() && inventories().all(|new| !new.roots.is_empty());
+    let root = if has_roots { !paths.is_empty() && !roots.is_empty() } else { paths.len() * 2 > old.paths().len() };
     let config = old.has_config && !inventories().any(|new| new.has_config);
-    let mut gap = Gap { paths: paths.len(), config, ..Gap::default() };
+    let mut gap = Gap { paths: paths.len(), root, config, ..Gap::default() };
     if let Some(keys) = &old.keys {
         let later_keys = || inventories().filter_map(|new| new.keys.as_ref());
         // A spare key may have another secret, so it replaces no proven one.
@@ -224,6 +265,16 @@ fn guess_gap(old: IncludedSummary, later: &[Files<'_>]) -> Gap {
 }
 
 impl Gap {
+    /// Returns whether this is a danger of its own.
+    pub fn is_reported(&self) -> bool {
+        self.needs_config || self.describe_files().is_some()
+    }
+
+    /// Returns whether a whole path or the encryption configuration is gone. Files in a folder come and go.
+    pub fn is_serious(&self) -> bool {
+        self.root || self.is_incomplete || self.config
+    }
+
     /// Returns the object of "has", or `None` if no file is missing. Keys have a warning of their own.
     pub fn describe_files(&self) -> Option<String> {
         let paths = match self.paths {

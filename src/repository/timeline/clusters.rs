@@ -7,7 +7,7 @@ use super::bases::Fit;
 use super::revision::Way;
 use super::{Plan, Timeline, differ};
 use crate::base::clock::format_rfc3339;
-use crate::repository::Sighting;
+use crate::repository::{AlertId, Sighting};
 
 /// Number of the newest backups whose clusters are compared. Older data is ignored, so that the alarm ends.
 pub(in crate::repository) const COMPARED_BACKUPS: usize = 16;
@@ -41,7 +41,7 @@ impl Rivals {
 
     /// Returns what an operator accepts after removing one of the clusters.
     pub fn sighting(&self) -> Sighting {
-        Sighting::new("second-cluster", &self.pair().join(" "), self.until)
+        AlertId::SecondCluster.sighting(&self.pair().join(" "), self.until)
     }
 
     fn pair(&self) -> [&str; 2] {

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{State, Timeline};
-use crate::base::option::INCLUDE;
-use crate::base::warning::WarningId;
+use super::Timeline;
+use crate::repository::Danger;
 use crate::repository::inventory::{Files, Gap, MAX_MACHINES};
 use crate::repository::marks::{HoldReason, Mark, MarkKind};
 
@@ -50,27 +49,23 @@ impl Timeline {
     }
 
     /// More holds for other files than a cluster has masters are reported too, because they could fill the disk.
-    pub(super) fn dropped_files(&self) -> Vec<State> {
-        let holds = self.file_holds().into_iter();
-        let holds =
-            holds.filter_map(|(backup, reason, gap)| Some((self.stored(backup), reason, gap.describe_files()?)));
-        let reported = holds.enumerate().filter(|(newer, (stored, reason, _))| {
-            !stored.pinned && (*reason == HoldReason::FilesDropped || *newer >= MAX_MACHINES)
+    pub(super) fn dropped_files(&self) -> Vec<Danger> {
+        let holds = self.file_holds().into_iter().filter(|(.., gap)| gap.is_reported());
+        let reported = holds.enumerate().filter_map(|(newer, (backup, reason, gap))| {
+            let (stored, is_same_job) = (self.stored(backup), reason == HoldReason::FilesDropped);
+            let is_reported = !stored.pinned && (is_same_job || newer >= MAX_MACHINES);
+            is_reported.then(|| Danger::FilesDropped {
+                held: stored.into(),
+                gap,
+                is_same_job,
+                repository: self.repository.clone(),
+            })
         });
-        let states = reported.map(|(_, (stored, _, files))| {
-            let (name, repository) = (&stored.name, self.repository.quoted());
-            let message = format!(
-                "{name} is the last backup with {files}, so 'prune' keeps it. To see which, run 'dcos-etcdctl files' on \
-                 it and on the newest backup, and then correct {INCLUDE}. If you no longer need its files, release it \
-                 with 'dcos-etcdctl unpin {repository} {name}'. To keep it, and go on without these files"
-            );
-            self.state(WarningId::FilesDropped, name, stored.created_at, &message)
-        });
-        states.collect()
+        reported.collect()
     }
 
     /// A job that includes no configuration has no such state, because its operator keeps the keys elsewhere.
-    pub(super) fn missing_keys(&self) -> Vec<State> {
+    pub(super) fn missing_keys(&self) -> Vec<Danger> {
         // Only encrypted backups include files, so other repositories need no request.
         let may_have_files = self.positions().any(|backup| self.stored(backup).encrypted);
         let Some(newest) = may_have_files.then(|| self.newest_checked()).flatten() else { return Vec::new() };
@@ -80,15 +75,8 @@ impl Timeline {
                 self.files(*backup).and_then(|files| files.inventory?.config_keys()).is_some_and(|old| old.has(key))
             };
             let held = self.file_holds().into_iter().map(|(backup, ..)| backup).find(has_key);
-            let held = held.map(|held| format!(" The backup {} has the key, and is kept.", self.stored(held).name));
-            let message = format!(
-                "the encryption configuration in the backup {} can't open the values of the key {key}: it lacks that \
-                 key, has another secret for it, or is invalid. After a total loss, they would be unreadable.{} Put \
-                 the key back into that file, or give {INCLUDE} the file that the API server uses. If these values are lost or not needed",
-                self.stored(newest).name,
-                held.unwrap_or_default()
-            );
-            self.state(WarningId::KeyMissing, key, *since, &message)
+            let held = held.map(|held| self.stored(held).name.clone());
+            Danger::KeyMissing { backup: self.stored(newest).name.clone(), key: key.clone(), since: *since, held }
         };
         keys.lacks.iter().map(describe).collect()
     }

@@ -127,9 +127,15 @@ impl Timeline {
         let resets: Vec<_> = self.falls(at).filter(is_reset).collect();
         let (after, fall) = *resets.iter().max_by_key(|(_, fall)| fall.highest)?;
         let mut older = self.newest_first(Some(fall.full.written_at)).into_iter().filter(|one| *one < after);
-        let reset = Reset { before: after.saturating_sub(1), after, revision: fall.highest, loss: None };
+        let to_reset = |(after, fall): &(usize, &Fall)| Reset {
+            before: after.saturating_sub(1),
+            after: *after,
+            revision: fall.highest,
+            loss: None,
+        };
+        let (reset, all) = (to_reset(&(after, fall)), resets.iter().map(to_reset).collect::<Vec<_>>());
         let way_back = self.advise_reset(reset, older.find(|one| self.problem(*one).is_none()), "pass");
-        let message = self.describe_reset(reset, resets.len(), &way_back);
+        let message = self.describe_reset(reset, &all, &way_back);
         let newest = self.positions().rfind(|one| self.full_name(*one).is_some()).unwrap_or(after);
         let way_on = if fall.repeats {
             self.advise_fixed(&self.plan_end(newest), "pass")

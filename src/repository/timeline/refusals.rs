@@ -223,7 +223,7 @@ impl Timeline {
         }
         // The files that were read for the advice can have turned out to be corrupt.
         sentences.push(self.offer_plan("the data after the reset", self.plan_latest().as_ref().unwrap_or(plan), verb));
-        Some(self.describe_reset(worst, resets.len(), &sentences.join(". ")))
+        Some(self.describe_reset(worst, &resets, &sentences.join(". ")))
     }
 
     /// Describes one choice, with the flags that give its data at any later time.

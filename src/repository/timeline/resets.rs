@@ -137,7 +137,7 @@ impl Timeline {
         let (reset, resets) = self.resets_before(backup)?;
         let last = self.last_good(reset.before);
         let newest = resets.last().and_then(|newest| self.advise_newest(*newest, last, verb)).unwrap_or_default();
-        Some(self.describe_reset(reset, resets.len(), &(self.advise_reset(reset, last, verb) + &newest)))
+        Some(self.describe_reset(reset, &resets, &(self.advise_reset(reset, last, verb) + &newest)))
     }
 
     /// Names the backup before the newest loss, unless it is the `named` one. The first loss may have been harmless.
@@ -174,17 +174,19 @@ impl Timeline {
         format!("The last backup before that is {name}. For the old data, {advice}")
     }
 
-    /// Describes one of `count` resets, with the advice `way_back`.
-    pub(super) fn describe_reset(&self, reset: Reset, count: usize, way_back: &str) -> String {
-        let after = self.stored(reset.after);
+    /// Describes one of `all` resets, with the advice `way_back`. Its command accepts them all, and no later one.
+    pub(super) fn describe_reset(&self, reset: Reset, all: &[Reset], way_back: &str) -> String {
+        let (after, count) = (self.stored(reset.after), all.len());
         let course = reset.loss.and_then(|_| self.course(reset.after));
         let end = if self.is_foreign() {
             "move the older backups to another directory".to_owned()
         } else {
-            let repository = self.repository.quoted();
-            format!("run: dcos-etcdctl check {repository} --accept-reset {}", self.reset_name(reset))
+            let flag = if count > 1 { "--accept" } else { "--accept-reset" };
+            let flags: Vec<_> = all.iter().map(|one| format!("{flag} {}", self.reset_name(*one))).collect();
+            format!("run: dcos-etcdctl check {} {}", self.repository.quoted(), flags.join(" "))
         };
         let more = if count > 1 { format!(" This has happened {count} times.") } else { String::new() };
+        let subject = if count > 1 { "each of these resets" } else { "the reset" };
         let sign = if after.revision < reset.revision {
             format!("it has gone back from revision {} to {}", reset.revision, after.revision)
         } else if course == Some(Course::Emptied) {
@@ -198,7 +200,7 @@ impl Timeline {
             )
         };
         format!(
-            "the cluster may have lost its data: {sign} before the backup of {}.{more} {way_back}. If the reset was \
+            "the cluster may have lost its data: {sign} before the backup of {}.{more} {way_back}. If {subject} was \
              intended, {end}",
             format_rfc3339(after.created_at)
         )

@@ -3,10 +3,10 @@
 //! `backup`, `check` and `list` all report these, so a restart or another machine sees the same dangers.
 
 use super::Timeline;
-use crate::base::option::{IDENTITY, RECIPIENT};
+use crate::base::option::RECIPIENT;
 use crate::base::warning::{Warning, WarningId};
-use crate::repository::Sighting;
 use crate::repository::marks::{HoldReason, MarkKind};
+use crate::repository::{Danger, Sighting};
 
 /// A danger that is still there.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,14 +25,19 @@ impl Timeline {
         if self.is_foreign() {
             return Vec::new();
         }
-        let of_newest = [self.not_encrypted(), self.writes_lost()];
-        of_newest
-            .into_iter()
-            .flatten()
-            .chain(self.dropped_recipients())
-            .chain(self.missing_keys())
-            .chain(self.dropped_files())
-            .collect()
+        let dangers = self.writes_lost().into_iter().chain(self.dropped_recipients());
+        let dangers = dangers.chain(self.missing_keys()).chain(self.dropped_files());
+        let mut states: Vec<_> =
+            self.not_encrypted().into_iter().chain(dangers.map(|one| self.state_of(&one))).collect();
+        let open: Vec<_> = states.iter().filter(|state| !state.is_accepted).cloned().collect();
+        for State { warning, .. } in states.iter_mut().filter(|state| !state.is_accepted) {
+            // The command for a harmless state must not accept a serious one.
+            let alike =
+                open.iter().filter(|other| other.warning.id == warning.id && (warning.fails || !other.warning.fails));
+            let command = self.advise_acceptance(alike.map(|other| &other.sighting));
+            warning.message += &command;
+        }
+        states
     }
 
     /// Returns the states that are reported.
@@ -46,16 +51,24 @@ impl Timeline {
         acceptances.filter_map(|mark| Sighting::parse(mark.linked()?)).any(|accepted| accepted.covers(sighting))
     }
 
-    /// Returns the end of a sentence that gives the command to accept a sighting.
-    pub fn advise_acceptance(&self, sighting: &Sighting) -> String {
-        format!("accept that with: dcos-etcdctl check {} --accept {sighting}", self.repository.quoted())
+    /// Returns the end of a sentence that gives the command to accept sightings. One change can cause several of a kind.
+    pub fn advise_acceptance<'a>(&self, sightings: impl Iterator<Item = &'a Sighting>) -> String {
+        let flags: Vec<_> = sightings.map(|sighting| format!("--accept {sighting}")).collect();
+        let what = if flags.len() > 1 { format!("all {} cases", flags.len()) } else { "that".to_owned() };
+        format!(", accept {what} with: dcos-etcdctl check {} {}", self.repository.quoted(), flags.join(" "))
+    }
+
+    fn state_of(&self, danger: &Danger) -> State {
+        let (mut warning, sighting) = (danger.warning(), danger.sighting());
+        warning.message = format!("{}. {}", warning.message, danger.condition());
+        State { warning, is_accepted: self.has_accepted(&sighting), sighting }
     }
 
     /// Creates a state. `subject` and `time` are those of a [`Sighting`]. `message` ends with the condition under which
     /// the danger can be accepted, such as "If you mean that".
-    pub(super) fn state(&self, id: WarningId, subject: &str, time: u64, message: &str) -> State {
+    fn state(&self, id: WarningId, subject: &str, time: u64, message: &str) -> State {
         let sighting = Sighting::new(id.name(), subject, time);
-        let warning = Warning::new(id, format!("{message}, {}", self.advise_acceptance(&sighting)));
+        let warning = Warning::new(id, message);
         State { warning, is_accepted: self.has_accepted(&sighting), sighting }
     }
 
@@ -73,8 +86,7 @@ impl Timeline {
         Some(self.state(WarningId::NotEncrypted, "", last_encrypted, &message))
     }
 
-    /// A wrong public key makes all later backups useless.
-    fn dropped_recipients(&self) -> Vec<State> {
+    fn dropped_recipients(&self) -> Vec<Danger> {
         // A backup without any recipient has its own state.
         let Some(newest) = self.positions().next_back().filter(|newest| self.stored(*newest).encrypted) else {
             return Vec::new();
@@ -84,30 +96,16 @@ impl Timeline {
         let describe = |held| {
             let (stored, current, mut dropped) = (self.stored(held), recipients(newest), recipients(held));
             dropped.retain(|fingerprint| !current.contains(fingerprint));
-            let message = format!(
-                "the recipients have changed: new backups are encrypted for {}, and no longer for {}. {} is kept, \
-                 because it is the last backup for the old key. Unless you have replaced that key, correct \
-                 {RECIPIENT}. If you have, and a check with {IDENTITY} shows that your private key opens the new backups",
-                current.join(", "),
-                dropped.join(", "),
-                stored.name
-            );
-            self.state(WarningId::RecipientDropped, &stored.name, stored.created_at, &message)
+            Danger::RecipientDropped { held: stored.into(), current, dropped }
         };
         held.filter(|held| !self.stored(*held).pinned).map(describe).collect()
     }
 
-    fn writes_lost(&self) -> Option<State> {
+    fn writes_lost(&self) -> Option<Danger> {
         let mut marks = self.marks.iter().filter(|mark| mark.kind == MarkKind::WritesLost).peekable();
         marks.peek()?;
         let name = &self.stored(self.newest_with_quorum()?).name;
         let revision = marks.find(|mark| mark.backup_name() == name)?.linked()?;
-        let message = format!(
-            "the database in the newest backup {name} has lost writes, such as revision {revision}, so keys may be \
-             missing or out of date. The disk of its member may have dropped them. Back up from another member, and \
-             rebuild this one with 'dcos-etcdctl replace-member'. If no member has better data"
-        );
-        // Each later backup shows the same loss, so only the revision tells a new one.
-        Some(self.state(WarningId::WritesLost, revision, 0, &message))
+        Some(Danger::WritesLost { backup: name.clone(), revision: revision.parse().ok()? })
     }
 }

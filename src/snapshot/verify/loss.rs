@@ -58,7 +58,7 @@ pub(super) fn examine_gap(
 }
 
 /// Returns the proof for a result of [`examine_gap`].
-pub(super) fn describe_cut_off(revision: i64) -> String {
+fn describe_cut_off(revision: i64) -> String {
     format!("revision {revision} is on a page that is cut off from the others")
 }
 

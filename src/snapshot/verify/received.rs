@@ -76,8 +76,6 @@ impl ReceivedDatabase {
         let key_count = contents.client_key_count();
         self.check = DatabaseCheck { verdict, revision: Some(contents.current_revision()), key_count: Some(key_count) };
         self.lost_revision = loss::examine_gap(&database, &contents, path, progress)?;
-        let proof = self.lost_revision.map(loss::describe_cut_off);
-        self.warnings.push_each(WarningId::WritesLost, proof.map(|proof| loss::warning(path, &proof)));
         self.warnings.push_each(WarningId::NoKeys, (key_count == 0).then(|| NO_KEYS_WARNING.to_owned()));
         self.outline = Some(database);
         self.needs = Some(contents.needs);

@@ -1,0 +1,207 @@
+//! Defines each lasting danger once: its id, its sentence, and the [`Sighting`] by which it is accepted.
+//!
+//! The timeline finds dangers in the stored backups. A backup finds its own, because a dry run, a single file and a key that
+//! may only write have no timeline.
+
+use serde::Serialize;
+
+use super::inventory::Gap;
+use super::{Sighting, StoredBackup};
+use crate::base::option::{IDENTITY, INCLUDE, RECIPIENT};
+use crate::base::warning::{Warning, WarningId};
+use crate::storage::Location;
+
+/// The stable name of an alert of `check`. `docs/errors.md` describes each one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(into = "&str")]
+#[expect(missing_docs, reason = "the manual describes them")]
+pub enum AlertId {
+    BackupFromFuture,
+    BackupIncomplete,
+    BackupNotRestorable,
+    BackupTooOld,
+    BackupUnreadable,
+    BackupWrongKey,
+    ChangesDamaged,
+    ChangesFromFuture,
+    ChangesMissing,
+    ChangesNotRecorded,
+    ChangesNotRestorable,
+    ChangesWithoutBackup,
+    ClusterReset,
+    DrillTooOld,
+    NoBackup,
+    SecondCluster,
+}
+
+impl From<AlertId> for &str {
+    fn from(id: AlertId) -> Self {
+        match id {
+            AlertId::BackupFromFuture => "backup-from-future",
+            AlertId::BackupIncomplete => "backup-incomplete",
+            AlertId::BackupNotRestorable => "backup-not-restorable",
+            AlertId::BackupTooOld => "backup-too-old",
+            AlertId::BackupUnreadable => "backup-unreadable",
+            AlertId::BackupWrongKey => "backup-wrong-key",
+            AlertId::ChangesDamaged => "changes-damaged",
+            AlertId::ChangesFromFuture => "changes-from-future",
+            AlertId::ChangesMissing => "changes-missing",
+            AlertId::ChangesNotRecorded => "changes-not-recorded",
+            AlertId::ChangesNotRestorable => "changes-not-restorable",
+            AlertId::ChangesWithoutBackup => "changes-without-backup",
+            AlertId::ClusterReset => "cluster-reset",
+            AlertId::DrillTooOld => "drill-too-old",
+            AlertId::NoBackup => "no-backup",
+            AlertId::SecondCluster => "second-cluster",
+        }
+    }
+}
+
+impl AlertId {
+    /// Returns what an operator accepts. See [`Sighting::new`].
+    pub fn sighting(self, subject: &str, time: u64) -> Sighting {
+        Sighting::new(self.into(), subject, time)
+    }
+}
+
+/// A backup that is kept because of a danger.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Held {
+    /// Its name.
+    pub name: String,
+    /// Its Unix time.
+    pub created_at: u64,
+}
+
+impl From<&StoredBackup> for Held {
+    fn from(backup: &StoredBackup) -> Self {
+        Self { name: backup.name.clone(), created_at: backup.created_at }
+    }
+}
+
+/// The facts of a [state](crate::base::warning::Class::State).
+#[derive(Debug, Clone)]
+pub enum Danger {
+    /// Later backups lack included files, or a key that their data needs.
+    FilesDropped {
+        /// The last backup that has them.
+        held: Held,
+        /// What they lack.
+        gap: Gap,
+        /// False if the files are probably those of another master.
+        is_same_job: bool,
+        /// Where the backups are.
+        repository: Location,
+    },
+    /// The included encryption configuration can't open some values.
+    KeyMissing {
+        /// The name of the backup, or the path of a single file.
+        backup: String,
+        /// The name of the key.
+        key: String,
+        /// The Unix time since which it has been lacking.
+        since: u64,
+        /// The name of a kept backup that has the key.
+        held: Option<String>,
+    },
+    /// New backups lack an earlier recipient. A wrong public key makes all of them useless.
+    RecipientDropped {
+        /// The last backup for the old key.
+        held: Held,
+        /// The fingerprints of the new recipients.
+        current: Vec<String>,
+        /// Those of the old ones that are not among them.
+        dropped: Vec<String>,
+    },
+    /// The member has sent a database that lacks writes.
+    WritesLost {
+        /// The name of the backup, or the path of a single file.
+        backup: String,
+        /// One of the lost revisions.
+        revision: i64,
+    },
+}
+
+impl Danger {
+    fn id(&self) -> WarningId {
+        match self {
+            Self::FilesDropped { .. } => WarningId::FilesDropped,
+            Self::KeyMissing { .. } => WarningId::KeyMissing,
+            Self::RecipientDropped { .. } => WarningId::RecipientDropped,
+            Self::WritesLost { .. } => WarningId::WritesLost,
+        }
+    }
+
+    /// Returns what an operator accepts. Repositories store it, so its subject and its time must never change.
+    pub fn sighting(&self) -> Sighting {
+        let id = self.id().name();
+        match self {
+            Self::FilesDropped { held, .. } | Self::RecipientDropped { held, .. } => {
+                Sighting::new(id, &held.name, held.created_at)
+            }
+            Self::KeyMissing { key, since, .. } => Sighting::new(id, key, *since),
+            // Each later backup shows the same loss, so only the revision tells a new one.
+            Self::WritesLost { revision, .. } => Sighting::new(id, &revision.to_string(), 0),
+        }
+    }
+
+    /// Returns the danger and its fix.
+    pub fn warning(&self) -> Warning {
+        let is_serious =
+            !matches!(self, Self::FilesDropped { gap, is_same_job, .. } if !(*is_same_job && gap.is_serious()));
+        Warning::new(self.id(), self.describe()).fails_if(is_serious)
+    }
+
+    /// Returns the beginning of the sentence that says when to accept the danger.
+    pub fn condition(&self) -> String {
+        match self {
+            Self::FilesDropped { .. } => "To keep it, and go on without these files".to_owned(),
+            Self::KeyMissing { .. } => "If these values are lost or not needed".to_owned(),
+            Self::RecipientDropped { .. } => {
+                format!("If you have, and a check with {IDENTITY} shows that your private key opens the new backups")
+            }
+            Self::WritesLost { .. } => "If no member has better data".to_owned(),
+        }
+    }
+
+    fn describe(&self) -> String {
+        match self {
+            Self::FilesDropped { held: Held { name, .. }, gap, repository, .. } => {
+                let unpin = format!("'dcos-etcdctl unpin {} {name}'", repository.quoted());
+                match gap.describe_files() {
+                    Some(files) => format!(
+                        "{name} is the last backup with {files}, so 'prune' keeps it. To see which, run 'dcos-etcdctl \
+                         files' on it and on the newest backup, and then correct {INCLUDE}. If you no longer need its \
+                         files, release it with {unpin}"
+                    ),
+                    None => format!(
+                        "new backups lack a key that their data needs, so 'prune' keeps {name}, the last one that can be \
+                         restored by itself. Add the API server's --encryption-provider-config file to {INCLUDE}. If you \
+                         keep that key elsewhere, release the backup with {unpin}"
+                    ),
+                }
+            }
+            Self::KeyMissing { backup, key, held, .. } => {
+                let held = held.as_ref().map(|held| format!(" The backup {held} has the key, and is kept."));
+                format!(
+                    "the encryption configuration in the backup {backup} can't open the values of the key {key}: it lacks \
+                     that key, has another secret for it, or is invalid. After a total loss, they would be unreadable.{} \
+                     Put the key back into that file, or give {INCLUDE} the file that the API server uses",
+                    held.unwrap_or_default()
+                )
+            }
+            Self::RecipientDropped { held, current, dropped } => format!(
+                "the recipients have changed: new backups are encrypted for {}, and no longer for {}. {} is kept, because \
+                 it is the last backup for the old key. Unless you have replaced that key, correct {RECIPIENT}",
+                current.join(", "),
+                dropped.join(", "),
+                held.name
+            ),
+            Self::WritesLost { backup, revision } => format!(
+                "the database in the backup {backup} has lost writes, such as revision {revision}, so keys may be missing \
+                 or out of date. The disk of its member may have dropped them. Back up from another member, and rebuild \
+                 this one with 'dcos-etcdctl replace-member'"
+            ),
+        }
+    }
+}
