@@ -55,6 +55,7 @@ __all__ = [
     "accept_dangers",
     "add_drill_result",
     "add_learner",
+    "add_receipts",
     "back_up_cluster",
     "can_defragment",
     "certificate_has_name",
@@ -133,6 +134,7 @@ __all__ = [
     "promote_member",
     "prune_backups",
     "read_certificates",
+    "read_events",
     "read_expiries",
     "read_identities",
     "read_included",
@@ -159,7 +161,6 @@ __all__ = [
     "shell_word",
     "snapshot_status",
     "stage_join",
-    "take_events",
     "verify_backups",
     "verify_snapshot",
     "warning_classes",
@@ -458,9 +459,10 @@ def check_repository(
 def accept_dangers(
     path: str, names: list[str], *, reset: str | None, identities: Identities, read_all: bool, dry_run: bool
 ) -> StartableTask[list[str]]: ...
-def take_events(
-    path: str | Store, own: str | None, *, is_monitored: bool
-) -> StartableTask[list[Data[models.Problem]]]: ...
+def read_events(
+    path: str | Store, own: str | None, *, is_monitored: bool, is_job: bool, is_strict: bool
+) -> StartableTask[tuple[list[Data[models.Problem]], list[str]]]: ...
+def add_receipts(path: str | Store, receipts: list[str]) -> StartableTask[None]: ...
 def parse_history(name: str) -> int | None: ...
 def plan_drill(
     path: str, *, at: int | None, revision: int | None, is_random: bool, identities: Identities

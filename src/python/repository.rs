@@ -14,7 +14,7 @@ use crate::commands::check::{MaxAges, check};
 use crate::commands::list::{ListOptions, list};
 use crate::commands::prune::{KeepRules, PruneOptions, prune};
 use crate::repository::history::HistoryId;
-use crate::repository::{Pin, Repository};
+use crate::repository::{Audience, Events, Pin, Repository};
 use crate::storage::Location;
 
 pub(super) fn open(path: &Path) -> Result<Repository> {
@@ -73,11 +73,27 @@ pub(super) fn accept_dangers(
     PyStartableTask::blocking(move |progress| accept(&open(&path)?, &acceptances, &options, now_seconds(), progress))
 }
 
-/// Creates a task that returns the events that no job has reported, apart from those of the backup `own`.
+/// Creates a task that returns the events that a run must report, apart from those of its backup `own`, and their receipts.
 #[pyfunction]
-#[pyo3(signature = (path, own, *, is_monitored))]
-pub(super) fn take_events(path: PyLocation, own: Option<String>, is_monitored: bool) -> PyStartableTask {
-    PyStartableTask::blocking(move |_| Ok(Vec::from_iter(path.open()?.take_events(own.as_deref(), is_monitored)?)))
+#[pyo3(signature = (path, own, *, is_monitored, is_job, is_strict))]
+pub(super) fn read_events(
+    path: PyLocation,
+    own: Option<String>,
+    is_monitored: bool,
+    is_job: bool,
+    is_strict: bool,
+) -> PyStartableTask {
+    let audience = Audience { is_monitored, is_job, is_strict };
+    PyStartableTask::blocking(move |_| {
+        let Events { earlier, receipts } = path.open()?.read_events(own.as_deref(), audience, now_seconds())?;
+        Ok((Vec::from_iter(earlier), receipts))
+    })
+}
+
+/// Creates a task that stores the receipts of [`read_events`].
+#[pyfunction]
+pub(super) fn add_receipts(path: PyLocation, receipts: Vec<String>) -> PyStartableTask {
+    PyStartableTask::blocking(move |_| path.open()?.add_receipts(&receipts, now_seconds()))
 }
 
 /// Creates a task that pins a backup, or removes its pin if there is no reason.

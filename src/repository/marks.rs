@@ -39,7 +39,7 @@ pub enum MarkKind {
     Event,
     /// A job has reported that event to its monitor.
     Reported,
-    /// A job without a monitor has shown that event.
+    /// A run without a monitor has shown that event. A suffix after the id names its [`Audience`](super::Audience).
     Shown,
     /// An operator has accepted the linked [`Sighting`](super::Sighting).
     Acceptance,

@@ -71,6 +71,7 @@ pub use self::cluster_check::{Admission, ClusterIdentity};
 pub use self::dangers::{AlertId, Danger, Held};
 pub use self::drill::DrillResult;
 pub use self::earlier::{Earlier, open_earlier};
+pub use self::events::{Audience, Events};
 pub use self::expected::Expected;
 pub use self::integrity::Checked;
 pub use self::leftovers::Leftovers;

@@ -161,6 +161,10 @@ impl Publisher {
             repository.write_pin(&name, pin)?;
             report.pin = Some(pin.reason().to_owned());
         }
+        report.held = review.holds.iter().cloned().collect::<BTreeSet<_>>().into_iter().collect();
+        report.warnings.extend(report.held.iter().filter_map(|(held, reason)| self.explain_hold(held, *reason)));
+        // Once this backup is listed, the next one is compared with it, and can't find these events again.
+        repository.add_events(&name, &mut report.warnings);
         let manifest = NewManifest {
             archive_size: report.archive_size,
             archive_blake3: &report.archive_blake3,
@@ -175,19 +179,25 @@ impl Publisher {
         repository.end_upload(&name);
         if let Err(error) = review.release(repository, &name) {
             let message = format!("the lost data is back, but the end of its alert was not stored: {error}");
-            report.warnings.push(WarningId::MarkNotStored, message);
+            self.add_late(report, Warning::new(WarningId::MarkNotStored, message));
         }
         reset.may_follow_reset |= review.follows_loss;
-        report.held = BTreeSet::from_iter(review.holds).into_iter().collect();
-        report.warnings.extend(report.held.iter().filter_map(|(held, reason)| self.explain_hold(held, *reason)));
         report.history = decision.map(|decision| decision.entry.history.name);
         Ok(())
     }
 
-    /// Completes the warnings of a listed backup, and stores its events for the job.
+    /// Adds a warning to the report of a listed backup, whose other events are stored already.
+    fn add_late(&self, report: &mut BackupReport, warning: Warning) {
+        let mut warnings = Warnings::from_iter([warning]);
+        uncancellable(|| self.repository.add_events(&backup_name(&report.path), &mut warnings));
+        report.warnings.extend(warnings);
+    }
+
+    /// Completes the warnings of a listed backup.
     pub(super) fn finish(&self, report: &mut BackupReport, reset: ResetCheck) {
-        report.warnings.extend(reset.finish(&self.repository, &report.path));
-        uncancellable(|| self.repository.add_events(&backup_name(&report.path), &mut report.warnings));
+        if let Some(warning) = reset.finish(&self.repository, &report.path) {
+            self.add_late(report, warning);
+        }
         if self.admission.past.is_some() {
             states::add(&self.repository, &mut report.warnings);
         }

@@ -87,10 +87,8 @@ pub fn prune(
     let (survey, Plan { mut report, files, histories }) =
         Survey::settle(list, |survey| plan(survey, options, now), |_| false)?;
     if !options.dry_run {
-        // A job reports its own events.
-        if options.confirmed.is_none() {
-            repository.add_events(&new_backup_name(now, 1), &mut report.warnings);
-        }
+        repository
+            .add_events(&options.confirmed.clone().unwrap_or_else(|| new_backup_name(now, 1)), &mut report.warnings);
         timed!("deleting", delete(&survey, &report, &files))?;
         histories.iter().try_for_each(|file| repository.delete_history(file))?;
     }

@@ -64,10 +64,9 @@ impl Timeline {
         let is_left = |mark: &Mark| self.find_backup(mark.backup_name()).is_none();
         self.marks.iter().filter(move |mark| match mark.kind {
             MarkKind::Reset | MarkKind::Accepted | MarkKind::Lost | MarkKind::Repaired => is_first(mark) && !has_loss,
-            MarkKind::Held(_) | MarkKind::WritesLost | MarkKind::Reported => is_left(mark),
-            MarkKind::Shown => {
-                !self.marks.iter().any(|event| event.kind == MarkKind::Event && event.is_same_event(mark))
-            }
+            MarkKind::Held(_) | MarkKind::WritesLost => is_left(mark),
+            // An event that outlived its receipt would be reported again.
+            MarkKind::Reported | MarkKind::Shown => !self.marks.iter().any(|event| mark.is_receipt_of(event)),
             MarkKind::Event => is_left(mark) && !mark.awaits_job(&self.marks),
             MarkKind::NoQuorum => true,
             // A pin is the only trace of a backup that had to stay. An accepted danger can last longer than any backup.

@@ -106,12 +106,14 @@ class Upkeep:
         # The steps wait for the store as the backup does. After a failed backup, that would only delay the report.
         self._store = self._path if isinstance(backup, FailedStep) else _core.Store(self._path)
         report = JobReport(failed_steps=(backup,)) if isinstance(backup, FailedStep) else await self._prune(run, backup)
-        report = await self._check(run, await self._add_events(run, report))
+        report, receipts = await self._add_events(run, report)
+        report = await self._check(run, report)
         if self._service is not None:
             self._log(report)
         await send_result(run, self._settings.ping_url, report._describe_failure())
         if self._settings.on_report is not None:
             await run(Callback(self._settings.on_report, report))
+        await self._add_receipts(run, receipts)
         return report
 
     async def refresh(self, run: Runner) -> None:
@@ -190,17 +192,30 @@ class Upkeep:
                 pruned = await run(prune_task(self._store, self._settings.retention, confirmed=name))
         return JobReport(backup=backup, confirmed=confirmed, prune=pruned, failed_steps=tuple(failures))
 
-    async def _add_events(self, run: Runner, report: JobReport) -> JobReport:
-        """Add the events that no job has reported. If they can't be read, they wait for the next run."""
+    async def _add_events(self, run: Runner, report: JobReport) -> tuple[JobReport, list[str]]:
+        """Add the events that are due, and return their receipts. If they can't be read, they wait for the next run."""
         if self._is_write_only(report.backup):
-            return report
-        own = None if report.backup is None else _name_backup(report.backup)
-        is_monitored = self._settings.strict or self._settings.has_monitor or self._settings.is_pinged
+            return report, []
+        settings, own = self._settings, None if report.backup is None else _name_backup(report.backup)
+        core_task = _core.read_events(
+            self._store,
+            own,
+            is_monitored=settings.has_monitor or settings.is_pinged,
+            is_job=settings.prunes or self._service is not None,
+            is_strict=settings.strict,
+        )
         with suppress(EtcdError, OSError):  # the check reports a repository that can't be read
-            core_task = _core.take_events(self._store, own, is_monitored=is_monitored)
-            events = await run(StartableTask(core_task, list))
-            return replace(report, earlier_events=tuple(build_model(Problem, event) for event in events))
-        return report
+            events, receipts = await run(StartableTask(core_task, lambda found: found))
+            return replace(report, earlier_events=tuple(build_model(Problem, event) for event in events)), receipts
+        return report, []
+
+    async def _add_receipts(self, run: Runner, receipts: list[str]) -> None:
+        """Store that the events were reported. This comes last, so that a run that is killed leaves them to the next."""
+        try:
+            if receipts:
+                await run(StartableTask(_core.add_receipts(self._store, receipts), lambda _: None))
+        except (EtcdError, OSError) as error:
+            log_problem("job", make_warning("mark-not-stored", f"the next run will repeat these warnings: {error}"))
 
     async def _check(self, run: Runner, report: JobReport) -> JobReport:
         """Add a new check to a report, and renew the metrics."""
