@@ -1,6 +1,7 @@
 //! Works out what has happened to the data between an earlier backup and a new one.
 
 use super::census::{Deletions, count_lasting};
+use super::names::Names;
 use super::past::Sampled;
 use super::sample::{Comparison, FEW_KEYS};
 use super::{Course, Past};
@@ -54,7 +55,7 @@ impl<'a> Step<'a> {
 
     pub(super) fn course(&self) -> Course {
         if !self.is_broken() {
-            return self.judge_deletions();
+            return if self.is_rewritten() { Course::Continued } else { self.judge_deletions() };
         }
         let has_other_keys = self.old_count() > 0 && !self.is_related();
         if has_other_keys && (self.has_gone_back() || !self.is_queue()) {
@@ -106,6 +107,18 @@ impl<'a> Step<'a> {
             && !self.keys.has_any_oldest()
             && !self.old.continuity.sample.is_kubernetes
             && !self.is_broken()
+            && !self.is_rewritten()
+    }
+
+    /// Returns whether keys were deleted, but all of them were written again.
+    fn is_rewritten(&self) -> bool {
+        let (old, live) = (self.old.continuity, self.new.keys);
+        let recreated = self.old_total().saturating_sub(count_lasting(live, old.sample.revision));
+        let added = count_lasting(live, i64::MAX).checked_sub(self.old_total()).filter(|_| recreated > 0);
+        old.names
+            .as_ref()
+            .zip(added)
+            .is_some_and(|(names, added)| names.remain_in(&Names::take(live), added, recreated))
     }
 
     pub(super) fn deletions(&self) -> Deletions {

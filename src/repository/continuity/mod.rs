@@ -3,7 +3,7 @@
 //! Only `backup` sees the keys before they are encrypted. So it decides once, and all other commands read the decision.
 //! The manifest stores it as a [`Continuity`], and [marks](super::marks) show its consequences in a listing.
 //!
-//! `sample` compares keys, `census` counts deleted ones, and `judge` weighs that evidence. `past` reads the earlier backups,
+//! `sample` compares keys, `census` counts deleted ones, `names` finds rewritten ones, and `judge` weighs that evidence. `past` reads the earlier backups,
 //! and `review` works out what a new backup means for them.
 //!
 //! These rules are frozen: add no case without a user's report. See "The key sample" in `docs/development/edge-cases.md`.
@@ -12,6 +12,7 @@ mod census;
 mod creations;
 mod files;
 mod judge;
+mod names;
 mod past;
 mod review;
 mod sample;
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use self::census::Census;
 pub use self::files::FileHold;
 pub use self::judge::{EMPTIED_RATIO, NewBackup, Observation};
+use self::names::Names;
 pub use self::past::Past;
 pub use self::review::Review;
 pub use self::sample::FEW_KEYS;
@@ -75,6 +77,8 @@ pub struct Continuity {
     sample: KeySample,
     /// `None` for release 0.5.0.
     census: Option<Census>,
+    /// `None` for releases up to 0.7.0.
+    names: Option<Names>,
 }
 
 impl Continuity {

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 
 use super::census::Census;
 use super::judge::Step;
+use super::names::Names;
 use super::sample::KeySample;
 use super::{Continuity, Course, NewBackup, Past, Turn, Twin};
 use crate::base::error::{Error, Result};
@@ -58,6 +59,7 @@ impl Past {
             twin: None,
             sample: KeySample::take(new.keys, new.revision),
             census: Some(Census::take(new.keys, 0)),
+            names: Some(Names::take(new.keys)),
         };
         if let Some(previous) = self.previous() {
             self.review_keys(&Step::new(self, previous, new), new, &mut continuity, &mut review);

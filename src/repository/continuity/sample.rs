@@ -101,7 +101,7 @@ pub(super) struct KeyId {
 }
 
 impl KeyId {
-    fn of(key: &HashedEntry) -> Self {
+    pub(super) fn of(key: &HashedEntry) -> Self {
         let [tag, ..] = key.key_hash.to_be_bytes();
         Self { created: key.created, tag }
     }
