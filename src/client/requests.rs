@@ -197,11 +197,16 @@ impl Connection {
     /// Returns the newest revision of the cluster, with a linearizable read of `readable_key`. From now on, the
     /// connection accepts only answers of this cluster.
     pub async fn pin_cluster(&mut self, readable_key: &[u8]) -> RequestResult<i64> {
+        Ok(self.pin_with_member(readable_key).await?.0)
+    }
+
+    /// Like [`Self::pin_cluster`], and also returns the id of the member that has answered.
+    pub async fn pin_with_member(&mut self, readable_key: &[u8]) -> RequestResult<(i64, u64)> {
         let options = GetOptions::new().with_count_only();
         let answer = self.range("a linearizable read", readable_key, options).await?.0;
         let header = answer.header.unwrap_or_default();
         self.expected_cluster_id = Some(header.cluster_id);
-        Ok(header.revision)
+        Ok((header.revision, header.member_id))
     }
 
     /// Sends `Maintenance.Status`, which returns the version, the database size and the raft indexes of the member.

@@ -17,6 +17,9 @@ const MAX_WATCH_TIME: Duration = Duration::from_secs(2);
 /// Maximum size of a message with these changes, in bytes.
 const MAX_MESSAGE_BYTES: usize = 8 << 20;
 
+/// Maximum number of requests until a proxy reaches the same member again.
+const MAX_STATUS_REQUESTS: usize = 32;
+
 /// Reads the counters and the last changes of a cluster. Changes that don't come are left out.
 pub(in crate::commands) async fn observe(connection: &Connection, lineage: &Lineage) -> RequestResult<Live> {
     let (connection, mut live) = read_counters(connection).await?;
@@ -28,9 +31,16 @@ pub(in crate::commands) async fn observe(connection: &Connection, lineage: &Line
 pub(super) async fn read_counters(connection: &Connection) -> RequestResult<(Connection, Live)> {
     let mut connection = connection.clone();
     let index_before = connection.status().await?.raft_applied_index;
-    let revision = connection.pin_cluster(READ_KEY).await?;
-    // Behind a proxy, another member can answer, which is behind.
-    let index_after = connection.status().await?.raft_index.max(index_before);
+    let (revision, member_id) = connection.pin_with_member(READ_KEY).await?;
+    // A proxy asks the members in turn. The log of another one can be too short for this revision, as after a restore.
+    let mut index_after = index_before;
+    for _ in 0..MAX_STATUS_REQUESTS {
+        let status = connection.status().await?;
+        index_after = index_after.max(status.raft_index);
+        if status.member_id == member_id {
+            break;
+        }
+    }
     Ok((connection, Live { revision, index_before, index_after, ..Live::default() }))
 }
 
