@@ -210,7 +210,7 @@ class Upkeep:
         return report, []
 
     async def _add_receipts(self, run: Runner, receipts: list[str]) -> None:
-        """Store that the events were reported. This comes last, so that a run that is killed leaves them to the next."""
+        """Store that the events were reported. This comes last, so that a killed run leaves them to the next."""
         try:
             if receipts:
                 await run(StartableTask(_core.add_receipts(self._store, receipts), lambda _: None))
