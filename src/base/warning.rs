@@ -77,6 +77,7 @@ warning_ids! {
         BeforeRestore = "before-restore",
         ClusterNotChecked = "cluster-not-checked",
         HoldNotStored = "hold-not-stored",
+        KeyNotIncluded = "key-not-included",
         KeysDeleted = "keys-deleted",
         MarkNotStored = "mark-not-stored",
         NotCompared = "not-compared",

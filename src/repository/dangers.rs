@@ -82,7 +82,7 @@ impl From<&StoredBackup> for Held {
 /// The facts of a [state](crate::base::warning::Class::State).
 #[derive(Debug, Clone)]
 pub enum Danger {
-    /// Later backups lack included files, or a key that their data needs.
+    /// Later backups lack included files.
     FilesDropped {
         /// The last backup that has them.
         held: Held,
@@ -166,21 +166,13 @@ impl Danger {
 
     fn describe(&self) -> String {
         match self {
-            Self::FilesDropped { held: Held { name, .. }, gap, repository, .. } => {
-                let unpin = format!("'dcos-etcdctl unpin {} {name}'", repository.quoted());
-                match gap.describe_files() {
-                    Some(files) => format!(
-                        "{name} is the last backup with {files}, so 'prune' keeps it. To see which, run 'dcos-etcdctl \
-                         files' on it and on the newest backup, and then correct {INCLUDE}. If you no longer need its \
-                         files, release it with {unpin}"
-                    ),
-                    None => format!(
-                        "new backups lack a key that their data needs, so 'prune' keeps {name}, the last one that can be \
-                         restored by itself. Add the API server's --encryption-provider-config file to {INCLUDE}. If you \
-                         keep that key elsewhere, release the backup with {unpin}"
-                    ),
-                }
-            }
+            Self::FilesDropped { held: Held { name, .. }, gap, repository, .. } => format!(
+                "{name} is the last backup with {}, so 'prune' keeps it. To see which, run 'dcos-etcdctl files' on it and \
+                 on the newest backup, and then correct {INCLUDE}. If you no longer need its files, release it with \
+                 'dcos-etcdctl unpin {} {name}'",
+                gap.describe_files().unwrap_or_default(),
+                repository.quoted()
+            ),
             Self::KeyMissing { backup, key, held, .. } => {
                 let held = held.as_ref().map(|held| format!(" The backup {held} has the key, and is kept."));
                 format!(

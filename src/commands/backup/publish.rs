@@ -95,9 +95,23 @@ impl Publisher {
 
     /// Returns the warning for a hold, if files were dropped, or if the backups begin to lack a key.
     pub(super) fn warn_about_files(&self, FileHold { held, reason, gap }: &FileHold) -> Option<Warning> {
-        let (held, gap, repository) = (held.clone(), gap.clone(), self.repository.location().clone());
-        (*reason == HoldReason::FilesDropped && gap.is_reported())
-            .then(|| Danger::FilesDropped { held, gap, is_same_job: true, repository }.warning())
+        let repository = self.repository.location().clone();
+        if *reason != HoldReason::FilesDropped {
+            return None;
+        }
+        if gap.describe_files().is_some() {
+            return Some(
+                Danger::FilesDropped { held: held.clone(), gap: gap.clone(), is_same_job: true, repository }.warning(),
+            );
+        }
+        // This is no state, because many operators keep their keys elsewhere.
+        let message = format!(
+            "this backup lacks a key that its data needs, so 'prune' keeps {0}, the last one that can be restored by \
+             itself. If you keep that key elsewhere, release it with: dcos-etcdctl unpin {1} {0}",
+            held.name,
+            repository.quoted()
+        );
+        gap.needs_config.then(|| Warning::new(WarningId::KeyNotIncluded, message))
     }
 
     /// Returns a new path for the archive, and creates its directory.

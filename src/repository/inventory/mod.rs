@@ -174,7 +174,7 @@ pub struct Gap {
     /// True if the backup can be restored by itself, and the later ones need a key that their files lack.
     is_self_contained: bool,
     /// True if, in that case, the newest backup has no configuration. Otherwise each missing key is reported.
-    needs_config: bool,
+    pub needs_config: bool,
 }
 
 impl Files<'_> {
@@ -265,11 +265,6 @@ fn guess_gap(old: IncludedSummary, later: &[Files<'_>]) -> Gap {
 }
 
 impl Gap {
-    /// Returns whether this is a danger of its own.
-    pub fn is_reported(&self) -> bool {
-        self.needs_config || self.describe_files().is_some()
-    }
-
     /// Returns whether a whole path or the encryption configuration is gone. Files in a folder come and go.
     pub fn is_serious(&self) -> bool {
         self.root || self.is_incomplete || self.config

@@ -50,7 +50,7 @@ impl Timeline {
 
     /// More holds for other files than a cluster has masters are reported too, because they could fill the disk.
     pub(super) fn dropped_files(&self) -> Vec<Danger> {
-        let holds = self.file_holds().into_iter().filter(|(.., gap)| gap.is_reported());
+        let holds = self.file_holds().into_iter().filter(|(.., gap)| gap.describe_files().is_some());
         let reported = holds.enumerate().filter_map(|(newer, (backup, reason, gap))| {
             let (stored, is_same_job) = (self.stored(backup), reason == HoldReason::FilesDropped);
             let is_reported = !stored.pinned && (is_same_job || newer >= MAX_MACHINES);
