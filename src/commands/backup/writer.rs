@@ -18,7 +18,7 @@ use crate::base::hex::hex;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::threads::{set_cancel_flag, spawn_named};
 use crate::base::version::EtcdVersion;
-use crate::base::warning::{WarningId, Warnings};
+use crate::base::warning::{Warning, WarningId, Warnings};
 use crate::repository::inventory::NewFiles;
 use crate::repository::{Danger, backup_name};
 use crate::snapshot::file::{ArchiveWriter, HASH_LEN, Included, KeyRevisionCollector, Manifest, SnapshotFileFormat};
@@ -26,6 +26,9 @@ use crate::snapshot::verify::{EntryList, HashedEntry, KeyConfig, ReceivedDatabas
 use crate::storage::PendingFile;
 use crate::storage::encryption::{MaybeEncrypted, Recipients};
 use crate::storage::hash::HashingWriter;
+
+/// Number of revisions by which a healthy follower can be behind. Beyond so many unapplied entries, etcd refuses writes.
+const MAX_FOLLOWER_LAG: i64 = 5000;
 
 /// Consecutive parts of a snapshot, which are sent to the writer thread in one message.
 pub(super) type SnapshotChunks = Vec<Vec<u8>>;
@@ -139,7 +142,8 @@ impl BackupFileWriter {
         if !defects.is_empty() && !*keeps_corrupt {
             return Err(Error::Corrupt { path: report.path.clone(), defects });
         }
-        report.warnings.extend(complete_manifest(&mut report.manifest, &received));
+        let last_revision = publisher.as_ref().map_or(0, |publisher| publisher.admission.last_revision);
+        report.warnings.extend(complete_manifest(&mut report.manifest, &received, last_revision));
         report.warnings.extend(mem::take(&mut received.warnings));
         let lost = |revision| Danger::WritesLost { backup: report.path.display().to_string(), revision }.warning();
         report.warnings.extend(received.lost_revision.map(lost));
@@ -211,10 +215,18 @@ impl<W: Write> SnapshotWriter<W> {
 }
 
 /// Adds what only the database shows to the manifest. Returns warnings if the endpoint has said something else.
-fn complete_manifest(manifest: &mut Manifest, received: &ReceivedDatabase) -> Warnings {
+/// `last_revision` is that of the previous backup, or 0.
+fn complete_manifest(manifest: &mut Manifest, received: &ReceivedDatabase, last_revision: i64) -> Warnings {
     manifest.check = Some(received.check);
     let mut warnings = Warnings::default();
-    warnings.push_each(WarningId::SnapshotBehind, correct_revision(manifest));
+    let reported_revision = manifest.revision;
+    if let Some(message) = correct_revision(manifest) {
+        // A proxy, which lists no members, lets a follower send the snapshot. That is always a moment behind its leader.
+        let is_following =
+            manifest.revision > last_revision && reported_revision - manifest.revision <= MAX_FOLLOWER_LAG;
+        let is_serious = !(manifest.members.is_empty() && is_following);
+        warnings.extend([Warning::new(WarningId::SnapshotBehind, message).fails_if(is_serious)]);
+    }
     if !manifest.members.is_empty() {
         warnings.push_each(WarningId::MembersStale, warn_about_members(manifest, &received.members));
     } else if received.members.is_empty() {
