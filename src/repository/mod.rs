@@ -63,7 +63,7 @@ use std::path::Path;
 #[cfg(feature = "client")]
 pub use self::bare_url::{Purpose, is_bare_url, is_url_warning, resolve_url};
 pub(crate) use self::catalog::new_backup_name;
-use self::catalog::{Catalog, manifest_name, new_ordered_name};
+use self::catalog::{Catalog, new_ordered_name};
 pub use self::catalog::{StoredBackup, backup_name};
 use self::changes::ChangeLog;
 pub use self::choose::{Chosen, OpenData, Peers, Policy, Request, SeenRevision, choose, open_reader, read};

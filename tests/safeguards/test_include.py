@@ -226,7 +226,7 @@ def test_the_last_backup_with_all_files_stays(back_up, flags, status):
         return back_up("repo/", ENCRYPT, "--keep-last=1", "--keep-within=0", *more)
 
     run_job("--include=pki")
-    assert "'prune' keeps that backup" in run_job(*flags, "--dry-run").stderr
+    assert "'prune' keeps it" in run_job(*flags, "--dry-run").stderr
     done = run_job(*flags)
     assert (done.returncode, "[include-failed]" in done.stderr) == (1, bool(status))
     assert "[files-dropped]" in done.stderr

@@ -22,8 +22,6 @@ ENCRYPT = f"--recipient={KEYS[0].public}"
 FOLDER = (ENCRYPT, "--include=etc")
 JOB = (*FOLDER, "--keep-last=1", "--keep-within=0")
 CONFIG = Path("etc/config")
-FIRST_LACK = ["files-dropped", "key-missing"]
-"""The problems of the first backup that can't be restored by itself. Monitors for 0.6.0 know only the first."""
 
 
 @pytest.fixture
@@ -68,7 +66,7 @@ def test_a_missing_key_lasts_until_it_is_back(site, mistake):
 
     MISTAKES[mistake]()
 
-    assert site.run_job(*JOB) == FIRST_LACK
+    assert site.run_job(*JOB) == ["key-missing"]
     site.assert_lasts("key-missing", *FOLDER)
     assert list_holds(site) == ["files-dropped", None]
     write_config(CONFIG, key=OLD)
@@ -81,7 +79,7 @@ def test_the_backup_with_a_missing_key_stays_after_the_unreadable_values_are_del
     put(site, "a", seal("key"))
     site.assert_quiet(*JOB)
     write_config(CONFIG, key=NEW)
-    assert site.run_job(*JOB) == FIRST_LACK
+    assert site.run_job(*JOB) == ["key-missing"]
 
     connect(site.cluster).transact([delete_op(f"{KEY}a".encode())])
 
@@ -105,7 +103,7 @@ def test_an_acceptance_covers_one_key_until_it_is_back(site):
     write_config(CONFIG, key=OLD, retired=OLD)
     site.assert_quiet(*JOB)
     write_config(CONFIG, key=OLD)
-    assert site.run_job(*JOB) == FIRST_LACK
+    assert site.run_job(*JOB) == ["key-missing"]
 
 
 @pytest.mark.parametrize(("oldest", "newest", "lacks"), [(OLD, OLD, False), (NEW, OLD, True), (OLD, NEW, True)])
@@ -219,7 +217,7 @@ def test_the_last_backup_that_needs_no_key_from_elsewhere_stays_with_one_warning
     site.assert_quiet(*JOB)
     put(site, "a", seal("key"))
 
-    assert site.run_job(*JOB) == ["files-dropped"]
+    assert site.run_job(*JOB) == ["key-not-included"]
     site.assert_quiet(*JOB)
     assert list_holds(site) == ["files-dropped", None]
 
@@ -273,7 +271,7 @@ def test_a_manifest_without_an_inventory_keeps_its_protection_without_a_lasting_
     put(site, "a", seal("key"))
     CONFIG.unlink(missing_ok=True)
 
-    assert site.run_job(*JOB) == ["files-dropped"]
+    assert site.run_job(*JOB) == ["files-dropped" if has_config else "key-not-included"]
     assert site.run_job(*JOB) == ["files-dropped"] * has_config
     assert list_holds(site) == ["files-dropped", None]
 

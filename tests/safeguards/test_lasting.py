@@ -168,8 +168,8 @@ def test_the_job_reports_the_event_of_a_backup_by_hand_once(site):
 
     assert [len(problems) for problems in by_hand] == [1, 0], "a job without a monitor shows it, and leaves it"
     assert site.check("--strict").returncode == 0
-    assert site.run_job() == ["keys-deleted"]
-    for _ in range(2):
+    assert site.run_job(f"--textfile={site.path}.prom") == ["keys-deleted"]
+    for _ in range(3):  # a receipt goes one run after its event
         site.assert_quiet("--keep-last=1", "--keep-within=0")
     assert [file.name for file in site.files() if re.search(r"\.(event|reported|shown)\.", file.name)] == []
 
@@ -198,6 +198,8 @@ def test_the_job_reports_the_corrupt_backup_that_a_prune_by_hand_has_found(site)
         "backup-corrupt"
     ]
     assert site.run_job("--keep-last=1", "--keep-within=0") == ["backup-corrupt"]
+    [receipt] = site.path.glob("snapshots/*.shown.backup-corrupt.*")
+    receipt.write_text('{"at": 0}')  # the time for a retry is over
     site.assert_quiet()
 
 
