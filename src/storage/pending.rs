@@ -24,18 +24,21 @@ impl PendingFile {
     /// [`Error::ArchiveExists`]; [`Error::Io`] for a missing directory, bucket or permission;
     /// [`Error::InvalidArgument`] for the URL of a bucket.
     pub fn create(location: &Location) -> Result<Self> {
+        Self::start(location, false)
+    }
+
+    fn start(location: &Location, is_unique: bool) -> Result<Self> {
         Ok(match location.as_remote() {
-            Some(object) => Self::InObjectStore(Box::new(ObjectUpload::start_upload(object)?)),
+            Some(object) => Self::InObjectStore(Box::new(ObjectUpload::start_upload(object, is_unique)?)),
             None => Self::Local(NewFile::create(&location.to_path())?),
         })
     }
 
     /// Does the same as [`Self::create`] for a unique name, and chooses the owner as a [`Dir`](super::Dir) does.
     pub fn create_in_repository(location: &Location) -> Result<Self> {
-        let mut pending = Self::create(location)?;
-        match &mut pending {
-            Self::Local(file) => hand_over(file.file(), &location.to_path()),
-            Self::InObjectStore(upload) => upload.has_unique_name = true,
+        let pending = Self::start(location, true)?;
+        if let Self::Local(file) = &pending {
+            hand_over(file.file(), &location.to_path());
         }
         Ok(pending)
     }

@@ -15,7 +15,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 import dcos_etcd
-from dcos_etcd.testing import Cluster
+from dcos_etcd.testing import Cluster, make_snapshot
 from support.command_line import call_main, cluster_flags
 from support.docs.documents import PROTECTION_GUIDE, group_code_blocks
 from support.docs.page_runner import PageRunner
@@ -158,3 +158,15 @@ def test_object_lock_keeps_what_was_pruned_and_deleted(
     assert len(rescued.list().snapshots) == 3
     with rescued.open(revision=revision) as snapshot:
         assert snapshot["key"].value == b"locked"
+
+
+@pytest.mark.parametrize("size", [10, 20_000_000])
+def test_a_write_only_key_overwrites_nothing(store: S3Server, tmp_path: Path, size: int) -> None:
+    key = create_key(store, SECTIONS["Back up with a write-only key"][0].text)
+    for day in ("monday", "tuesday"):
+        make_snapshot(tmp_path / day, {"day": day} | {f"{n}": bytes(size // 20) for n in range(20)})
+
+    first, second = (call_main("export", tmp_path / day, f"{URL}a.db", **key) for day in ("monday", "tuesday"))
+
+    assert (first.returncode, second.returncode, "exists already" in second.stderr) == (0, 1, True), second.stderr
+    assert call_main("get", f"{URL}a.db", "day", "--print-value-only").stdout.strip() == "monday"

@@ -100,5 +100,4 @@ def test_warns_if_it_may_only_write(object_store, etcd_state, archive, url, comm
 
     assert done.returncode == 0, done.stderr
     assert "whether the store has the data that was sent" in done.stderr
-    assert ("whether it has replaced an object of the same name" in done.stderr) == bool(name)
     assert call_main("verify", url + name).returncode == 0

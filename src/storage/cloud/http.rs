@@ -23,6 +23,7 @@ use reqwest::{Client, ClientBuilder, Request, StatusCode};
 use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
 use super::answer::{Secrets, WebPage};
+use super::condition;
 use super::connection::{PROXY_SCHEMES, explain_distrust, trusting, with_proxies};
 use super::listing::{mask_odd_names, name_element};
 use super::outage::{OutageWait, is_transient};
@@ -98,7 +99,14 @@ impl HttpConnector for HttpsClient {
 #[async_trait]
 impl HttpService for HttpsClient {
     async fn call(&self, request: HttpRequest) -> std::result::Result<HttpResponse, HttpError> {
-        self.outage_wait.run(&server_name(request.uri()), || self.attempt(request.clone())).await
+        let server = server_name(request.uri());
+        if let Some((conditional, is_optional)) = condition::add_to(&request) {
+            let answer = self.outage_wait.run(&server, || self.attempt(conditional.clone())).await?;
+            if !is_optional || !matches!(answer.status(), StatusCode::BAD_REQUEST | StatusCode::NOT_IMPLEMENTED) {
+                return Ok(answer);
+            }
+        }
+        self.outage_wait.run(&server, || self.attempt(request.clone())).await
     }
 }
 

@@ -9,6 +9,7 @@
 mod access;
 mod answer;
 mod client;
+mod condition;
 mod connection;
 mod failure;
 mod http;

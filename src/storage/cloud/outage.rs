@@ -38,8 +38,8 @@ impl OutageWait {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    /// Repeats `attempt` during an outage of `server`, and returns the last answer. No write has a condition, so each
-    /// request can be sent twice.
+    /// Repeats `attempt` during an outage of `server`, and returns the last answer. Each request can be sent twice:
+    /// at worst, a conditional upload finds its own object.
     pub(super) async fn run<F: Future<Output = Answer>>(&self, server: &str, attempt: impl Fn() -> F) -> Answer {
         let (started, mut first_failure, mut has_warned) = (Instant::now(), None, false);
         loop {

@@ -3,7 +3,8 @@
 //! S3 takes 10,000 parts of 8 MiB, so a larger object fails only after 78 GiB. Of a backup, only the size, the last
 //! bytes and the manifest are read back. If this read fails, the backup fails, but its archive stays.
 //!
-//! Credentials that may only write are enough. The checks that they don't permit are named in a warning, see
+//! Credentials that may only write are enough. The store must then refuse a name that is taken. The check of the
+//! content, which they don't permit, is named in a warning, see
 //! [`Location::take_warnings`](crate::storage::Location::take_warnings).
 
 use std::collections::VecDeque;
@@ -12,12 +13,13 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::{MultipartUpload, ObjectMeta};
+use object_store::{MultipartUpload, ObjectMeta, PutResult};
 
 use super::client::{ObjectClient, PendingRequest, into_frames};
-use super::failure::{error_while, lacks_bucket, lacks_permission, to_io_error};
+use super::condition::{CONDITION, Condition, is_taken};
+use super::failure::{aborted, error_while, lacks_bucket, lacks_permission, to_io_error};
 use super::remote::Remote;
-use super::url::ObjectUrl;
+use super::url::{ObjectService, ObjectUrl};
 use crate::base::error::{Error, Result};
 use crate::base::threads::uncancellable;
 
@@ -35,10 +37,8 @@ const MAX_COMPARED_LEN: usize = 256 << 10;
 /// deletion.
 const CLEANUP_TIME: Duration = Duration::from_secs(2);
 
-/// What a warning says about a denied check before an upload, and after it.
-const NAME_CHECK: &str = "whether it has replaced an object of the same name";
-const CONTENT_CHECK: &str =
-    "whether the store has the data that was sent (run 'verify' with credentials that may read)";
+/// Name of the small object with which a store shows that it refuses to overwrite. One serves a whole folder.
+const PROBE_NAME: &str = ".dcos-etcd-probe";
 
 /// A new object that is uploaded in parts while it is written. The object appears only when the upload is finished.
 ///
@@ -52,10 +52,7 @@ pub struct ObjectUpload {
     next_part: Vec<u8>,
     running_parts: VecDeque<PendingRequest<()>>,
     len: u64,
-    /// The checks that the credentials did not permit.
-    denied_checks: Vec<&'static str>,
-    /// True if the name has a random part, so that no other object can have it.
-    pub(in crate::storage) has_unique_name: bool,
+    condition: Condition,
 }
 
 /// The object that a store has after an upload.
@@ -69,26 +66,59 @@ impl ObjectUpload {
     /// Starts the upload of a new object. Returns an error if the bucket is missing, or if the user may not write to
     /// it.
     ///
+    /// `is_unique` says that the name has a random part, so that no other object can have it.
+    ///
     /// # Errors
-    /// [`Error::ArchiveExists`] if the object exists; [`Error::InvalidArgument`] if `url` names only a bucket;
-    /// [`Error::Io`].
-    pub fn start_upload(Remote { url, client }: &Remote) -> Result<Self> {
+    /// [`Error::ArchiveExists`] if the object exists; [`Error::InvalidArgument`] if `url` names only a bucket, or if
+    /// nothing would keep the upload from replacing an object; [`Error::Io`].
+    pub fn start_upload(Remote { url, client }: &Remote, is_unique: bool) -> Result<Self> {
         url.require_object()?;
-        let client = Arc::clone(client);
-        let multipart = Some(client.start_upload(url)?);
-        let (next_part, running_parts) = (Vec::with_capacity(PART_LEN), VecDeque::new());
-        let upload = Self {
-            client,
-            url: url.clone(),
-            multipart,
-            next_part,
-            running_parts,
-            len: 0,
-            denied_checks: Vec::new(),
-            has_unique_name: false,
-        };
-        check_absent(&upload.client, url)?;
+        // Google takes no condition for an upload in parts.
+        let has_conditions = url.service != ObjectService::GoogleCloudStorage;
+        let condition = if has_conditions && !is_unique { Condition::Preferred } else { Condition::None };
+        let mut upload = Self::begin(client, url, condition)?;
+        if !check_absent(client, url)? && !is_unique {
+            if !has_conditions || !Self::honors_condition(client, url)? {
+                return Err(Error::invalid_argument(format!(
+                    "{url} could overwrite an earlier backup: the credentials may not check whether this name is free, \
+                     and the store has not shown that it protects a name that is taken. Use credentials that may read, \
+                     or back up to a URL that ends with /, where each backup gets a new name"
+                )));
+            }
+            upload.condition = Condition::Required;
+        }
         Ok(upload)
+    }
+
+    fn begin(client: &Arc<ObjectClient>, url: &ObjectUrl, condition: Condition) -> Result<Self> {
+        Ok(Self {
+            client: Arc::clone(client),
+            url: url.clone(),
+            multipart: Some(client.start_upload(url)?),
+            next_part: Vec::with_capacity(PART_LEN),
+            running_parts: VecDeque::new(),
+            len: 0,
+            condition,
+        })
+    }
+
+    /// Returns whether the store refuses to replace an object next to `url`. Some stores ignore the condition, and only
+    /// an attempt shows that. The first attempt in a folder creates the object.
+    fn honors_condition(client: &Arc<ObjectClient>, url: &ObjectUrl) -> Result<bool> {
+        let folder = url.key.rsplit_once('/').map_or("", |(folder, _)| folder);
+        let url = ObjectUrl { key: folder.to_owned(), ..url.clone() }.join(PROBE_NAME);
+        for _ in 0..2 {
+            let mut probe = match Self::begin(client, &url, Condition::Required) {
+                Err(error) if lacks_permission(&error) => break,
+                begun => begun?,
+            };
+            let sent = probe.write_all(b"\n").and_then(|()| probe.send_rest());
+            sent.map_err(Error::io("writing", &url.to_path()))?;
+            if let Err(error) = probe.commit() {
+                return Ok(is_taken(&error));
+            }
+        }
+        Ok(false)
     }
 
     /// Checks that an upload could have this name, and starts none.
@@ -127,38 +157,36 @@ impl ObjectUpload {
     pub fn finish(mut self, mark_commit_started: impl FnOnce() -> Result<()>) -> Result<u64> {
         let compared_start = self.next_part.len().saturating_sub(MAX_COMPARED_LEN);
         let expected_suffix = self.next_part.get(compared_start..).unwrap_or_default().to_vec();
-        let sent = self.send_part().and_then(|()| self.wait_for_parts(0));
-        sent.map_err(Error::io("writing", &self.url.to_path()))?;
+        self.send_rest().map_err(Error::io("writing", &self.url.to_path()))?;
         // Checks again that the object does not exist, because not every store checks this when it completes an object.
-        if !check_absent(&self.client, &self.url)? && !self.has_unique_name {
-            self.denied_checks.push(NAME_CHECK);
-        }
+        check_absent(&self.client, &self.url)?;
         mark_commit_started()?;
-        let len = uncancellable(|| self.complete(&expected_suffix))?;
-        if !self.denied_checks.is_empty() {
-            let (url, checks) = (&self.url, self.denied_checks.join(", or "));
-            self.client
-                .warnings()
-                .push(format!("{url} was uploaded, but a read was denied, so it was not checked {checks}"));
-        }
-        Ok(len)
+        uncancellable(|| self.complete(&expected_suffix))
+    }
+
+    /// Asks the store to complete the object. After an error, the parts are still there.
+    fn commit(&mut self) -> object_store::Result<PutResult> {
+        let mut multipart = self.multipart.take().ok_or_else(|| aborted("the upload has ended"))?;
+        let request = async move { Ok((multipart.complete().await, multipart)) };
+        let (completed, multipart) = self.client.run_request(CONDITION.scope(self.condition, request))?;
+        self.multipart = completed.is_err().then_some(multipart);
+        completed
     }
 
     /// Completes the object, and checks that it has the sent length and ends with `expected_suffix`. Returns its length
     /// in bytes.
     fn complete(&mut self, expected_suffix: &[u8]) -> Result<u64> {
-        let Some(mut multipart) = self.multipart.take() else { return Ok(self.len) };
-        let completed = self.client.run_request(async move { Ok((multipart.complete().await, multipart)) });
-        let (completed, multipart) = completed.map_err(error_while("writing", &self.url))?;
+        let completed = self.commit();
         let own_e_tag = completed.as_ref().ok().and_then(|object| object.e_tag.as_deref());
         let path = self.url.to_path();
         match (self.compare(expected_suffix, own_e_tag), completed) {
             // An error of `complete` is ignored, because the answer can be lost after the object was completed.
-            (Ok(StoredObject::Correct), _) => Ok(self.len),
-            (_, Err(error)) => {
-                self.multipart = Some(multipart);
-                Err(error_while("writing", &self.url)(error))
+            (Ok(StoredObject::Correct), _) => {
+                self.multipart = None;
+                Ok(self.len)
             }
+            (_, Err(error)) if is_taken(&error) => Err(Error::ArchiveExists { path }),
+            (_, Err(error)) => Err(error_while("writing", &self.url)(error)),
             // The object is not deleted, because the other backup may have reported success.
             (Ok(StoredObject::OfOtherUpload), _) => Err(Error::ArchiveExists { path }),
             (Ok(StoredObject::Damaged { len }), _) => {
@@ -171,7 +199,11 @@ impl ObjectUpload {
                 Err(Error::io("checking", &path)(io::Error::other(message)))
             }
             (Err(error), _) if lacks_permission(&error) => {
-                self.denied_checks.push(CONTENT_CHECK);
+                self.client.warnings().push(format!(
+                    "{} was uploaded, but a read was denied, so it was not checked whether the store has the data that \
+                     was sent (run 'verify' with credentials that may read)",
+                    self.url
+                ));
                 Ok(self.len)
             }
             (Err(Error::Io { source, .. }), _) => {
@@ -213,6 +245,11 @@ impl ObjectUpload {
             self.running_parts.push_back(self.client.start_request(multipart.put_part(into_frames(part))));
         }
         Ok(())
+    }
+
+    /// Sends the last part, and waits for all parts.
+    fn send_rest(&mut self) -> io::Result<()> {
+        self.send_part().and_then(|()| self.wait_for_parts(0))
     }
 
     /// Waits while more than `max_running` parts are being sent.
