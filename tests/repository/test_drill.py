@@ -9,7 +9,6 @@ import shutil
 import struct
 import subprocess
 import sys
-import tempfile
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -236,7 +235,7 @@ def test_warns_if_the_result_of_one_archive_is_not_stored(tmp_path: Path, *, can
 
 
 def test_deletes_directories_of_killed_tests(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
     old, running, other = (tmp_path / name for name in ("dcos-etcd-drill-old", "dcos-etcd-drill-running", "other"))
     for directory in (old, running, other):
         (directory / "m1").mkdir(parents=True)

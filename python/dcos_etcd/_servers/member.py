@@ -55,6 +55,10 @@ class PortTakenError(NotReadyError):
     """A member could not start, because another program uses its port."""
 
 
+class DiskFullError(NotReadyError):
+    """The disk of the members is full."""
+
+
 def split_flags(flags: str | Iterable[str]) -> list[str]:
     """Return the words of `extra_args`. A string is split as in a shell."""
     return shlex.split(flags) if isinstance(flags, str) else list(flags)
@@ -95,7 +99,9 @@ class Member:
     log: Path
     extra_args: list[str] = field(default_factory=list)
     _cluster: _Cluster = field(repr=False, kw_only=True)
-    _ports: tuple[ReservedPort, ReservedPort] = field(repr=False, kw_only=True)
+    _ports: tuple[ReservedPort, ...] = field(default=(), repr=False, kw_only=True)
+    _socket: Path | None = field(default=None, repr=False, kw_only=True)
+    """The Unix socket for clients, if the member has no ports. The server then runs in its directory."""
     _process: subprocess.Popen[bytes] | None = field(default=None, repr=False, kw_only=True)
     _joining: bool = field(default=False, repr=False, kw_only=True)
     _startup_log_size: int = field(default=0, repr=False, kw_only=True)
@@ -176,7 +182,7 @@ class Member:
         if self.running:
             raise RuntimeError(f"{self.name} is already running")
         self._cluster._check_open()
-        self._process = spawn_process(self.command(), self.log)
+        self._process = spawn_process(self.command(), self.log, cwd=self._socket and self._socket.parent)
         if wait:
             self.wait()
 
@@ -213,12 +219,13 @@ class Member:
         """Return the command line of the server."""
         cluster = self._cluster
         peers = {m.name: m.peer_url for m in cluster.members} if self._joining else cluster.initial_cluster
+        client_url = f"unix://{self._socket.name}" if self._socket else self.client_url
         return [
-            str(cluster.binaries.etcd),
+            str(cluster.binaries.etcd.absolute()),
             f"--name={self.name}",
             f"--data-dir={self.data_dir}",
-            f"--listen-client-urls={self.client_url}",
-            f"--advertise-client-urls={self.client_url}",
+            f"--listen-client-urls={client_url}",
+            f"--advertise-client-urls={client_url}",
             f"--listen-peer-urls={self.peer_url}",
             f"--initial-advertise-peer-urls={self.peer_url}",
             f"--initial-cluster={','.join(f'{name}={url}' for name, url in peers.items())}",
@@ -250,7 +257,7 @@ class Member:
                 f"{self.name} can't listen on {port_in_use[1]}, because another program uses this port\n{log_text}"
             )
         if "no space left on device" in log_text:
-            raise NotReadyError(f"{self.name} exited, because the disk of {self.data_dir} is full\n{log_text}")
+            raise DiskFullError(f"{self.name} exited, because the disk of {self.data_dir} is full\n{log_text}")
         # A negative status means that the member was killed.
         error_class = NotReadyError if status < 0 else ServerExitedError
         raise error_class(f"{self.name} exited with status {status}\n{log_text}")

@@ -41,7 +41,9 @@ def _spawner(_pid: int) -> futures.ThreadPoolExecutor:
     return futures.ThreadPoolExecutor(max_workers=1, thread_name_prefix="etcd-spawner")
 
 
-def spawn_process(command: list[str], log: Path, *, has_stdin: bool = False) -> subprocess.Popen[bytes]:
+def spawn_process(
+    command: list[str], log: Path, *, has_stdin: bool = False, cwd: Path | None = None
+) -> subprocess.Popen[bytes]:
     """Start a server that is killed when this process ends. Its output is appended to a log file."""
     if sys.platform == "linux":
         command = [sys.executable, "-I", "-S", "-c", _LAUNCHER, str(os.getpid()), *command]
@@ -53,6 +55,7 @@ def spawn_process(command: list[str], log: Path, *, has_stdin: bool = False) -> 
                 stdin=None if has_stdin else subprocess.DEVNULL,
                 stdout=output,
                 stderr=subprocess.STDOUT,
+                cwd=cwd,
                 env=clean_environ(),
                 start_new_session=True,  # Ctrl-C on the terminal must stop only the tests
             )

@@ -43,7 +43,8 @@ def drill(
         >>> result.ok
         True
 
-    The backup is restored into a temporary directory, and real etcd servers start with the restored data on 127.0.0.1.
+    The backup is restored into a temporary directory, and real etcd servers start with the restored data. They listen
+    only on Unix sockets in that directory, so no other user can reach them.
     The test compares the keys of each server and their hash with the backup, and writes a new key. The etcd program is
     searched as described in `dcos_etcd.testing.EtcdBinaries.find`, but etcdctl is not needed. If this etcd is from an
     older release line than the backup, the result has a warning. `dcos-etcdctl install-etcd` installs a current one.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import tempfile
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from functools import partial
@@ -16,12 +15,13 @@ from dcos_etcd._commands import read
 from dcos_etcd._commands.drill.checks import RestoredClusterError, check_hash, check_keys, check_version, check_write
 from dcos_etcd._commands.drill.choice import Source
 from dcos_etcd._commands.drill.decryption import check_decryption
-from dcos_etcd._commands.drill.leftovers import DIRECTORY_PREFIX, delete_leftovers
+from dcos_etcd._commands.drill.leftovers import delete_leftovers, private_directory
 from dcos_etcd._commands.drill.runner import Drill
 from dcos_etcd._commands.restore import restore
 from dcos_etcd._servers.binaries import BinariesNotFoundError, explain_fallback, find_server
 from dcos_etcd._servers.cluster import Cluster
 from dcos_etcd._servers.member import NotReadyError, ServerExitedError
+from dcos_etcd._servers.private import PrivateCluster
 from dcos_etcd.exceptions import CompactedError, EtcdError, FutureRevisionError, RequestRefusedError
 
 if TYPE_CHECKING:
@@ -44,18 +44,18 @@ async def try_restore(drill: Drill, source: Source) -> int:
         RestoredClusterError: The cluster has other keys than the source, or rejects requests.
     """
     moment: dict[str, Any] = {"at": source.at, "revision": source.revision, "identity": drill.identity}
-    # Authentication is disabled, because the password is not known. Only this machine can reach the servers.
+    # Authentication is disabled, because the password is not known. Only this user can reach the servers.
     create = partial(task_factory(restore), source.path, disable_auth=True, progress=drill.progress, **moment)
     create = partial(create, skip_hash_check=drill.skip_hash_check)
     await drill.call(delete_leftovers)
-    with tempfile.TemporaryDirectory(prefix=DIRECTORY_PREFIX) as directory, ExitStack() as stack:
+    with private_directory() as directory, ExitStack() as stack:
         try:
             binaries = await drill.call(find_server)
             drill.etcd_version = binaries.version
             drill.warnings += filter(None, [explain_fallback(binaries)])
             # The quota of the old cluster is not known, so the test has none.
             flags = ["--quota-backend-bytes=-1"]
-            cluster = Cluster(drill.members, binaries=binaries, directory=directory, extra_args=flags)
+            cluster = PrivateCluster(drill.members, binaries=binaries, directory=directory, extra_args=flags)
             stack.enter_context(closing(cluster))
         except BinariesNotFoundError:
             # Even if etcd is not installed, the restore finds all damage that `verify` finds.

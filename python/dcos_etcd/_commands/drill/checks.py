@@ -15,7 +15,7 @@ from dcos_etcd._commands.compare import compare
 from dcos_etcd._commands.drill.runner import Drill
 from dcos_etcd._commands.put_back import put_back
 from dcos_etcd._servers.cluster import Cluster
-from dcos_etcd._servers.member import NotReadyError
+from dcos_etcd._servers.member import DiskFullError
 from dcos_etcd._servers.snapshots import make_snapshot
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import HashKv
@@ -92,7 +92,7 @@ async def check_write(drill: Drill, cluster: Cluster) -> None:
     except OSError as error:
         if error.errno != errno.ENOSPC:
             raise
-        raise NotReadyError(f"the disk of {cluster.directory} is full") from error
+        raise DiskFullError(f"the disk of {cluster.directory} is full") from error
     await drill.run_task(task_factory(put_back)(written, cluster.endpoints, prefix=key))
     for member in cluster.members:
         comparison = task_factory(compare)(

@@ -13,10 +13,11 @@ from dcos_etcd._commands.drill.attempt import try_restore
 from dcos_etcd._commands.drill.checks import RestoredClusterError
 from dcos_etcd._commands.drill.choice import Source
 from dcos_etcd._commands.drill.damage import shows_damage
+from dcos_etcd._commands.drill.leftovers import MORE_SPACE
 from dcos_etcd._commands.drill.runner import Drill
 from dcos_etcd._servers.binaries import BinariesNotFoundError, find_server
-from dcos_etcd._servers.cluster import Cluster
-from dcos_etcd._servers.member import NotReadyError, ServerExitedError
+from dcos_etcd._servers.member import DiskFullError, NotReadyError, ServerExitedError
+from dcos_etcd._servers.private import PrivateCluster
 from dcos_etcd.exceptions import (
     CompactedError,
     CorruptSnapshotError,
@@ -67,7 +68,8 @@ async def judge(drill: Drill, source: Source) -> tuple[int | None, str | None]:
             if isinstance(error, BinariesNotFoundError)
             else "was not tested with etcd"
         )
-        raise EtcdError(f"{source.name} {outcome}, and no result was stored: {reason}") from error
+        advice = f"; {MORE_SPACE}" if isinstance(error, DiskFullError) else ""
+        raise EtcdError(f"{source.name} {outcome}, and no result was stored: {reason}{advice}") from error
 
 
 async def _check_source(drill: Drill, source: Source) -> None:
@@ -117,7 +119,7 @@ def _summarize(error: Exception) -> str:
 async def _check_machine(drill: Drill, name: str) -> None:
     """Raise `EtcdError` if even an empty cluster does not start. A failed test then says nothing about the backup."""
     try:
-        with closing(Cluster(drill.members, binaries=await drill.call(find_server))) as cluster:
+        with closing(PrivateCluster(drill.members, binaries=await drill.call(find_server))) as cluster:
             await drill.call(cluster.start)
     except NotReadyError as error:
         reason = _summarize(error)

@@ -18,7 +18,7 @@ import threading
 from collections import defaultdict
 from contextlib import ExitStack, contextmanager, suppress
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPException
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote, urlencode
@@ -27,6 +27,7 @@ from dcos_etcd import _core
 from dcos_etcd._base import clock
 from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._base.output.options import option
+from dcos_etcd._base.unix_http import UnixConnection
 from dcos_etcd._calls.waiting import CancelledError, pause
 from dcos_etcd._servers.processes import spawn_process
 from dcos_etcd.exceptions import KubectlError
@@ -82,16 +83,9 @@ class RefusedError(Exception):
         self.is_passing = is_temporary or bool(_PASSING_TEXTS.search(message))
 
 
-class _Connection(HTTPConnection):
-    def __init__(self, path: str) -> None:
-        # A person can take long for a login, and can cancel.
-        super().__init__("localhost", timeout=None if _has_terminal() else _REQUEST_TIMEOUT)
-        self._path = path
-
-    def connect(self) -> None:
-        self.sock = socket.socket(socket.AF_UNIX)
-        self.sock.settimeout(self.timeout)
-        self.sock.connect(self._path)
+def _connect(path: str) -> UnixConnection:
+    # A person can take long for a login, and can cancel.
+    return UnixConnection(path=path, timeout=None if _has_terminal() else _REQUEST_TIMEOUT)
 
 
 class Api:
@@ -130,7 +124,7 @@ class Api:
     def _exchange(self, method: str, url: str, body: Object | None) -> tuple[int, str]:
         self._check()
         if not hasattr(self._local, "connection"):
-            self._local.connection = _Connection(self._path)
+            self._local.connection = _connect(self._path)
             self._stack.callback(self._local.connection.close)
         content = "application/merge-patch+json" if method == "PATCH" else "application/json"
         data = None if body is None else json.dumps(body).encode()
