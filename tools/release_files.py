@@ -20,6 +20,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 from dcos_etcd.testing import Cluster, EtcdBinaries
@@ -187,6 +188,8 @@ def write_holds(release: Release, repository: str) -> None:
     put("/app/", 30)
     back_up(f"--recipient={recipient}")
     put("/namespace/", 15)
+    plain = ["--no-encryption"] if "--no-encryption" in release.run("backup", "--help") else []
+    back_up = partial(back_up, *plain)
     first = Path(back_up())
     back_up()  # only keys that two backups have seen cause a hold
     for file in first.parent.glob(first.name.partition(".")[0] + ".*"):

@@ -295,6 +295,7 @@ def back_up_cluster(
     kind: str | None,
     recipients: list[str],
     allow_other_cluster: bool,
+    no_encryption: bool = False,
     include: list[str] = ...,
     pin: str | None = None,
     dry_run: Literal[False] = False,
@@ -309,6 +310,7 @@ def back_up_cluster(
     kind: str | None,
     recipients: list[str],
     allow_other_cluster: bool,
+    no_encryption: bool = False,
     include: list[str] = ...,
     pin: str | None = None,
     dry_run: Literal[True],
@@ -526,6 +528,7 @@ def record_changes(
     stall_timeout: float,
     max_rate: int | None,
     recipients: list[str],
+    no_encryption: bool,
     include: list[str],
     allow_other_cluster: bool,
     max_delay: float,
@@ -541,7 +544,7 @@ def restore_snapshot(
     path: _Source, options: RestoreOptions, *, has_hooks: bool
 ) -> StartableTask[Data[models.RestoreReport]]: ...
 def export_file(
-    path: _Source, target: str, options: FileOptions, *, recipients: list[str]
+    path: _Source, target: str, options: FileOptions, *, recipients: list[str], no_encryption: bool
 ) -> StartableTask[Data[models.ExportReport]]: ...
 def request_upkeep(
     kind: Literal["check-root", "compact", "defragment", "move-leader", "disarm"],

@@ -99,11 +99,11 @@ pub enum Error {
 
     /// The file system does not have enough free space.
     #[error(
-        "not enough space in {}: the restore needs {} MB, and {} MB are free; free some space, or restore to another \
-         disk",
+        "not enough space in {}: the restore needs {} MB, and {} MB are free; free some space, or {}",
         path.display(),
         needed.div_ceil(MEGABYTE),
-        free / MEGABYTE
+        free / MEGABYTE,
+        if *path == std::env::temp_dir() { "set TMPDIR to a directory on another disk" } else { "restore to another disk" }
     )]
     NoSpace {
         /// Path on the file system with too little free space: the data directory, the WAL directory, or the directory

@@ -127,6 +127,7 @@ options! {
     MAX_DRILL_AGE = "--max-drill-age", "max_drill_age";
     MAX_RATE = "--max-rate", "max_rate";
     NAME = "--name", "name";
+    NO_ENCRYPTION = "--no-encryption", "no_encryption=True";
     PIN = "--pin", "pin";
     PREFIX = "--prefix", "prefix";
     READ_ALL = "--read-all", "read_all=True";

@@ -24,7 +24,7 @@ pub(super) const CLEANUP_TIME: Duration = Duration::MAX;
 
 /// Creates a task that saves a snapshot of a running cluster to a file. With `dry_run`, it only makes the checks.
 #[pyfunction]
-#[pyo3(signature = (path, *, access, stall_timeout, max_rate, kind, recipients, allow_other_cluster, include = Vec::new(), pin = None, dry_run = false))]
+#[pyo3(signature = (path, *, access, stall_timeout, max_rate, kind, recipients, allow_other_cluster, no_encryption = false, include = Vec::new(), pin = None, dry_run = false))]
 #[expect(clippy::too_many_arguments, reason = "each by its name")]
 pub(super) fn back_up_cluster(
     path: PathBuf,
@@ -34,6 +34,7 @@ pub(super) fn back_up_cluster(
     kind: Option<&str>,
     recipients: Vec<String>,
     allow_other_cluster: bool,
+    no_encryption: bool,
     include: Vec<PathBuf>,
     pin: Option<&str>,
     dry_run: bool,
@@ -48,6 +49,7 @@ pub(super) fn back_up_cluster(
         max_rate,
         format,
         recipients,
+        no_encryption,
         include,
         read_config: Keys::recognize,
         allow_other_cluster,

@@ -151,6 +151,7 @@ fn errno_args(py: Python<'_>, io_error: &io::Error) -> PyResult<(i32, String)> {
         io::ErrorKind::InvalidInput => Errno::INVAL,
         io::ErrorKind::NotFound => Errno::NOENT,
         io::ErrorKind::NotADirectory => Errno::NOTDIR,
+        io::ErrorKind::StorageFull => Errno::NOSPC,
         _ => Errno::IO,
     };
     Ok((errno.raw_os_error(), io_error.to_string()))

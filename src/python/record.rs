@@ -19,8 +19,8 @@ use crate::storage::Location;
 #[pyfunction]
 #[expect(clippy::too_many_arguments, reason = "each by its name")]
 #[pyo3(signature = (
-    path, *, access, stall_timeout, max_rate, recipients, include, allow_other_cluster, max_delay, backup_interval,
-    has_job
+    path, *, access, stall_timeout, max_rate, recipients, no_encryption, include, allow_other_cluster, max_delay,
+    backup_interval, has_job
 ))]
 pub(super) fn record_changes(
     path: PathBuf,
@@ -28,6 +28,7 @@ pub(super) fn record_changes(
     stall_timeout: f64,
     max_rate: Option<u64>,
     recipients: Vec<String>,
+    no_encryption: bool,
     include: Vec<PathBuf>,
     allow_other_cluster: bool,
     max_delay: f64,
@@ -43,6 +44,7 @@ pub(super) fn record_changes(
             max_rate,
             format: None,
             recipients,
+            no_encryption,
             include,
             read_config: Keys::recognize,
             allow_other_cluster,

@@ -153,12 +153,13 @@ pub(super) fn restore_snapshot(
 }
 
 #[pyfunction]
-#[pyo3(signature = (path, target, options, *, recipients))]
+#[pyo3(signature = (path, target, options, *, recipients, no_encryption))]
 pub(super) fn export_file(
     path: PySource,
     target: PathBuf,
     options: &Bound<'_, PyAny>,
     recipients: Vec<String>,
+    no_encryption: bool,
 ) -> PyResult<PyStartableTask> {
     let options = read_data(options)?;
     Ok(PyStartableTask::blocking(move |reporter| {
@@ -168,6 +169,7 @@ pub(super) fn export_file(
             &target,
             &options,
             &recipients,
+            no_encryption,
             reporter,
         )
     }))

@@ -69,8 +69,6 @@ pub struct Admission {
     pub last_revision: i64,
     /// True if a backup has a lower revision than the one before it.
     pub has_fall: bool,
-    /// True if any backup is encrypted. The newest one would hide a job that has lost its key after its first run.
-    pub has_encrypted: bool,
     /// The earlier backups. `None` if they can't be listed.
     pub past: Option<Past>,
     allow_other_cluster: bool,
@@ -187,7 +185,6 @@ impl Repository {
         Admission {
             warnings: Warnings::from_iter(clock_warning),
             last_revision: last.map_or(0, |last| last.revision),
-            has_encrypted: backups.iter().any(|backup| backup.encrypted),
             has_fall: !backups.is_sorted_by_key(|backup| backup.revision),
             past: Some(past),
             allow_other_cluster,

@@ -104,6 +104,15 @@ pub enum Danger {
         /// The name of a kept backup that has the key.
         held: Option<String>,
     },
+    /// Plaintext backups follow an encrypted one, although nobody has asked for that.
+    NotEncrypted {
+        /// The Unix time of the encrypted backup.
+        since: u64,
+        /// The name of the first plaintext backup.
+        first: String,
+        /// The name of the last one.
+        last: String,
+    },
     /// New backups lack an earlier recipient. A wrong public key makes all of them useless.
     RecipientDropped {
         /// The last backup for the old key.
@@ -127,6 +136,7 @@ impl Danger {
         match self {
             Self::FilesDropped { .. } => WarningId::FilesDropped,
             Self::KeyMissing { .. } => WarningId::KeyMissing,
+            Self::NotEncrypted { .. } => WarningId::NotEncrypted,
             Self::RecipientDropped { .. } => WarningId::RecipientDropped,
             Self::WritesLost { .. } => WarningId::WritesLost,
         }
@@ -140,9 +150,15 @@ impl Danger {
                 Sighting::new(id, &held.name, held.created_at)
             }
             Self::KeyMissing { key, since, .. } => Sighting::new(id, key, *since),
+            Self::NotEncrypted { since, .. } => Self::end_of_encryption(*since),
             // Each later backup shows the same loss, so only the revision tells a new one.
             Self::WritesLost { revision, .. } => Sighting::new(id, &revision.to_string(), 0),
         }
+    }
+
+    /// Returns the sighting of plaintext after the encrypted backup with this Unix time.
+    pub(super) fn end_of_encryption(since: u64) -> Sighting {
+        Sighting::new(WarningId::NotEncrypted.name(), "", since)
     }
 
     /// Returns the danger and its fix.
@@ -157,6 +173,7 @@ impl Danger {
         match self {
             Self::FilesDropped { .. } => "To keep it, and go on without these files".to_owned(),
             Self::KeyMissing { .. } => "If these values are lost or not needed".to_owned(),
+            Self::NotEncrypted { .. } => "If you mean to keep it".to_owned(),
             Self::RecipientDropped { .. } => {
                 format!("If you have, and a check with {IDENTITY} shows that your private key opens the new backups")
             }
@@ -180,6 +197,18 @@ impl Danger {
                      that key, has another secret for it, or is invalid. After a total loss, they would be unreadable.{} \
                      Put the key back into that file, or give {INCLUDE} the file that the API server uses",
                     held.unwrap_or_default()
+                )
+            }
+            Self::NotEncrypted { first, last, .. } => {
+                let backups = if first == last {
+                    format!("backup {first} is")
+                } else {
+                    format!("backups from {first} to {last} are")
+                };
+                format!(
+                    "the {backups} not encrypted, but older ones are: anybody who can read the repository gets all secrets \
+                     of the cluster. Give each backup job its {RECIPIENT}, back up again, and delete the plaintext from the \
+                     folder snapshots/"
                 )
             }
             Self::RecipientDropped { held, current, dropped } => format!(

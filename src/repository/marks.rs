@@ -41,7 +41,7 @@ pub enum MarkKind {
     Reported,
     /// A run without a monitor has shown that event. A suffix after the id names its [`Audience`](super::Audience).
     Shown,
-    /// An operator has accepted the linked [`Sighting`](super::Sighting).
+    /// An operator has accepted the linked [`Sighting`](super::Sighting), or the plaintext of this backup.
     Acceptance,
     /// Later backups may not replace this one.
     Held(HoldReason),

@@ -46,6 +46,7 @@ pub mod marks;
 mod named;
 mod peers;
 mod pins;
+mod plaintext;
 mod rejection;
 mod reverts;
 mod search;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::marks::{Mark, MarkKind};
 use crate::base::clock::{format_stamp, parse_stamp};
 use crate::base::hex::hex;
 
@@ -35,6 +36,12 @@ impl Sighting {
     /// Returns whether accepting this sighting also accepts `other`.
     pub fn covers(&self, other: &Self) -> bool {
         self.topic == other.topic && self.time >= other.time
+    }
+
+    /// Returns whether one of the marks accepts this sighting.
+    pub(super) fn is_accepted(&self, marks: &[Mark]) -> bool {
+        let acceptances = marks.iter().filter(|mark| mark.kind == MarkKind::Acceptance);
+        acceptances.filter_map(|mark| Self::parse(mark.linked()?)).any(|accepted| accepted.covers(self))
     }
 }
 

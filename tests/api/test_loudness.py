@@ -27,17 +27,18 @@ def encrypted(etcd, tmp_path):
     ],
     ids=["plain", "aio", "configured", "redirected", "recorder"],
 )
-def test_lost_encryption_is_printed_once(etcd, encrypted, code, count):
+def test_a_dropped_recipient_is_printed_once(etcd, encrypted, code, count):
     program = f"""
         import sys, warnings, dcos_etcd
         warnings.simplefilter("error")
-        repository, access = dcos_etcd.Repository(sys.argv[1]), dict(endpoints=sys.argv[2:])
+        repository = dcos_etcd.Repository(sys.argv[1])
+        access = dict(endpoints=sys.argv[2:], recipients="{KEYS[1].public}")
         {code}
     """
 
     done = run_program(program, encrypted, *etcd.endpoints)
 
-    assert (done.returncode, done.stderr.count("[not-encrypted]")) == (0, count)
+    assert (done.returncode, done.stderr.count("[recipient-dropped]")) == (0, count)
 
 
 def test_a_failed_run_of_a_service_is_printed(tmp_path):

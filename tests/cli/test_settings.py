@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from dcos_etcd._calls.recipients import read_recipients
 from dcos_etcd.cli._parsing.env_file import load_env_files
 from dcos_etcd.cli._parsing.parser import parse_command_line
 from dcos_etcd.testing import Cluster
@@ -141,8 +142,6 @@ def test_bad_file_is_refused_without_its_secrets(tmp_path, content, cause):
 @pytest.mark.parametrize(
     ("line", "warning"),
     [
-        ("RECIPIENTS=age1", "RECIPIENTS is ignored; did you mean DCOS_ETCD_RECIPIENTS"),
-        ("DCOS_ETCD_RECIPIENT=age1", "DCOS_ETCD_RECIPIENT is ignored; did you mean DCOS_ETCD_RECIPIENTS"),
         ("DCOS_ETCD_REPO=/x", "did you mean DCOS_ETCD_REPOSITORY?"),
         ('Environment="DCOS_ETCD_RECIPIENTS=age1"', "is ignored: remove Environment="),
         ("TMPDIR=/tmp # large", "the text after # is part of TMPDIR"),
@@ -160,15 +159,16 @@ def test_likely_mistakes_get_one_warning(tmp_path, line, warning):
 
 def test_recipients_are_split_and_yield_to_flags(monkeypatch, tmp_path):
     first, second, third = (key.public for key in KEYS)
-    (tmp_path / "keys").touch()
+    (tmp_path / "keys").write_text(first)
     monkeypatch.setenv("DCOS_ETCD_RECIPIENTS", f"{first}, {second} {third}\nssh-ed25519 AAAA me@host\n")
     monkeypatch.setenv("DCOS_ETCD_RECIPIENTS_FILE", str(tmp_path / "keys"))
+    monkeypatch.setenv("DCOS_ETCD_RECIPIENT", first)
 
-    taken, typed = parse_command_line(["record", "r/"]), parse_command_line(["record", "r/", "--recipient", first])
+    keys, [warning] = read_recipients([], None, no_encryption=False)
 
-    assert taken.recipients == [first, second, third, "ssh-ed25519 AAAA me@host"]
-    assert taken.recipients_file == [str(tmp_path / "keys")]
-    assert (typed.recipients, typed.recipients_file) == ([first], [])
+    assert keys == [first, second, third, "ssh-ed25519 AAAA me@host", first]
+    assert "DCOS_ETCD_RECIPIENT is ignored; did you mean DCOS_ETCD_RECIPIENTS" in warning.message
+    assert read_recipients([second], None, no_encryption=False) == ([second], [])
 
 
 def test_recover_takes_the_repository_only_if_it_needs_a_backup(monkeypatch, tmp_path):
@@ -198,7 +198,6 @@ def test_export_uses_the_public_keys_only_for_an_encrypted_name(archive, tmp_pat
     plain, encrypted = (call_main("export", archive, tmp_path / name, **variables) for name in ("a.db", "a.db.age"))
 
     assert "restored" in succeed("get", tmp_path / "a.db", "key")
-    assert f"a.db is not encrypted: {variable} applies only" in plain.stderr
     assert (tmp_path / "a.db.age").read_bytes().startswith(b"age-encryption.org")
-    assert "not encrypted" not in encrypted.stderr
+    assert (plain.returncode, encrypted.returncode) == (0, 0)
     assert call_main("export", archive, tmp_path / "b.db", "--recipient", KEYS[0].public).returncode == 2

@@ -49,7 +49,7 @@ def test_the_tour_has_the_same_output(tmp_path):
     assert (done.returncode, len(shown)) == (0, 9), done.stderr
     # The tour has one warning, and does not configure `logging`.
     [warning] = done.stderr.splitlines()
-    assert "is not encrypted, but older ones are" in warning
+    assert "has no effect" in warning
     for block, printed in zip(shown, output.split(f"{END}\n"), strict=False):
         if block:
             assert_like(block.text, printed, block.location)

@@ -19,10 +19,11 @@ def repository(tmp_path):
 
 @pytest.fixture
 def run_job(repository, small_cluster):
-    def run(*keys):
+    def run(*keys, **options):
         small_cluster.put("key", "value")
+        recipients = [key.public for key in keys]
         return save(
-            repository, keep_last=1, keep_within=0, recipients=[key.public for key in keys], **small_cluster.access
+            repository, keep_last=1, keep_within=0, recipients=recipients, **options, **small_cluster.access
         ).warnings
 
     return run
@@ -45,14 +46,14 @@ def test_the_last_backup_for_a_dropped_key_stays_until_the_key_is_back(repositor
 def test_the_last_encrypted_backup_stays(repository, run_job):
     run_job(OWN)
 
-    assert "is not encrypted" in run_job()[0]
+    assert run_job(no_encryption=True) == ()
     assert [backup.held for backup in repository.list().snapshots] == ["recipient-dropped", None]
 
 
 @pytest.mark.parametrize(
     ("value", "status", "message"),
     [
-        ("", 0, "DCOS_ETCD_RECIPIENTS is empty"),
+        ("", 2, "DCOS_ETCD_RECIPIENTS is empty"),
         (f"{OWN.public} # ops, since May", 2, "a comment follows the public key"),
     ],
 )

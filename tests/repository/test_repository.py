@@ -6,7 +6,6 @@ import asyncio
 import json
 import os
 import re
-import tempfile
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime, timedelta, timezone
@@ -423,8 +422,8 @@ def test_drill_on_a_full_disk_stores_no_result(
             start_cluster(cluster)
 
         monkeypatch.setattr(Cluster, "start", start_on_full_disk)
-        monkeypatch.setattr(tempfile, "tempdir", str(small))
-        with pytest.raises(dcos_etcd.EtcdError, match=r"the disk of \S+ is full$"):
+        monkeypatch.setenv("TMPDIR", str(small))
+        with pytest.raises(dcos_etcd.EtcdError, match=r"the disk of \S+ is full; set TMPDIR"):
             repository.drill()
 
     assert repository.list().drills == ()

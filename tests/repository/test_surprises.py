@@ -7,7 +7,6 @@ import pytest
 import dcos_etcd
 from support.etcd.gateway import connect
 from support.etcd.recording import record
-from support.stores.age import KEYS
 from support.stores.corruption import make_backups, manifest_of
 from support.waiting import wait_for_next_second
 
@@ -15,19 +14,6 @@ from support.waiting import wait_for_next_second
 @pytest.fixture
 def repository(tmp_path):
     return dcos_etcd.Repository(tmp_path / "backups")
-
-
-def test_each_writer_warns_about_plaintext_next_to_encrypted_backups(small_cluster, repository, tmp_path):
-    encrypted = repository.backup(recipients=KEYS[0].public, **small_cluster.access)
-    small_cluster.put("key", "value")
-
-    plain = [repository.backup(**small_cluster.access) for _ in range(2)]
-
-    assert (encrypted.encrypted, encrypted.warnings, plain[0].encrypted) == (True, (), False)
-    for report in (*plain, repository.check()):
-        assert ["is not encrypted" in warning for warning in report.warnings] == [True]
-    with record(tmp_path / "backups", small_cluster.endpoints) as recorder:
-        recorder.wait_for_message("is not encrypted")
 
 
 @pytest.mark.parametrize("is_newest", [False, True])

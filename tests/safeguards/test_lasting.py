@@ -25,8 +25,8 @@ def site(tmp_path):
         yield Site(cluster, tmp_path / "repo")
 
 
-@pytest.mark.parametrize(("name", "flags"), [("not-encrypted", []), ("recipient-dropped", [NEW_KEY])])
-def test_a_change_of_encryption_lasts_until_it_is_accepted_and_returns_with_the_next(site, name, flags):
+def test_a_change_of_encryption_lasts_until_it_is_accepted_and_returns_with_the_next(site):
+    name, flags = "recipient-dropped", [NEW_KEY]
     site.assert_quiet(OLD_KEY)
     site.assert_lasts(name, *flags)
     old_advice = site.advised_flags()
@@ -40,8 +40,8 @@ def test_a_change_of_encryption_lasts_until_it_is_accepted_and_returns_with_the_
     assert site.check("--strict", *old_advice).returncode == 1
 
 
-@pytest.mark.parametrize(("name", "flags"), [("not-encrypted", []), ("recipient-dropped", [NEW_KEY])])
-def test_a_change_of_encryption_ends_when_the_recipient_is_back(site, name, flags):
+def test_a_change_of_encryption_ends_when_the_recipient_is_back(site):
+    name, flags = "recipient-dropped", [NEW_KEY]
     site.assert_quiet(OLD_KEY)
     assert site.run_job(*flags) == [name]
 
@@ -89,19 +89,19 @@ def test_a_service_ends_an_accepted_state_before_its_next_backup(site, tmp_path,
     monkeypatch.setattr("dcos_etcd._commands.job.recorder.REFRESH_SECONDS", 0.05)
     metrics = tmp_path / "etcd.prom"
 
-    with site.repository.record_in_background(textfile=metrics, **site.cluster.access):
-        wait_until(lambda: metrics.exists() and 'id="not-encrypted"' in metrics.read_text())
+    with site.repository.record_in_background(textfile=metrics, recipients=KEYS[1].public, **site.cluster.access):
+        wait_until(lambda: metrics.exists() and 'id="recipient-dropped"' in metrics.read_text())
         site.repository.check(accept=site.repository.check().acceptable)
         wait_until(lambda: "_problem" not in metrics.read_text())
 
 
 def test_only_what_was_seen_can_be_accepted(site):
     site.back_up(OLD_KEY)
-    assert "has nothing to accept" in site.check("--accept=not-encrypted").stderr
-    site.back_up()
+    assert "has nothing to accept" in site.check("--accept=recipient-dropped").stderr
+    site.back_up(NEW_KEY)
     [name], before = site.repository.check().acceptable, site.files()
 
-    for wrong in ("not-encrypted", re.sub(r"\d{4}(?=\d{4}T)", "2999", name)):
+    for wrong in ("recipient-dropped", re.sub(r"\d{4}(?=\d{4}T)", "2999", name)):
         done = site.check("--accept", name, "--accept", wrong)
         assert done.returncode == 2
         assert f"Pass the whole name from its message: {name}" in done.stderr

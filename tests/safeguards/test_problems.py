@@ -215,10 +215,8 @@ def test_a_new_hold_warns_once_and_fails_only_a_strict_job(cluster, run_job, fla
     assert run_job(cluster, *flags).problems == {}
 
 
-@pytest.mark.parametrize(
-    ("flags", "name"), [([], "not-encrypted"), ([f"--recipient={KEYS[1].public}"], "recipient-dropped")]
-)
-def test_a_change_of_encryption_keeps_warning(cluster, run_job, flags, name):
+def test_a_change_of_encryption_keeps_warning(cluster, run_job):
+    flags, name = [f"--recipient={KEYS[1].public}"], "recipient-dropped"
     run_job(cluster, f"--recipient={KEYS[0].public}")
 
     for _ in range(2):
@@ -333,12 +331,3 @@ def test_a_crash_of_the_job_of_a_recorder_reaches_the_monitors(cluster, tmp_path
     _, path, body = service.requests[0]
     assert (path, "ZeroDivisionError" in body) == ("/job/fail", True)
     assert 'id="job-failed",severity="failure"' in textfile.read_text()
-
-
-def test_an_empty_recipient_is_not_silent(tmp_path, caplog):
-    with Cluster(1) as cluster:
-        dcos_etcd.backup(tmp_path / "plain.db", **cluster.access)
-        assert "not encrypted" not in caplog.text
-        dcos_etcd.backup(tmp_path / "unset.db", recipients="", **cluster.access)
-
-    assert "`recipients` is an empty text, so the data is not encrypted" in caplog.text

@@ -66,6 +66,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     as_database: bool = False,
     recipients: str | Iterable[str] = (),
     recipients_file: StrPath | Iterable[StrPath] | None = None,
+    no_encryption: bool = False,
     include: StrPath | Iterable[StrPath] = (),
     allow_other_cluster: bool = False,
     pin: str | None = None,
@@ -126,8 +127,11 @@ def backup(  # noqa: PLR0913 - one argument for each flag
         kind: The format of the file, whatever its extension is.
         as_database: The same as `kind="db"`.
         recipients: Encrypt the file for the owners of these public keys of `age` or SSH, such as `age1...`. The name
-            of the file must end with `.age`, for example `monday.tar.zst.age`.
+            of the file must end with `.age`, for example `monday.tar.zst.age`. Without this argument and
+            `recipients_file`, the variables `DCOS_ETCD_RECIPIENTS` and `DCOS_ETCD_RECIPIENTS_FILE` are read.
         recipients_file: A file with more public keys, one in each line, or a list of such files.
+        no_encryption: Store plaintext on purpose, and ignore those variables. Otherwise plaintext is refused if the
+            repository has an encrypted backup, or if a setting for the recipients is empty or mistyped.
         include: Files and folders of this machine to save in the archive, such as certificates. It needs `recipients`.
             Links are followed. The limits are 32 MiB and 10,000 files. `dcos_etcd.files` gets them back.
         allow_other_cluster: Take over a repository whose backups are of a cluster with other members. Pass it once
@@ -178,6 +182,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
             max_rate=max_rate,
             recipients=recipients,
             recipients_file=recipients_file,
+            no_encryption=no_encryption,
             include=paths,
             allow_other_cluster=allow_other_cluster,
             kind="db" if as_database else kind,
@@ -198,6 +203,7 @@ class CoreOptions(TypedDict):
     max_rate: int | None
     kind: str | None
     recipients: list[str]
+    no_encryption: bool
     include: list[str]
     allow_other_cluster: bool
     pin: str | None
@@ -217,18 +223,20 @@ class SaveOptions(NamedTuple):
         max_rate: Rate,
         recipients: str | Iterable[str],
         recipients_file: StrPath | Iterable[StrPath] | None,
+        no_encryption: bool,
         include: list[str],
         allow_other_cluster: bool,
         kind: str | None = None,
         pin: str | None = None,
     ) -> SaveOptions:
         """Check the arguments, and read the public keys. `include` is a result of `list_includes`."""
-        keys, warnings = read_recipients(recipients, recipients_file)
+        keys, warnings = read_recipients(recipients, recipients_file, no_encryption=no_encryption)
         core: CoreOptions = {
             "stall_timeout": to_seconds("stall_timeout", stall_timeout),
             "max_rate": to_rate(max_rate),
             "kind": kind,
             "recipients": keys,
+            "no_encryption": no_encryption,
             "include": include,
             "allow_other_cluster": allow_other_cluster,
             "pin": pin,

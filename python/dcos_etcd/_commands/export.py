@@ -44,6 +44,7 @@ def export(  # noqa: D417 - `restore` describes the others
     identity: IdentityFiles = None,
     recipients: str | Iterable[str] = (),
     recipients_file: StrPath | Iterable[StrPath] | None = None,
+    no_encryption: bool = False,
     accept: str | Iterable[str] = (),
     dry_run: bool = False,
     progress: ProgressArgument = None,
@@ -61,8 +62,9 @@ def export(  # noqa: D417 - `restore` describes the others
         path: A snapshot, a repository or a data directory.
         file: The new file or URL, which must not exist. `.zip`, `.gz` and `.zst` pack a snapshot, and `.tar.zst`,
             `.tar.gz` and `.tar` are the archives of `backup`. Any other name gets a plain snapshot with its SHA-256.
-        recipients: As in `backup`.
+        recipients: As in `backup`. The variables count only for a URL, and for a name that ends with `.age`.
         recipients_file: As in `backup`.
+        no_encryption: As in `backup`. It also allows the data of an encrypted backup in a bucket as plaintext.
         dry_run: Check the data and the name, and write nothing.
 
     Raises:
@@ -78,8 +80,13 @@ def export(  # noqa: D417 - `restore` describes the others
         "skip_hash_check": skip_hash_check,
         "dry_run": dry_run,
     }
-    keys, warnings = read_recipients(recipients, recipients_file)
-    core_task = _core.export_file(moment.source(path), core_path(file), options, recipients=keys)
+    target = core_path(file)
+    # The variables are set for backups, and other tools restore only plain snapshots. So a local name decides.
+    uses_variables = target.lower().endswith(f".{_core.ENCRYPTED_EXTENSION}") or _core.is_object_url(target)
+    keys, warnings = read_recipients(
+        recipients, recipients_file, no_encryption=no_encryption, uses_variables=uses_variables
+    )
+    core_task = _core.export_file(moment.source(path), target, options, recipients=keys, no_encryption=no_encryption)
 
     def build_report(core_report: Data[ExportReport]) -> ExportReport:
         report = build_model(ExportReport, core_report)

@@ -51,6 +51,7 @@ def record_changes_and_back_up_regularly(  # noqa: D417, PLR0913 - the method of
     max_rate: Rate = None,
     recipients: str | Iterable[str] = (),
     recipients_file: StrPath | Iterable[StrPath] | None = None,
+    no_encryption: bool = False,
     include: StrPath | Iterable[StrPath] = (),
     allow_other_cluster: bool = False,
     max_delay: Duration = 1.5,
@@ -108,6 +109,7 @@ def record_changes_and_back_up_regularly(  # noqa: D417, PLR0913 - the method of
         max_rate=max_rate,
         recipients=recipients,
         recipients_file=recipients_file,
+        no_encryption=no_encryption,
         include=list_includes(include),
         allow_other_cluster=allow_other_cluster,
     )
@@ -147,6 +149,7 @@ def record_task(
         stall_timeout=options.core["stall_timeout"],
         max_rate=options.core["max_rate"],
         recipients=options.core["recipients"],
+        no_encryption=options.core["no_encryption"],
         include=options.core["include"],
         allow_other_cluster=options.core["allow_other_cluster"],
         max_delay=to_seconds("max_delay", max_delay),

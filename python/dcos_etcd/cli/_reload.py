@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd._base.paths import expand_path
 from dcos_etcd._calls import log
+from dcos_etcd._calls.recipients import has_recipient_variable
 from dcos_etcd.cli._output import UsageError
 from dcos_etcd.cli._parsing.env_file import FROM_FILES, read_env_files, set_variables
 from dcos_etcd.exceptions import EtcdError
@@ -20,8 +21,8 @@ if TYPE_CHECKING:
     from dcos_etcd._commands.backup import BackupTask
     from dcos_etcd.models import Problem
 
-# The flags that get their defaults from variables. Those for the connection are read from the variables later.
-_RELOADED = ("path", "recipients", "recipients_file", "include")
+# The flags that get their defaults from variables. The recipients and the connection are read from them later.
+_RELOADED = ("path", "include")
 
 
 def reload_settings(
@@ -34,12 +35,12 @@ def reload_settings(
     # A pipe can be read only once.
     if not all(Path(expand_path(path)).is_file() for path in flags.env_files):
         return None
-    old = dict(FROM_FILES)
+    old, was_encrypted = dict(FROM_FILES), _is_encrypted(flags)
     try:
         if (new := read_env_files(flags.env_files)) == old:
             return None
         set_variables(new)
-        new_flags = _read_flags(flags)
+        new_flags = _read_flags(flags, was_encrypted=was_encrypted)
         task = create_task(new_flags)
     except (UsageError, EtcdError, OSError) as error:
         set_variables(old)
@@ -50,13 +51,17 @@ def reload_settings(
     return task
 
 
-def _read_flags(old: argparse.Namespace) -> argparse.Namespace:
+def _is_encrypted(flags: argparse.Namespace) -> bool:
+    return not flags.no_encryption and bool(flags.recipients or flags.recipients_file or has_recipient_variable())
+
+
+def _read_flags(old: argparse.Namespace, *, was_encrypted: bool) -> argparse.Namespace:
     new, parsed = copy(old), old.parse_again()
     vars(new).update({name: getattr(parsed, name) for name in _RELOADED})
-    if not (new.recipients or new.recipients_file):
-        # A half-written file must not put the cluster's secrets into the store as plain text.
-        if old.recipients or old.recipients_file:
-            raise UsageError("it no longer has a recipient; add it again, or restart the service to stop encrypting")
+    if not _is_encrypted(new):
+        # A half-written file must not put the cluster's secrets into a new repository as plaintext.
+        if was_encrypted:
+            raise UsageError("it no longer has a recipient; add it again, or restart the service with --no-encryption")
         if new.include:
             raise UsageError("it includes files, which needs a recipient")
     return new

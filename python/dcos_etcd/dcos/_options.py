@@ -21,6 +21,7 @@ class BackupOptions(MemberListOptions, total=False):
     as_database: bool
     recipients: str | Iterable[str]
     recipients_file: StrPath | Iterable[StrPath] | None
+    no_encryption: bool
     include: StrPath | Iterable[StrPath]
     allow_other_cluster: bool
     pin: str | None

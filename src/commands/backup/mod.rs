@@ -70,6 +70,8 @@ pub struct BackupOptions {
     pub format: Option<SnapshotFileFormat>,
     /// Public keys of `age`. If there are any, the file is encrypted, and its name must end with `.age`.
     pub recipients: Vec<String>,
+    /// Allows a backup without `recipients` in an encrypted repository.
+    pub no_encryption: bool,
     /// Files and folders that are saved in the archive. They need `recipients`.
     pub include: Vec<PathBuf>,
     /// Finds the keys for encryption at rest in an included file.
@@ -94,6 +96,16 @@ impl BackupOptions {
             return Err(Error::invalid_argument(format!("{MAX_RATE} must be greater than 0")));
         }
         Ok(())
+    }
+
+    /// Returns whether the backup would be plaintext, although nobody has asked for that.
+    pub(crate) fn lacks_recipient(&self) -> bool {
+        self.recipients.is_empty() && !self.no_encryption
+    }
+
+    /// Checks that a single file puts no plaintext into an encrypted repository.
+    fn check_file(&self, file: &Location) -> Result<()> {
+        if self.lacks_recipient() { Repository::refuse_around(file) } else { Ok(()) }
     }
 
     /// Returns the warnings for a destination that is a single file.
@@ -172,7 +184,8 @@ pub struct BackupReport {
 ///
 /// # Errors
 /// `ArchiveExists` and `Io` for the destination. `InvalidArgument` for invalid options, for endpoints of different
-/// clusters, and for a repository with backups of another cluster. `Unavailable` and `Denied` if no endpoint can be
+/// clusters, for a repository with backups of another cluster, and for plaintext in an encrypted one.
+/// `Unavailable` and `Denied` if no endpoint can be
 /// used. `Stalled` and `SnapshotTransfer` if the snapshot is incomplete. `Interrupted` if the backup was cancelled. No
 /// archive is left after these errors. `Corrupt` if no member has sent an intact database: that archive is kept.
 pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<dyn Progress>) -> Result<BackupReport> {
@@ -363,7 +376,11 @@ impl BackupDestination {
     fn open(location: &Location, options: &BackupOptions) -> Result<(SnapshotFileFormat, Self)> {
         Ok(match choose_destination(location, options)? {
             (format, Some(repository)) => (format, Self::Repository(repository)),
-            (format, None) => (format, Self::File(PendingFile::create(location)?)),
+            (format, None) => {
+                let file = PendingFile::create(location)?;
+                options.check_file(location)?;
+                (format, Self::File(file))
+            }
         })
     }
 }

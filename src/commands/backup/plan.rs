@@ -57,6 +57,7 @@ pub async fn plan(location: &Location, options: &BackupOptions) -> Result<Backup
         check_repository(location)?;
     } else {
         PendingFile::check(location)?;
+        options.check_file(location)?;
     }
     let (included, skipped_files) = include::read(options).await;
     let StartedDownload { stream, mut manifest, skipped, mut warnings, .. } =

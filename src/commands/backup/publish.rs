@@ -9,7 +9,6 @@ use super::reset::ResetCheck;
 use super::{BackupOptions, BackupReport, corrupt, states};
 use crate::base::clock::now_millis;
 use crate::base::error::Result;
-use crate::base::option::RECIPIENT;
 use crate::base::threads::uncancellable;
 use crate::base::warning::{Warning, WarningId, Warnings};
 use crate::repository::continuity::{FileHold, NewBackup, Observation, Review};
@@ -36,6 +35,7 @@ pub(super) struct Publisher {
     pub(super) repository: Repository,
     pub(super) admission: Admission,
     fingerprints: Vec<String>,
+    no_encryption: bool,
     pin: Option<Pin>,
     include: Vec<PathBuf>,
     started_at_millis: u64,
@@ -45,16 +45,21 @@ impl Publisher {
     /// Reads the repository before the download.
     ///
     /// # Errors
-    /// `InvalidArgument` if it belongs to another cluster, whatever the keys of this one are.
+    /// `InvalidArgument` if it belongs to another cluster, whatever the keys of this one are, or if it is encrypted
+    /// and the recipient was left out.
     pub(super) fn new(repository: Repository, options: &BackupOptions, manifest: &Manifest) -> Result<Self> {
         let started_at_millis = now_millis();
         let admission = repository.admission(options.allow_other_cluster);
         admission.check_cluster(&ClusterIdentity::from(manifest), || admission.can_compare_keys())?;
+        if options.lacks_recipient() && admission.past.as_ref().is_some_and(|past| past.is_encrypted) {
+            return Err(repository.plaintext_error());
+        }
         let fingerprints = Recipients::parse(&options.recipients)?.fingerprints();
         Ok(Self {
             repository,
             admission,
             fingerprints,
+            no_encryption: options.no_encryption,
             pin: options.pin.clone(),
             include: options.include.clone(),
             started_at_millis,
@@ -63,16 +68,7 @@ impl Publisher {
 
     /// Returns the warnings that are known before the download.
     pub(super) fn warnings(&self) -> Warnings {
-        let mut warnings = self.admission.warnings.clone();
-        if self.admission.has_encrypted && self.fingerprints.is_empty() {
-            let message = format!(
-                "this backup is not encrypted, but others in {} are: anybody who can read it gets all secrets of the \
-                 cluster. Unless you mean that, back up again with {RECIPIENT}, and delete this backup",
-                self.repository.location()
-            );
-            warnings.push(WarningId::NotEncrypted, message);
-        }
-        warnings
+        self.admission.warnings.clone()
     }
 
     /// Returns what the manifest stores about the included files, and the older backups that these don't replace.
@@ -170,6 +166,9 @@ impl Publisher {
         }
         if let Some(revision) = report.lost_revision {
             repository.link_mark(&name, MarkKind::WritesLost, &revision.to_string())?;
+        }
+        if self.no_encryption {
+            repository.allow_plaintext(&name)?;
         }
         if let Some(pin) = &self.pin {
             repository.write_pin(&name, pin)?;

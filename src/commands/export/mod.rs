@@ -17,9 +17,12 @@ use super::restore::{RestoreOptions, Standalone, write_standalone};
 use crate::base::clock::{format_rfc3339, now_seconds};
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex;
+use crate::base::option::{NO_ENCRYPTION, RECIPIENT};
 use crate::base::progress::{Progress, ProgressStage};
+use crate::repository::Repository;
 use crate::snapshot::file::{Manifest, SnapshotFile, SnapshotFileFormat};
-use crate::snapshot::verify::{check_archive, temp_dirs, with_temp_file};
+use crate::snapshot::verify::{check_archive, dir_of, with_private_file, with_temp_file};
+use crate::storage::disk::system_temp_dir;
 use crate::storage::encryption::{Identities, MaybeEncrypted, Recipients, check_name};
 use crate::storage::{Location, PendingFile};
 
@@ -43,7 +46,8 @@ pub struct ExportReport {
 }
 
 /// Writes the data that a restore of `source` would have to the new file `target`. The options of the member have no
-/// effect. With `recipients`, the file is encrypted.
+/// effect. With `recipients`, the file is encrypted. `no_encryption` allows decrypted data in a bucket, and plaintext
+/// in an encrypted repository.
 ///
 /// # Errors
 /// Those of a restore about the source, and those of a backup about the file. No file is left.
@@ -52,15 +56,22 @@ pub fn export(
     target: &Location,
     options: &RestoreOptions,
     recipients: &[String],
+    no_encryption: bool,
     progress: &dyn Progress,
 ) -> Result<ExportReport> {
     let (path, recipients) = (target.to_path(), Recipients::parse(recipients)?);
     let name = check_name(&path, !recipients.is_empty())?;
     let (form, options) = (Form::from_path(&name), &RestoreOptions { data_dir: path.clone(), ..options.clone() });
-    let job = Job { source, name: &name, form, options, progress };
+    let lacks_recipient = recipients.is_empty() && !no_encryption;
+    if lacks_recipient {
+        Repository::refuse_around(target)?;
+    }
+    let refuses_decrypted = lacks_recipient && target.as_local().is_none();
+    let is_private = !recipients.is_empty() || target.as_local().is_none();
+    let job = Job { source, name: &name, form, options, progress, refuses_decrypted, is_private };
     let (mut data, file_size, sha256) = if options.dry_run {
         PendingFile::check(target)?;
-        (write_standalone(source, None, options, progress)?, None, None)
+        (job.read(None)?, None, None)
     } else {
         let (data, size, sha256) = job.write(PendingFile::create(target)?, &recipients)?;
         (data, Some(size), Some(sha256))
@@ -89,6 +100,10 @@ struct Job<'a> {
     form: Form,
     options: &'a RestoreOptions,
     progress: &'a dyn Progress,
+    /// True if the file would be plaintext in a bucket, although nobody has asked for that.
+    refuses_decrypted: bool,
+    /// True if no plaintext may be written next to the new file.
+    is_private: bool,
 }
 
 impl Job<'_> {
@@ -97,11 +112,10 @@ impl Job<'_> {
         let (path, progress) = (&self.options.data_dir, self.progress);
         let may_commit = || progress.report_progress(ProgressStage::Sync, 0, None);
         if let (PendingFile::Local(new), true) = (&target, recipients.is_empty()) {
-            let [dir, _] = temp_dirs(path);
-            let (data, sha256) = self.fill(new.file(), &dir).map_err(|error| name_full_disk(error, path))?;
+            let (data, sha256) = self.fill(new.file(), dir_of(path)).map_err(|error| name_full_disk(error, path))?;
             return Ok((data, target.write(path, |_| Ok(()), may_commit)?, sha256));
         }
-        let ((data, sha256), whole) = with_temp_file(path, |file, dir| {
+        let ((data, sha256), whole) = with_private_file(|file, dir| {
             Ok((self.fill(file, dir)?, file.try_clone().map_err(Error::io("writing a copy in", dir))?))
         })?;
         let len = whole.metadata().map_err(Error::io("reading", path))?.len();
@@ -119,9 +133,11 @@ impl Job<'_> {
             return self.build(file, dir).map(|(data, manifest)| (data, manifest.sha256));
         }
         let (path, progress) = (&self.options.data_dir, self.progress);
-        let ((data, manifest), snapshot) = with_temp_file(path, |snapshot, dir| {
+        let build = |snapshot: &File, dir: &Path| {
             Ok((self.build(snapshot, dir)?, snapshot.try_clone().map_err(Error::io("writing a copy in", dir))?))
-        })?;
+        };
+        let ((data, manifest), snapshot) =
+            if self.is_private { with_private_file(build) } else { with_temp_file(path, build) }?;
         self.form.pack(&snapshot, &manifest, file, self.name, progress)?;
         drop(snapshot);
         let packed = SnapshotFile::from_file(file, path, &Identities::default());
@@ -135,9 +151,24 @@ impl Job<'_> {
         Ok((data, manifest.sha256))
     }
 
+    /// Reads the source into `target`. Only then is it known whether any of its layers or change files was encrypted.
+    fn read(&self, target: Option<(&File, &Path)>) -> Result<Standalone> {
+        let data = write_standalone(self.source, target, self.options, self.progress)?;
+        if self.refuses_decrypted && self.options.identities.has_decrypted() {
+            return Err(Error::invalid_argument(format!(
+                "{} is encrypted, but {} would not be, so anybody who can read the bucket would get all secrets of the \
+                 cluster. Add .age to the name, and pass {}. To store plaintext on purpose, pass {NO_ENCRYPTION}",
+                self.source,
+                self.options.data_dir.display(),
+                RECIPIENT.text("age1...")
+            )));
+        }
+        Ok(data)
+    }
+
     /// Writes the database and its SHA-256.
     fn build(&self, file: &File, dir: &Path) -> Result<(Standalone, Manifest)> {
-        let data = write_standalone(self.source, Some((file, dir)), self.options, self.progress)?;
+        let data = self.read(Some((file, dir)))?;
         let (size, sha256) = append_hash(file, &self.options.data_dir, self.progress)?;
         let (origin, now) = (data.manifest.as_ref(), now_seconds());
         // The time is that of the data, as far as it is known, so that an old state does not look new.
@@ -152,7 +183,11 @@ impl Job<'_> {
 /// Names the new file, and not the source that was being copied into it.
 fn name_full_disk(error: Error, path: &Path) -> Error {
     match error {
-        Error::Io { source, .. } if source.kind() == ErrorKind::StorageFull => Error::io("writing", path)(source),
+        Error::Io { source, path: full, .. }
+            if source.kind() == ErrorKind::StorageFull && full != system_temp_dir() =>
+        {
+            Error::io("writing", path)(source)
+        }
         error => error,
     }
 }

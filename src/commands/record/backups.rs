@@ -159,8 +159,9 @@ impl Backups {
                 };
                 let recorded = (!self.options.allow_other_cluster)
                     .then(|| ClusterIdentity { cluster_id: open.cluster_id.clone(), members: members.to_vec() });
+                let lacks_recipient = self.options.lacks_recipient();
                 let check = run_on_thread(repository, move |repository| {
-                    lookup::check(repository, &open, alone_since, recorded.as_ref())
+                    lookup::check(repository, &open, alone_since, recorded.as_ref(), lacks_recipient)
                 });
                 Box::pin(async { Outcome::Check(check.await) })
             }

@@ -34,7 +34,7 @@ pub(super) struct Findings {
     pub(super) rival: Option<Rival>,
     /// True if another writer has begun a newer history for the recorded cluster.
     pub(super) is_superseded: bool,
-    /// The reason to stop, if the repository now belongs to the rival.
+    /// The reason to stop, if the repository now belongs to the rival, or is encrypted while the recording is not.
     pub(super) refusal: Option<Error>,
 }
 
@@ -131,6 +131,7 @@ pub(super) fn check(
     open: &OpenRecording,
     alone_since: u64,
     recorded: Option<&ClusterIdentity>,
+    lacks_recipient: bool,
 ) -> Result<Findings> {
     let identities = Identities::default();
     let mut survey = survey(repository, &identities)?;
@@ -141,6 +142,8 @@ pub(super) fn check(
     })?;
     let recorded = recorded.filter(|_| rival.is_some());
     let refusal = recorded.and_then(|cluster| repository.admission(false).check_cluster(cluster, || true).err());
+    let is_exposed = lacks_recipient && survey.timeline().is_encrypted();
+    let refusal = refusal.or_else(|| is_exposed.then(|| repository.plaintext_error()));
     Ok(Findings { bases, rival, refusal, is_superseded: is_superseded(&mut survey, open.history, &open.cluster_id)? })
 }
 

@@ -97,6 +97,9 @@ impl Recorder {
         let connector = EndpointConnector::new(&options.backup.access)?.require_leader();
         let is_encrypted = !recipients.is_empty();
         let repository = Repository::open(location);
+        if options.backup.lacks_recipient() && repository.is_encrypted() {
+            return Err(repository.plaintext_error());
+        }
         let mut backups = Backups::new(&repository, options, progress.clone(), Arc::clone(&on_event));
         let (position, last_file, gap) = match lookup::resume(&repository, is_encrypted) {
             Ok(lookup::Resumed { position, last_file, bases }) => {
@@ -505,6 +508,12 @@ impl Recorder {
                 self.has_started = true;
             }
             Outcome::Backup(Err(error)) if !self.has_started => return Err(ConnectionEnd::Failed(error)),
+            // Change files are plaintext too, and no look at the repository comes before an overdue backup.
+            Outcome::Backup(Err(error @ Error::InvalidArgument { .. }))
+                if self.options.backup.lacks_recipient() && Repository::open(&self.location).is_encrypted() =>
+            {
+                return Err(ConnectionEnd::Failed(error));
+            }
             Outcome::Backup(Err(error)) => self.backups.note_failure(&error, &self.notify),
             // The check was about the recording before this one.
             Outcome::Check(_) if self.backups.is_required() => {}

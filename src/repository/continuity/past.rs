@@ -8,6 +8,7 @@ use crate::base::error::{Error, Result};
 use crate::repository::catalog::manifest_name;
 use crate::repository::inventory::Files;
 use crate::repository::marks::{HoldReason, Loss, Mark};
+use crate::repository::plaintext::Encryption;
 use crate::repository::timeline::is_future;
 use crate::repository::{Repository, StoredBackup, StoredManifest};
 use crate::snapshot::file::Verdict;
@@ -23,6 +24,8 @@ pub struct Past {
     /// The backups that show which cluster is alive, oldest first. A member that a restore has left behind can go on
     /// sending backups without a quorum, and these must not lock out the restored cluster.
     pub(in crate::repository) backups: Vec<StoredBackup>,
+    /// True if plaintext must be refused.
+    pub is_encrypted: bool,
     manifests: Vec<OnceLock<Result<Option<StoredManifest>>>>,
     /// The losses that were neither accepted nor repaired, oldest first.
     pub(super) open_losses: Vec<Loss>,
@@ -43,6 +46,7 @@ impl Past {
     /// Lists a repository. `now` is a Unix time in seconds.
     pub fn read(repository: &Repository, now: u64) -> Result<Self> {
         let catalog = if repository.is_missing() { None } else { Some(repository.catalog()?) }.unwrap_or_default();
+        let is_encrypted = Encryption::new(&catalog.backups, &catalog.marks).is_on();
         let mut backups = catalog.backups;
         if backups.iter().any(|backup| !backup.without_quorum) {
             backups.retain(|backup| !backup.without_quorum);
@@ -51,7 +55,7 @@ impl Past {
         let open_losses = Loss::find_all(&catalog.marks).into_iter().filter(Loss::is_open).collect();
         let file_marks =
             Mark::file_holds(&catalog.marks).into_iter().map(|(name, reason)| (name.to_owned(), reason)).collect();
-        Ok(Self { repository: repository.clone(), now, backups, manifests, open_losses, file_marks })
+        Ok(Self { repository: repository.clone(), now, backups, is_encrypted, manifests, open_losses, file_marks })
     }
 
     /// Returns the positions of the backups, newest first. Those from the future would stay the newest ones, even after the

@@ -160,7 +160,7 @@ impl Past {
             return;
         }
         review.holds.push((backup.name.clone(), HoldReason::RecipientDropped));
-        // A backup without any recipient has a stronger warning.
+        // A backup without any recipient is refused, unless that is meant.
         review.danger = (!recipients.is_empty()).then(|| Danger::RecipientDropped {
             held: backup.into(),
             current: recipients.to_vec(),

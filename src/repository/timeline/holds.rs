@@ -69,6 +69,7 @@ impl Timeline {
             MarkKind::Reported | MarkKind::Shown => !self.marks.iter().any(|event| mark.is_receipt_of(event)),
             MarkKind::Event => is_left(mark) && !mark.awaits_job(&self.marks),
             MarkKind::NoQuorum => true,
+            MarkKind::Acceptance if mark.allows_plaintext() => is_left(mark),
             // A pin is the only trace of a backup that had to stay. An accepted danger can last longer than any backup.
             MarkKind::Pin | MarkKind::Acceptance => false,
         })

@@ -3,9 +3,9 @@
 //! `backup`, `check` and `list` all report these, so a restart or another machine sees the same dangers.
 
 use super::Timeline;
-use crate::base::option::RECIPIENT;
-use crate::base::warning::{Warning, WarningId};
+use crate::base::warning::Warning;
 use crate::repository::marks::{HoldReason, MarkKind};
+use crate::repository::plaintext::Encryption;
 use crate::repository::{Danger, Sighting};
 
 /// A danger that is still there.
@@ -25,10 +25,9 @@ impl Timeline {
         if self.is_foreign() {
             return Vec::new();
         }
-        let dangers = self.writes_lost().into_iter().chain(self.dropped_recipients());
+        let dangers = self.not_encrypted().into_iter().chain(self.writes_lost()).chain(self.dropped_recipients());
         let dangers = dangers.chain(self.missing_keys()).chain(self.dropped_files());
-        let mut states: Vec<_> =
-            self.not_encrypted().into_iter().chain(dangers.map(|one| self.state_of(&one))).collect();
+        let mut states: Vec<_> = dangers.map(|danger| self.state_of(&danger)).collect();
         let open: Vec<_> = states.iter().filter(|state| !state.is_accepted).cloned().collect();
         for State { warning, .. } in states.iter_mut().filter(|state| !state.is_accepted) {
             // The command for a harmless state must not accept a serious one.
@@ -47,8 +46,7 @@ impl Timeline {
 
     /// Returns whether an operator has accepted a sighting.
     pub fn has_accepted(&self, sighting: &Sighting) -> bool {
-        let acceptances = self.marks.iter().filter(|mark| mark.kind == MarkKind::Acceptance);
-        acceptances.filter_map(|mark| Sighting::parse(mark.linked()?)).any(|accepted| accepted.covers(sighting))
+        sighting.is_accepted(&self.marks)
     }
 
     /// Returns the end of a sentence that gives the command to accept sightings. One change can cause several of a kind.
@@ -64,26 +62,20 @@ impl Timeline {
         State { warning, is_accepted: self.has_accepted(&sighting), sighting }
     }
 
-    /// Creates a state. `subject` and `time` are those of a [`Sighting`]. `message` ends with the condition under which
-    /// the danger can be accepted, such as "If you mean that".
-    fn state(&self, id: WarningId, subject: &str, time: u64, message: &str) -> State {
-        let sighting = Sighting::new(id.name(), subject, time);
-        let warning = Warning::new(id, message);
-        State { warning, is_accepted: self.has_accepted(&sighting), sighting }
+    /// Returns whether plaintext must be refused.
+    pub fn is_encrypted(&self) -> bool {
+        self.encryption().is_on()
     }
 
-    fn not_encrypted(&self) -> Option<State> {
-        let backups = || self.positions().map(|backup| self.stored(backup)).chain(self.stale());
-        let newest =
-            backups().max_by_key(|backup| (backup.place(), &backup.name)).filter(|newest| !newest.encrypted)?;
-        let last_encrypted = backups().filter(|backup| backup.encrypted).map(|backup| backup.created_at).max()?;
-        let message = format!(
-            "the newest backup {} is not encrypted, but older ones are: anybody who can read it gets all secrets of \
-             the cluster. Give each backup job its {RECIPIENT}, back up again, and delete this backup. If you have \
-             turned encryption off on purpose",
-            newest.name
-        );
-        Some(self.state(WarningId::NotEncrypted, "", last_encrypted, &message))
+    fn encryption(&self) -> Encryption<'_> {
+        Encryption::new(self.positions().map(|backup| self.stored(backup)).chain(self.stale()), &self.marks)
+    }
+
+    fn not_encrypted(&self) -> Option<Danger> {
+        let encryption = self.encryption();
+        let (encrypted, plain) = encryption.lapse()?;
+        let (first, last) = (plain.first()?.name.clone(), plain.last()?.name.clone());
+        Some(Danger::NotEncrypted { since: encrypted.created_at, first, last })
     }
 
     fn dropped_recipients(&self) -> Vec<Danger> {

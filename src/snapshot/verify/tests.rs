@@ -407,7 +407,7 @@ fn uses_the_second_temporary_directory_if_the_first_is_full() {
     let directory = TestDirectory::new();
     let snapshot_path = directory.file(b"");
     for kind in [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded] {
-        let used_dir = with_temp_file(&snapshot_path, |_, dir| match snapshot_path.parent() {
+        let used_dir = temp_file::with_file_in(snapshot_path.parent(), |_, dir| match snapshot_path.parent() {
             Some(first_dir) if first_dir == dir => Err(Error::io("writing", dir)(kind.into())),
             _ => Ok(dir.to_owned()),
         });

@@ -4,6 +4,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fmt, io, panic};
 
 use age::secrecy::zeroize::Zeroizing;
@@ -23,6 +24,8 @@ pub(super) const MAX_RECIPIENTS: usize = 600;
 
 /// Room in a header for the filler of random length that the crate adds to each file.
 const FILLER_LEN: usize = 1 << 10;
+
+static HAS_PRIVATE_KEY: AtomicBool = AtomicBool::new(false);
 
 const PLUGIN_PREFIX: &str = "AGE-PLUGIN-";
 const PEM_START: &str = "-----BEGIN";
@@ -239,7 +242,11 @@ fn refuse_secret(option: impl std::fmt::Display, path: &Path, advice: &str) -> R
 
 /// Private keys that decrypt files. The default is no key.
 #[derive(Clone, Default)]
-pub struct Identities(Arc<[Identity]>);
+pub struct Identities {
+    keys: Arc<[Identity]>,
+    /// Whether these keys, or a clone of them, have opened a file.
+    has_decrypted: Arc<AtomicBool>,
+}
 
 impl fmt::Debug for Identities {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -249,7 +256,7 @@ impl fmt::Debug for Identities {
 
 impl FromIterator<Self> for Identities {
     fn from_iter<T: IntoIterator<Item = Self>>(files: T) -> Self {
-        Self(files.into_iter().flat_map(|file| file.0.to_vec()).collect())
+        Self { keys: files.into_iter().flat_map(|file| file.keys.to_vec()).collect(), ..Self::default() }
     }
 }
 
@@ -272,17 +279,32 @@ impl Identities {
         } else {
             parse_identities(&text)
         };
-        keys.map(|keys| Self(keys.into()))
+        HAS_PRIVATE_KEY.store(true, Ordering::SeqCst);
+        keys.map(|keys| Self { keys: keys.into(), ..Self::default() })
             .map_err(|reason| Error::invalid_argument(format!("{IDENTITY}: {} {reason}", path.display())))
     }
 
     /// Returns whether there is no private key.
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.keys.is_empty()
+    }
+
+    /// Returns whether this process has read any private key, and so may hold decrypted data.
+    pub fn any_read() -> bool {
+        HAS_PRIVATE_KEY.load(Ordering::SeqCst)
+    }
+
+    /// Returns whether these keys have opened a file.
+    pub fn has_decrypted(&self) -> bool {
+        self.has_decrypted.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn note_use(&self) {
+        self.has_decrypted.store(true, Ordering::SeqCst);
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &dyn age::Identity> {
-        self.0.iter().map(|key| &**key as _)
+        self.keys.iter().map(|key| &**key as _)
     }
 }
 

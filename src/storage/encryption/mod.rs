@@ -21,7 +21,7 @@ use age::stream::StreamWriter;
 #[cfg(feature = "client")]
 use {
     crate::base::error::{Error, Result},
-    crate::base::option::RECIPIENT,
+    crate::base::option::{NO_ENCRYPTION, RECIPIENT},
     std::path::{Path, PathBuf},
 };
 
@@ -61,7 +61,10 @@ pub fn check_name(path: &Path, is_encrypted: bool) -> Result<PathBuf> {
             "the name ends with .age, but the file would not be encrypted; give a public key: {}",
             RECIPIENT.text("age1...")
         ),
-        (false, true) => "the name of an encrypted file must end with .age, for example backup.tar.zst.age",
+        (false, true) => &format!(
+            "the name of an encrypted file must end with .age, for example backup.tar.zst.age; to store plaintext \
+             although a variable has a public key, pass {NO_ENCRYPTION}"
+        ),
         _ => return Ok(plain_path),
     };
     Err(Error::invalid_argument(format!("{}: {message}", path.display())))

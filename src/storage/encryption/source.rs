@@ -57,6 +57,7 @@ impl DecryptedSource {
             return Ok(None);
         };
         let (reader, len) = Reader::open(&encrypted, identities).map_err(|error| read_error(error, path))?;
+        identities.note_use();
         Ok(Some(Self { encrypted, identities: identities.clone(), len, idle: Mutex::new(vec![reader]) }))
     }
 

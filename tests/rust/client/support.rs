@@ -109,6 +109,7 @@ pub(crate) fn backup_options(endpoints: &[&str]) -> BackupOptions {
         recipients: Vec::new(),
         include: Vec::new(),
         read_config: |_| None,
+        no_encryption: false,
         allow_other_cluster: false,
         pin: None,
     }

@@ -11,6 +11,9 @@ import pytest
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from dcos_etcd import Repository
+    from dcos_etcd.testing import Cluster
+
 
 class Key(NamedTuple):
     """A key pair of `age-keygen` that protects only test data."""
@@ -51,3 +54,10 @@ def call(program: str, *arguments: str | Path) -> bytes:
 def decrypt(path: Path, identity: Path) -> bytes:
     """Return the content of a file, as the program `age` decrypts it."""
     return call("age", "--decrypt", "--identity", identity, path)
+
+
+def back_up_by_mistake(repository: Repository, cluster: Cluster) -> Path:
+    """Adds a plaintext backup that nobody has asked for, as 0.7.0 or a key that may only write would."""
+    archive = repository.backup(no_encryption=True, **cluster.access).path
+    archive.with_name(f"{archive.name.partition('.')[0]}.acceptance.no-encryption").unlink()
+    return archive

@@ -43,5 +43,6 @@ def take_seed(
     with tempfile.TemporaryDirectory(prefix=".seed-", dir=nearest_dir(setup.data_dir)) as directory:
         path = Path(directory, "seed.db")
         reached = find_platform(setup).connect(setup)
-        backup(path, endpoints=reached.client_url, tls=current_tls(reached.tls), user=user, progress=progress)
+        tls = current_tls(reached.tls)
+        backup(path, endpoints=reached.client_url, tls=tls, user=user, no_encryption=True, progress=progress)
         return Seed(index=index, term=term, members=members), path.open("rb")

@@ -122,6 +122,7 @@ def read_backup_flags(flags: argparse.Namespace, *, kind: str | None = None, pin
         max_rate=flags.max_rate,
         recipients=flags.recipients,
         recipients_file=flags.recipients_file,
+        no_encryption=flags.no_encryption,
         include=list_includes(flags.include),
         allow_other_cluster=flags.allow_other_cluster,
         kind=kind,

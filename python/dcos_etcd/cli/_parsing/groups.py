@@ -24,7 +24,7 @@ _GROUPS = {
     ),
     "flags for corrupt data": ("--skip-hash-check", "--salvage", "--salvage-base"),
     "Kubernetes flags": ("--kubeconfig", "--context", "--etcd-prefix", "--new-addresses"),
-    "encryption flags": ("--identity", "--recipient", "--recipients-file", "--encryption-config"),
+    "encryption flags": ("--identity", "--recipient", "--recipients-file", "--no-encryption", "--encryption-config"),
     "output flags": (
         "--write-out", "--quiet", "--html", "--textfile", "--ping-url", "--keys-only", "--print-value-only", "--values",
         "--show-secrets", "--show-managed-fields",

@@ -313,6 +313,11 @@ def add_recipient_flags(parser: argparse.ArgumentParser) -> None:
         default=[],
         help="encrypt the backup for the public keys in FILE; can be repeated",
     )
+    parser.add_argument(
+        "--no-encryption",
+        action="store_true",
+        help="store plaintext on purpose, even if the repository is encrypted or a variable has a public key",
+    )
 
 
 def add_prefix_flag(parser: argparse.ArgumentParser, help_text: str, *, required: bool = False) -> None:

@@ -24,7 +24,6 @@ class Spec(NamedTuple):
         dry_run: The help of `--dry-run`, or `None` if the command changes nothing.
         confirms: True if the command carries out a plan. It gets `--dry-run`, `--ask` and `--yes`, and no `dry_run`.
         writes_archive: True if the path `-` reserves stdout for an archive.
-        may_encrypt: Returns whether the public keys in variables apply to this command line.
         failed_report: Makes the keys of the command's verdict from the id and the message of an error. They are added
             to the JSON of an error that leaves no report, because jq counts a missing list of reasons as an empty one.
     """
@@ -42,5 +41,4 @@ class Spec(NamedTuple):
     dry_run: str | None = None
     confirms: bool = False
     writes_archive: bool = False
-    may_encrypt: Callable[[argparse.Namespace], bool] = lambda _: True
     failed_report: FailedReport | None = None

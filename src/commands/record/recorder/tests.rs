@@ -18,6 +18,7 @@ pub(in crate::commands::record) fn options() -> RecordingOptions {
         recipients: Vec::new(),
         include: Vec::new(),
         read_config: |_| None,
+        no_encryption: false,
         allow_other_cluster: false,
         pin: None,
     };

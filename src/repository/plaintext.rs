@@ -1,0 +1,83 @@
+//! Decides whether a repository is encrypted, and which of its plaintext backups nobody has asked for.
+//!
+//! `--no-encryption` covers only its own backup, which gets a mark. If it ended the encryption of the repository, one
+//! urgent backup by hand would let the next forgotten recipient through.
+
+use super::marks::{Mark, MarkKind};
+use super::{Danger, Repository, StoredBackup};
+use crate::base::error::{Error, Result};
+use crate::base::option::{NO_ENCRYPTION, RECIPIENT};
+
+/// The end of the name of the acceptance that marks a backup whose plaintext is meant.
+const MEANT: &str = "no-encryption";
+
+/// The backups of a repository, oldest first, and its marks.
+pub(super) struct Encryption<'a> {
+    backups: Vec<&'a StoredBackup>,
+    marks: &'a [Mark],
+}
+
+impl<'a> Encryption<'a> {
+    pub(super) fn new(backups: impl IntoIterator<Item = &'a StoredBackup>, marks: &'a [Mark]) -> Self {
+        let mut backups = Vec::from_iter(backups);
+        backups.sort_by_key(|backup| (backup.place(), &backup.name));
+        Self { backups, marks }
+    }
+
+    /// Returns whether plaintext must be refused: a backup is encrypted, and no operator has accepted the end of that.
+    pub(super) fn is_on(&self) -> bool {
+        let Some(last) = self.backups.iter().rfind(|backup| backup.encrypted) else { return false };
+        let end = Danger::end_of_encryption(last.created_at);
+        self.backups.last().is_some_and(|newest| newest.encrypted) || !end.is_accepted(self.marks)
+    }
+
+    /// Returns the newest series of plaintext backups that follows an encrypted one, which is returned first, and whose
+    /// last backup was not meant to be plaintext. Earlier releases, and keys that may only write, can store these.
+    pub(super) fn lapse(&self) -> Option<(&'a StoredBackup, &[&'a StoredBackup])> {
+        let is_meant = |backup: &StoredBackup| {
+            self.marks.iter().any(|mark| mark.allows_plaintext() && mark.backup_name() == backup.name)
+        };
+        self.backups.chunk_by(|_, next| !next.encrypted).rev().find_map(|series| {
+            let (first, plain) = series.split_first()?;
+            (first.encrypted && !is_meant(plain.last()?)).then_some((*first, plain))
+        })
+    }
+}
+
+impl Mark {
+    /// Returns whether this mark says that its backup is plaintext on purpose.
+    pub(super) fn allows_plaintext(&self) -> bool {
+        self.kind == MarkKind::Acceptance && self.linked() == Some(MEANT)
+    }
+}
+
+impl Repository {
+    /// Stores that the backup with this name is plaintext on purpose.
+    pub fn allow_plaintext(&self, backup_name: &str) -> Result<()> {
+        self.link_mark(backup_name, MarkKind::Acceptance, MEANT)
+    }
+
+    /// Returns whether plaintext must be refused. A key that may only write can't find that out, and gets false.
+    pub fn is_encrypted(&self) -> bool {
+        self.catalog().is_ok_and(|catalog| Encryption::new(&catalog.backups, &catalog.marks).is_on())
+    }
+
+    /// Returns the refusal of plaintext.
+    pub fn plaintext_error(&self) -> Error {
+        Error::invalid_argument(format!(
+            "{} has encrypted backups, but no public key is given, so anybody who can read it would get all secrets of \
+             the cluster. Pass {}, or set DCOS_ETCD_RECIPIENTS, as the backup job does. To store plaintext on purpose, \
+             pass {NO_ENCRYPTION}",
+            self.location,
+            RECIPIENT.text("age1...")
+        ))
+    }
+
+    /// Fails if the new plaintext file `file` would lie in the folder of an encrypted repository.
+    #[cfg(feature = "client")]
+    pub fn refuse_around(file: &crate::storage::Location) -> Result<()> {
+        let around =
+            Self::containing(file).map(|(found, _)| found).or_else(|| file.parent().map(|dir| Self::open(&dir)));
+        around.filter(Self::is_encrypted).map_or(Ok(()), |repository| Err(repository.plaintext_error()))
+    }
+}
