@@ -72,7 +72,9 @@ def test_the_loss_is_unknown_after_a_wipe(host):
     with Project(host, "milvus") as project:
 
         def plan():
-            return json.loads(project.paste(f"dcos-etcdctl recover {backup} -w json {flags} 2>/dev/null"))["plan"]
+            return json.loads(project.paste(f"dcos-etcdctl recover {backup} --dry-run -w json {flags} 2>/dev/null"))[
+                "plan"
+            ]
 
         backup, flags, [member] = steps.back_up(project), " ".join(project.flags), project.members
         assert plan()["lost_revisions"] == 1
