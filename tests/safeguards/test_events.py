@@ -1,0 +1,136 @@
+"""An event reaches the scheduled job despite a kill, a retry or a run by hand. A settled one is not repeated."""
+
+import json
+import re
+import shlex
+from datetime import timedelta
+from uuid import uuid4
+
+import pytest
+
+from dcos_etcd.testing import Cluster
+from safeguards.jobs import Site
+from support.command_line import call_main, cluster_flags
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, delete_op, put_op
+from support.faults.faulty_servers import FaultyHttpProxy
+from support.waiting import wait_for_next_second
+
+
+def put_keys(cluster, prefix, names=range(100)):
+    connect(cluster).transact([put_op(b"%s%02d" % (prefix, name), b"value") for name in names])
+
+
+def delete_keys(cluster, start=b"/app/40", end=b"/app0"):
+    connect(cluster).transact([delete_op(start, end)])
+
+
+def list_ids(done):
+    return [problem["id"] for problem in json.loads(done.stdout)["problems"]]
+
+
+@pytest.fixture
+def site(tmp_path):
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        put_keys(cluster, b"/app/")
+        site = Site(cluster, tmp_path / "repo")
+        for _ in range(2):
+            site.assert_quiet()
+        yield site
+
+
+def test_a_job_that_is_cut_off_after_its_manifest_leaves_its_event(site, object_store):
+    flags = [f"{object_store.url}/{uuid4()}/", "--strict", "--json", *cluster_flags(site.cluster.access)]
+    manifests = []
+
+    def cut_off(request):
+        if manifests:
+            return "403 AccessDenied"
+        manifests.extend(re.findall(r"^PUT \S+/snapshots/\S+\.json$", request))
+        return None
+
+    for _ in range(2):
+        assert call_main("backup", *flags).returncode == 0
+        wait_for_next_second()
+    delete_keys(site.cluster)
+    with FaultyHttpProxy(object_store.endpoint, cut_off) as proxy:
+        call_main("backup", *flags, AWS_ENDPOINT_URL=proxy.url)
+    wait_for_next_second()
+
+    assert len(manifests) == 1
+    assert list_ids(call_main("backup", *flags)) == ["keys-deleted"]
+
+
+def test_a_job_that_ends_during_its_report_leaves_its_event(site):
+    def interrupt(_):
+        raise KeyboardInterrupt
+
+    delete_keys(site.cluster)
+    with pytest.raises(KeyboardInterrupt):
+        site.repository.backup(strict=True, on_report=interrupt, **site.cluster.access)
+    wait_for_next_second()
+
+    assert [site.run_job(), site.run_job()] == [["keys-deleted"], []]
+
+
+def test_a_strict_run_by_hand_takes_no_event_from_the_monitored_job(site):
+    delete_keys(site.cluster)
+    assert site.run_job() == ["keys-deleted"]
+
+    monitored = [list_ids(site.back_up(f"--textfile={site.path}.prom")) for _ in range(2)]
+
+    assert monitored == [["keys-deleted"], []]
+
+
+def test_a_retry_does_not_hide_an_event_that_fails_the_job(site):
+    connect(site.cluster).raise_alarm("CORRUPT")
+    assert "etcd-alarm" in list_ids(site.back_up("--keep-last=9"))
+    site.cluster.etcdctl("alarm", "disarm")
+
+    retry = site.back_up("--keep-last=9")
+
+    assert (retry.returncode, list_ids(retry)) == (1, ["etcd-alarm"])
+    assert site.back_up().returncode == 0, "a backup by hand after the repair"
+
+
+def test_an_event_whose_hold_was_released_fails_no_strict_job(site):
+    delete_keys(site.cluster)
+    assert list_ids(site.back_up("--keep-last=9")) == ["keys-deleted"]
+    [held] = [backup for backup in site.repository.list() if backup.held]
+
+    site.repository.unpin(held.name)
+
+    assert site.run_job("--keep-last=9") == []
+
+
+@pytest.mark.parametrize(("days", "problems"), [(6, ["mark-not-stored"]), (8, [])])
+def test_an_event_that_was_shown_expires_after_a_week_of_backups(site, days, problems):
+    time = site.repository.list().backups[0].created_at - timedelta(days=days)
+    name = site.path / "snapshots" / f"{time:%Y%m%dT%H%M%SZ}-r1-abcdef"
+    name.with_suffix(".event.mark-not-stored").write_text('[{"message": "a write was denied", "fails": false}]')
+    name.with_suffix(".shown.mark-not-stored").touch()
+
+    assert site.run_job("--keep-last=9") == problems
+
+
+@pytest.mark.parametrize(("names", "problems"), [(range(100), []), (range(40, 140), ["keys-deleted"])])
+def test_keys_that_were_written_again_are_no_loss(site, names, problems):
+    delete_keys(site.cluster, b"/app/10")
+    put_keys(site.cluster, b"/app/", names)
+
+    assert site.run_job() == problems
+
+
+def test_one_command_accepts_all_resets(site):
+    for old, new in [(b"/app", b"/blue/"), (b"/blue", b"/green/")]:
+        put_keys(site.cluster, new)
+        delete_keys(site.cluster, old + b"/", old + b"0")
+        for _ in range(2):
+            assert site.run_job() == ["cluster-reset"]
+    [alert] = site.repository.check().alarms
+
+    [flags] = re.findall(r"dcos-etcdctl check \S+ ((?:--accept [\w-]+ ?)+)", alert.message)
+
+    assert "2 times" in alert.message
+    assert site.check(*shlex.split(flags)).returncode == 0
+    assert site.run_job() == []
