@@ -23,7 +23,7 @@ from dcos_etcd._calls.tasks import (
     make_blocking,
     model_task,
 )
-from dcos_etcd._commands.job.settings import MAX_AGE
+from dcos_etcd._commands.retention import MAX_AGE
 from dcos_etcd.models import RepositoryCheck
 
 if TYPE_CHECKING:

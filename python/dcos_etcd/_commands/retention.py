@@ -1,4 +1,4 @@
-"""The arguments `keep_*`, which `prune` and the scheduled job share."""
+"""The arguments `keep_*` and the default age, which `prune`, `check` and the scheduled job share."""
 
 from __future__ import annotations
 
@@ -12,6 +12,9 @@ from dcos_etcd.exceptions import InvalidArgumentError
 
 if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import Duration
+
+MAX_AGE = "26h"
+"""The default of `max_age`: a daily job, and time for a late or slow run."""
 
 _DEFAULT_WINDOW = timedelta(days=2)
 """A count alone would delete the last backup before a mistake, often before anybody has noticed that mistake."""

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 from dcos_etcd._base.output.formats import dump_json, to_json_value
 from dcos_etcd._base.paths import clean_repository_path
 from dcos_etcd._calls.steps import Steps
-from dcos_etcd._commands.job.settings import MAX_AGE, JobSettings
-from dcos_etcd._commands.retention import Retention
+from dcos_etcd._commands.job.settings import JobSettings
+from dcos_etcd._commands.retention import MAX_AGE, Retention
 from dcos_etcd.cli._output import current_outcome, print_json, print_problems, print_warning, would
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._ping import add_ping_flag

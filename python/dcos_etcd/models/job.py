@@ -109,8 +109,9 @@ class JobReport(TabularReport):
         return tuple(problem for problem in self.all_problems if problem.fails or self.strict)
 
     def _describe_failure(self) -> str | None:
-        """Return the text for the ping and the error of a failed run."""
-        return None if self.ok else "; ".join(map(str, self.all_problems))
+        """Return the text for the ping and the error of a failed run. It begins with what has failed the run."""
+        errors = self._errors()
+        return "; ".join(map(str, dict.fromkeys((*errors, *self.all_problems)))) if errors else None
 
     def _notes(self) -> tuple[Problem, ...]:
         return tuple(warning for warning in self._list_warnings() if warning.severity == "note")

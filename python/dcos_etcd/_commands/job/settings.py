@@ -18,9 +18,6 @@ if TYPE_CHECKING:
     from dcos_etcd._commands.retention import Retention
     from dcos_etcd.models import JobReport
 
-MAX_AGE = "26h"
-"""The default of `max_age`: a daily job, and time for a late or slow run."""
-
 
 class JobSettings(NamedTuple):
     """What happens after each backup. See `dcos_etcd.backup`."""

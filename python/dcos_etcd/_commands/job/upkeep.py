@@ -17,10 +17,11 @@ from dcos_etcd._calls.steps import Callback
 from dcos_etcd._calls.tasks import BlockingTask, StartableTask
 from dcos_etcd._commands.check import check_task
 from dcos_etcd._commands.job.presence import Presence
-from dcos_etcd._commands.job.settings import MAX_AGE, split_address
+from dcos_etcd._commands.job.settings import split_address
 from dcos_etcd._commands.metrics import format_metrics, write_textfile
 from dcos_etcd._commands.ping import send_result
 from dcos_etcd._commands.prune import prune_task
+from dcos_etcd._commands.retention import MAX_AGE
 from dcos_etcd.exceptions import EtcdError, JobError
 from dcos_etcd.models import BackupReport, FailedStep, JobReport, Problem
 from dcos_etcd.models._convert import build_model
