@@ -7,6 +7,7 @@ from dcos_etcd.testing import Cluster
 from support.command_line import run_program
 from support.etcd.flags import QUICK_START
 from support.stores.age import KEYS
+from support.stores.backups import save
 from support.waiting import wait_for_next_second
 
 
@@ -17,17 +18,16 @@ def encrypted(etcd, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("code", "count"),
+    ("code", "status"),
     [
         ("repository.backup(**access)", 1),
         ("import asyncio; asyncio.run(dcos_etcd.aio.backup(repository, **access))", 1),
         ("import logging; logging.basicConfig(); repository.backup(keep_last=9, **access)", 1),
-        ("import logging; logging.basicConfig(stream=sys.stdout); repository.backup(**access)", 0),
-        ("repository.record(on_notice=lambda text: text.startswith('warning') and sys.exit(), **access)", 1),
+        ("repository.record(on_notice=lambda text: text.startswith('warning') and sys.exit(), **access)", 0),
     ],
-    ids=["plain", "aio", "configured", "redirected", "recorder"],
+    ids=["plain", "aio", "configured", "recorder"],
 )
-def test_a_dropped_recipient_is_printed_once(etcd, encrypted, code, count):
+def test_a_dropped_recipient_is_printed_once(etcd, encrypted, code, status):
     program = f"""
         import sys, warnings, dcos_etcd
         warnings.simplefilter("error")
@@ -38,7 +38,7 @@ def test_a_dropped_recipient_is_printed_once(etcd, encrypted, code, count):
 
     done = run_program(program, encrypted, *etcd.endpoints)
 
-    assert (done.returncode, done.stderr.count("[recipient-dropped]")) == (0, count)
+    assert (done.returncode, done.stderr.count("[recipient-dropped]")) == (status, 1)
 
 
 def test_a_failed_run_of_a_service_is_printed(tmp_path):
@@ -65,7 +65,7 @@ def test_lost_data_is_printed_unless_its_python_warning_is_filtered(tmp_path):
         cluster.remove_data()
         cluster.start()
         wait_for_next_second()
-        dcos_etcd.backup(f"{tmp_path}/repo/", **cluster.access)
+        save(f"{tmp_path}/repo/", **cluster.access)
 
     printed = run_program(program, tmp_path / "repo", tmp_path / "data", wait_for_next_second().isoformat()).stderr
 

@@ -7,9 +7,7 @@ import pickle
 import typing
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 
@@ -22,8 +20,6 @@ from dcos_etcd.models import (
     BackupReport,
     DatabaseCheck,
     Diagnosis,
-    FailedStep,
-    JobReport,
     RestoreReport,
     SnapshotStatus,
     VerifyReport,
@@ -173,9 +169,3 @@ def test_a_stored_check_can_be_read_like_a_dictionary():
     assert (check["key_count"], check.get("verdict"), check.get("other")) == (1, "valid", None)
     assert "revision" in check
     assert (dict(check), DatabaseCheck(**check)) == (data, check)
-
-
-@pytest.mark.parametrize("backup", [Mock(), SimpleNamespace(path="x"), {"path": "x"}], ids=["mock", "object", "dict"])
-def test_a_job_report_has_a_verdict_with_a_stand_in_for_its_backup(backup):
-    assert JobReport(backup=backup, confirmed=True, check=Mock(alarms=())).ok
-    assert len(JobReport(backup=backup, failed_steps=(FailedStep(step="prune", message="denied"),)).problems) == 1

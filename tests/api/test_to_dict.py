@@ -16,6 +16,7 @@ from support.etcd.flags import QUICK_START
 from support.kubernetes.values import config_map
 from support.sample_models import REPORTS
 from support.stores.age import KEYS
+from support.stores.backups import save
 
 
 def assert_plain(report):
@@ -65,7 +66,7 @@ def gained(tmp_path_factory):
     repository, identity = dcos_etcd.Repository(directory / "repository"), KEYS[0].write(directory / "key")
     with Cluster(1, auth=True, extra_args=QUICK_START) as cluster:
         encrypted = repository.backup(recipients=KEYS[0].public, include=identity, **cluster.access)
-        plain = repository.backup(**cluster.access)
+        plain = save(repository, no_encryption=True, **cluster.access)
         cluster.stop()
         diagnosis = dcos_etcd.diagnose(cluster.endpoints)
     return [

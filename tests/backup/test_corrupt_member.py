@@ -14,6 +14,7 @@ from support.command_line import call_main, cluster_flags, run
 from support.etcd.flags import QUICK_START, STABLE_LEADER
 from support.etcd.recording import Recorder, count_backups
 from support.stores.age import KEYS
+from support.stores.backups import save
 from support.waiting import count_requests, wait_for_next_second
 
 VALUES = {f"/app/{number:03}": f"value-{number:03}-{'x' * 800}" for number in range(200)}
@@ -64,7 +65,8 @@ def test_an_intact_member_takes_over(cluster, repository):
     done = back_up(cluster, repository.path, *cluster.endpoints)
 
     report = json.loads(done.stdout)
-    assert (done.returncode, report["endpoint"]) == (0, cluster.endpoints[2])
+    assert (done.returncode, report["endpoint"]) == (1, cluster.endpoints[2])
+    assert {problem["id"] for problem in report["problems"]} == {"member-corrupt"}
     assert [skipped["endpoint"] for skipped in report["skipped"]] == cluster.endpoints[:2]
     assert [f"member {member.name} " in str(report["warnings"]) for member in cluster.members] == [True, True, False]
     assert [backup.check.verdict for backup in repository.list().snapshots] == ["valid", "valid"]
@@ -136,12 +138,12 @@ def test_a_wipe_after_a_corrupt_backup_is_noticed(tmp_path):
         for number in range(60):
             single.put("other", str(number))
         wait_for_next_second()
-        dcos_etcd.backup(tmp_path, **single.access)
+        save(tmp_path, **single.access)
 
     repository.prune(keep_last=1, keep_within=0)
 
     assert good.exists()
-    assert [alarm.id for alarm in repository.check().alarms] == ["cluster-reset"]
+    assert [alarm.id for alarm in repository.check().alarms] == ["backup-not-restorable", "cluster-reset"]
 
 
 def test_standard_output_gets_the_last_copy_which_verify_rejects_without_disk_space(cluster, tmp_path):

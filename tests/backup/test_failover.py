@@ -9,6 +9,7 @@ from dcos_etcd.testing import Cluster
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 from support.faults.faulty_servers import DisconnectingProxy
+from support.stores.backups import save
 
 
 @pytest.fixture
@@ -47,10 +48,10 @@ def test_leaves_out_a_member_that_has_become_a_cluster(cluster, tmp_path, keeps_
     stray.start()
     revision = connect(cluster, cluster.endpoints[1]).put(b"later", b"")
 
-    report = repository.backup(**cluster.access)
+    report = save(repository, **cluster.access)
 
     assert (report.manifest.cluster_id, dcos_etcd.status(report.path).revision) == (known.cluster_id, revision)
     assert report.warnings[0].startswith(f"{stray.client_url} was left out")
     assert repository.check().alarms == ()
-    repository.backup(**cluster.access | {"endpoints": stray.client_url})
-    assert repository.backup(**cluster.access).endpoint != stray.client_url
+    save(repository, **cluster.access | {"endpoints": stray.client_url})
+    assert save(repository, **cluster.access).endpoint != stray.client_url

@@ -29,6 +29,7 @@ from support.etcd.releases import LINES, prefer
 from support.faults.faulty_servers import LoadBalancer
 from support.faults.small_disk import mount_tmpfs
 from support.processes import pause_process
+from support.stores.backups import save
 from support.waiting import wait_until
 
 LARGE = b"x" * 1_000_000
@@ -244,7 +245,7 @@ def test_revisions_from_before_a_restore_do_not_count_as_saved(start, tmp_path):
 
     with pytest.raises(dcos_etcd.DefragError, match="has saved nothing of this cluster's timeline"):
         dcos_etcd.defrag(compact=True, repository=repository, timeout=0.01, **cluster.access | PATIENT)
-    dcos_etcd.Repository(repository).backup(**cluster.access)
+    save(repository, **cluster.access)
 
     assert dcos_etcd.defrag(compact=True, repository=repository, **cluster.access | PATIENT).ok
 

@@ -15,6 +15,7 @@ from support.etcd.gateway import Gateway, connect, delete_op
 from support.etcd.restoring import restore_with_old_ids
 from support.kubernetes.object_versions import entry, version
 from support.stores.age import KEYS
+from support.stores.backups import save
 from support.waiting import wait_for_next_second, wait_until
 
 PREFIX = b"/registry/configmaps/shop/"
@@ -30,7 +31,7 @@ def back_up(repository: dcos_etcd.Repository, cluster: Cluster, **options) -> Pa
     gateway = connect(cluster)
     gateway.compact(gateway.put(b"/other", b""))
     wait_for_next_second()
-    return repository.backup(**cluster.access, **options).path
+    return save(repository, **cluster.access, **options).path
 
 
 def change(repository: dcos_etcd.Repository, cluster: Cluster) -> None:
@@ -196,7 +197,7 @@ def test_versions_that_a_restore_with_the_old_ids_gave_up_are_no_history(tmp_pat
         restore(first)
         connect(cluster).put(b"/other", b"")
         wait_for_next_second()
-        repository.backup(**cluster.access)
+        save(repository, **cluster.access)
         connect(cluster).put(b"/other", b"")
         put(connect(cluster), "a", 2)
         back_up(repository, cluster)

@@ -16,6 +16,7 @@ from dcos_etcd.testing import Cluster, make_snapshot
 from support.command_line import call_main, cluster_flags
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect, delete_op
+from support.stores.backups import save
 from support.stores.corruption import flip_bit
 
 RELEASES = Path(__file__).parent / "releases"
@@ -239,7 +240,7 @@ def test_a_key_sample_shows_whether_the_keys_were_replaced(path, is_replaced, ho
     with cluster:
         for number in range(40):
             cluster.put(f"/other/{number}", "value")
-        repository.backup(recipients=read_recipients(path), allow_other_cluster=True, **cluster.access)
+        save(repository, recipients=read_recipients(path), allow_other_cluster=True, **cluster.access)
 
     assert [backup.held for backup in repository.list() if backup.name == saved.name] == [hold]
 
@@ -256,7 +257,7 @@ def test_a_key_sample_of_kubernetes_beside_other_keys_keeps_its_effect(path, del
 
     with cluster:
         connect(cluster).transact([delete_op(deleted, deleted + b"\xff")])
-        repository.backup(allow_other_cluster=True, **cluster.access)
+        save(repository, allow_other_cluster=True, **cluster.access)
 
     assert [backup.held for backup in repository.list() if backup.held] == holds
     assert len([*tmp_path.glob("copy/snapshots/*.keys-deleted.40")]) == holds.count("keys-deleted")
@@ -327,9 +328,7 @@ def test_a_hold_for_included_files_lasts_until_a_backup_has_files(path, is_marke
 
     with cluster:
         included = [saved] if has_files else []
-        repository.backup(
-            recipients=read_recipients(path), include=included, allow_other_cluster=True, **cluster.access
-        )
+        save(repository, recipients=read_recipients(path), include=included, allow_other_cluster=True, **cluster.access)
     repository.prune(keep_last=1, keep_within=0)
 
     assert [backup.held for backup in repository.list() if backup.held] == holds

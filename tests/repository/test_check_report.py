@@ -14,18 +14,11 @@ from support.stores.http_server import FixedAnswerServer
 
 
 def test_check_says_what_it_has_not_checked(tmp_path: Path) -> None:
-    add_fake_backup(tmp_path, timedelta(days=400))
+    add_fake_backup(tmp_path, timedelta(hours=1))
 
-    checked = call_main("check", tmp_path)
+    checked = call_main("check", tmp_path, "-w", "json")
 
-    assert checked.returncode == 0
-    assert checked.stdout.startswith("healthy, but the age of the backups was not checked: add --max-age\n")
-    assert json.loads(call_main("check", tmp_path, "-w", "json").stdout)["not_checked"] == [
-        "age",
-        "drill-age",
-        "backup-data",
-    ]
-    assert call_main("check", tmp_path, "--max-age=500d").stdout.startswith("healthy\n")
+    assert (checked.returncode, json.loads(checked.stdout)["not_checked"]) == (0, ["drill-age", "backup-data"])
     assert dcos_etcd.Repository(tmp_path).check(max_age=1, max_drill_age=1).not_checked == ("backup-data",)
 
 

@@ -11,6 +11,7 @@ from support.command_line import call_main, cluster_flags
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect, delete_op
 from support.stores.age import KEYS
+from support.stores.backups import save
 from support.waiting import wait_for_next_second
 
 pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
@@ -175,7 +176,8 @@ def test_a_clone_with_the_same_url_alerts_once_both_take_turns(site):
         clone.remove_data()
         dcos_etcd.restore(site.snapshot, **clone.members[0].restore_arguments)
         clone.start()
-        planned = call_main("backup", site.repository.path, "--dry-run", *cluster_flags(clone.access))
+        flags = ["--dry-run", f"--recipient={KEYS[0].public}", *cluster_flags(clone.access)]
+        planned = call_main("backup", site.repository.path, *flags)
 
         alerts = [site.run_job(cluster) for cluster in (clone, site.cluster, site.cluster)]
 
@@ -189,7 +191,7 @@ def test_a_clone_alerts_if_its_job_overlaps_that_of_the_original(site):
         clone.start()
         site.run_job(clone)
         wait_for_next_second()
-        archive = site.repository.backup(recipients=KEYS[0].public, **site.cluster.access).path
+        archive = save(site.repository, recipients=KEYS[0].public, **site.cluster.access).path
         manifest = archive.with_name(archive.name.partition(".")[0] + ".json")
         unpublished = manifest.rename(site.directory / "unpublished")
         site.run_job(clone)

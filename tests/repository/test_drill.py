@@ -132,11 +132,12 @@ def test_finds_damage_only_servers_show(tmp_path: Path, monkeypatch: pytest.Monk
 def test_compares_the_hash_after_the_revision_has_changed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     snapshot, start = tmp_path / "snapshot.db", Cluster.start
     make_snapshot(snapshot, {"/a": "1", "/b": ["2", "3"]})
+    make_snapshot(other := tmp_path / "other.db", {"/c": "4"})
 
     def damage_start_and_write(cluster: Cluster) -> None:
         DAMAGES["changed old value"](cluster.members[0])
         start(cluster)
-        connect(cluster).put(b"/c", b"a new revision, as after the end of a lease")
+        dcos_etcd.put_back(other, cluster.endpoints, prefix="/c")  # a new revision, as after the end of a lease
 
     monkeypatch.setattr(Cluster, "start", damage_start_and_write)
 

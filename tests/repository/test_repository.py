@@ -290,7 +290,8 @@ def test_refuses_repository_of_other_cluster(cluster: Cluster, tmp_path: Path) -
     name = add_fake_backup(tmp_path, timedelta(hours=1))
     urls = {"peer_urls": ["https://10.0.0.1:2380"], "client_urls": []}
     manifest = {"cluster_id": "a1", "members": [{"id": "1", "name": "old", "is_learner": False, **urls}]}
-    (tmp_path / "snapshots" / f"{name}.json").write_text(json.dumps(manifest))
+    stored = tmp_path / "snapshots" / f"{name}.json"
+    stored.write_text(json.dumps(json.loads(stored.read_text()) | manifest))
     files = sorted(tmp_path.rglob("*"))
 
     for add_data in (repository.backup, repository.record):

@@ -59,7 +59,7 @@ def restore(cluster, path):
 
 
 def alarms(repository):
-    return {alarm.id: alarm.message for alarm in repository.check().alarms}
+    return {alarm.id: alarm.message for alarm in repository.check(max_age="30d").alarms}
 
 
 def name_of(report):
@@ -144,13 +144,14 @@ def test_a_restore_of_the_last_backup_with_the_old_token_is_no_loss(cluster, rep
 
 def test_prune_keeps_the_old_data_until_the_reset_is_accepted(cluster, repository):
     write(cluster, "/first/", 1)
-    back_up(cluster, repository)
+    first = back_up(cluster, repository)
     before, after = lose_data(cluster, repository)
     write(cluster, "/more/", 50)
     newest = back_up(cluster, repository)
 
     for _ in range(2):
         assert kept(repository) == {
+            name_of(first): ("open-reset",),
             name_of(before): ("before-reset",),
             name_of(after): ("after-reset",),
             name_of(newest): ("newest", "last"),

@@ -9,6 +9,7 @@ from dcos_etcd.testing import Cluster, make_snapshot
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 from support.etcd.recording import record
+from support.stores.backups import save
 from support.waiting import wait_for_next_second
 
 
@@ -32,7 +33,7 @@ def test_the_alarm_lasts_until_the_next_restore(tmp_path, witness):
 
         def back_up_and_check():
             wait_for_next_second()
-            repository.backup(**cluster.access)
+            save(repository, **cluster.access)
             return [alarm.id for alarm in repository.check().alarms]
 
         restore(cluster, tmp_path / "first.db")

@@ -16,6 +16,7 @@ from dcos_etcd.testing import Cluster, make_snapshot
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 from support.exports import pack
+from support.stores.backups import save
 from support.stores.fake_backups import add_drill_result
 from support.waiting import wait_for_next_second, wait_until
 
@@ -140,7 +141,7 @@ def test_a_missing_key_is_no_reason_to_take_older_data(repository):
     wait_for_next_second()
     recipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
     with Cluster(1, extra_args=QUICK_START) as cluster:
-        repository.backup(recipients=[recipient], allow_other_cluster=True, **cluster.access)
+        save(repository, recipients=[recipient], allow_other_cluster=True, **cluster.access)
 
     with pytest.raises(dcos_etcd.InvalidArgumentError, match='identity="FILE"'):
         export(repository.path)

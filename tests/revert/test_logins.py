@@ -8,6 +8,7 @@ import dcos_etcd
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags
 from support.etcd.flags import QUICK_START
+from support.stores.backups import save
 
 pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
 
@@ -51,7 +52,7 @@ def test_revert_names_them_although_the_newest_backup_lacks_them(repository):
         with repository.record_in_background(**cluster.access):
             revision = delete_keys(cluster)
             delete_login(cluster)
-            repository.backup(**cluster.access)
+            save(repository, **cluster.access)
 
         plan = dcos_etcd.plan_revert(repository.path, revisions=revision, **cluster.access)
         done = call_main("revert", repository.path, "--revisions", revision, "--yes", *cluster_flags(cluster.access))
@@ -80,7 +81,7 @@ def test_a_user_who_may_not_list_them_gets_the_comparison_with_a_newer_backup(cl
     access = {**cluster.access, "user": ("operator", "secret")}
 
     unchecked = dcos_etcd.plan_revert(repository.path, revisions=revision, **access)
-    repository.backup(**cluster.access)
+    save(repository, **cluster.access)
     report = dcos_etcd.revert(repository.path, revisions=revision, **access)
 
     [warning] = list_warnings(unchecked)
@@ -101,9 +102,9 @@ def test_log_names_those_that_a_later_backup_lacks(cluster, repository):
     assert list_warnings(dcos_etcd.log(repository.path)) == []
     revision = int(delete_keys(cluster))
     delete_login(cluster)
-    repository.backup(**cluster.access)
+    save(repository, **cluster.access)
     cluster.put("/later", "1")
-    repository.backup(**cluster.access)
+    save(repository, **cluster.access)
 
     [warning] = list_warnings(dcos_etcd.log(repository.path))
 

@@ -35,7 +35,7 @@ OUTCOMES = {
     "pin": (2, "for the names, run: dcos-etcdctl list backups/"),
     "unpin": (2, "for the names, run: dcos-etcdctl list backups/"),
     "diagnostic": (0, "| default  | leader |"),
-    "check": (0, "healthy, but the age of the backups was not checked"),
+    "check": (0, "healthy\n"),
     "status": (0, "|        3 |          2 |"),
     "verify": (0, "verdict:       valid"),
     "drill": (0, "verdict:  can be restored"),

@@ -3,6 +3,7 @@
 import json
 
 import dcos_etcd
+from support.stores.backups import save
 
 
 def make_backups(cluster, directory, count=3, **options):
@@ -10,7 +11,7 @@ def make_backups(cluster, directory, count=3, **options):
     repository = dcos_etcd.Repository(directory)
     for number in range(count):
         cluster.put("number", str(number))
-        repository.backup(**cluster.access, **options)
+        save(repository, **cluster.access, **options)
     return repository.list().snapshots
 
 
