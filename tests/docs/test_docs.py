@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 import dcos_etcd
-from dcos_etcd import dcos, kubernetes, testing
+from dcos_etcd import _core, dcos, kubernetes, testing
 from dcos_etcd._cluster.findings import FINDINGS
 from dcos_etcd.cli._json import OTHER_IDS, error_id
 from dcos_etcd.cli._output import UsageError
@@ -217,6 +217,7 @@ def test_every_problem_is_listed_with_its_class() -> None:
     )
 
     assert sorted(rows) == sorted([*((name, "failure") for name in FAILURES), *CLASSES.items()])
+    assert set(re.findall(r"(?m)^\| `(.+?)` \| \w+ \| yes \|", page)) == {*FAILURES, *_core.failing_warnings()}
 
 
 def test_every_metric_is_listed() -> None:

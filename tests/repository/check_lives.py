@@ -10,8 +10,8 @@ from support.stores.object_stores import PROGRAMS
 
 @pytest.mark.parametrize("hours", [1, 24])
 @pytest.mark.parametrize("name", LIVES)
-def test_a_healthy_life_fails_no_run(name, hours, tmp_path):
+def test_a_healthy_life_fails_no_run(name, hours, tmp_path, record_property):
     life = play(name, tmp_path, PROGRAMS / "lib/faketime/libfaketime.so.1", timedelta(hours=hours))
 
-    print(f"\n{name}, every {hours} h: {life.runs} runs, {len(life.failures)} failed, {life.acceptances} accepted")
+    record_property("runs", life.runs)
     assert life.failures == []
