@@ -184,12 +184,11 @@ def test_a_missing_encryption_key_fails_the_run(site, keeper):
 
 @pytest.mark.parametrize("fix", ["accept", "unpin", "include"])
 def test_a_lasting_danger_fails_until_it_is_ended(site, keeper, fix):
-    Path("etc").mkdir()
+    included = [f"--include={name}" for name in ("ca.crt", "ca.key")]
     for name in ("ca.crt", "ca.key"):
-        Path("etc", name).write_text(name)
-    held = back_up(site, "--include=etc")
-    Path("etc/ca.key").unlink()
-    back_up(site, "--include=etc")
+        Path(name).write_text(name)
+    held = back_up(site, *included)
+    site.back_up(f"--recipient={KEYS[0].public}", included[0])
     assert keeper.run() == "check"
     assert "files-dropped" in keeper.log
 
@@ -198,8 +197,7 @@ def test_a_lasting_danger_fails_until_it_is_ended(site, keeper, fix):
     elif fix == "unpin":
         assert [call_main("unpin", path, held.name).returncode for path in (site.path, keeper.path)] == [0, 0]
     else:
-        Path("etc/ca.key").write_text("ca.key")
-        back_up(site, "--include=etc", "--keep-last=1", "--keep-within=0")
+        back_up(site, *included, "--keep-last=1", "--keep-within=0")
 
     assert keeper.run() is None
 

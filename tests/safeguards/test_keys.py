@@ -162,7 +162,7 @@ def test_a_dropped_file_lasts_until_it_ends_and_the_next_is_reported_too(site, e
 
     Path("etc/a").unlink()
 
-    site.assert_lasts("files-dropped", *FOLDER)
+    site.assert_lasts("files-dropped", *FOLDER, fails=False)
     assert list_holds(site) == ["files-dropped", None]
     if end == "back":
         Path("etc/a").touch()

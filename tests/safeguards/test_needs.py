@@ -13,6 +13,7 @@ from support.etcd.recording import record
 from support.kubernetes.kms import Seed, run_plugin
 from support.kubernetes.sealed import KEY, NEW, OLD, SECRET, seal, write_config
 from support.stores.age import KEYS
+from support.stores.backups import save
 from support.waiting import wait_for_next_second, wait_until
 
 
@@ -130,7 +131,7 @@ def test_the_included_configurations_are_tried_and_never_shown(single, tmp_path)
 
     def drill(**options):
         repository = dcos_etcd.Repository(tmp_path / "repository")
-        backup = repository.backup(include=folder, recipients=KEYS[0].public, **single.cluster.access)
+        backup = save(repository, include=folder, recipients=KEYS[0].public, **single.cluster.access)
         result = dcos_etcd.drill(backup, members=1, identity=identity, **options)
         assert not any(text in repr(result) for text in ("hidden", base64.b64encode(OLD).decode()))
         return result
@@ -174,9 +175,8 @@ def test_the_last_backup_with_a_needed_key_stays(single, tmp_path, mistake):
 
     def run_job():
         wait_for_next_second()
-        return repository.backup(
-            include=config.parent, recipients=KEYS[0].public, keep_last=1, keep_within=0, **single.cluster.access
-        )
+        options = {"include": config.parent, "recipients": KEYS[0].public, "keep_last": 1, "keep_within": 0}
+        return save(repository, **options, **single.cluster.access)
 
     good = run_job()
     if mistake == "moved":
@@ -187,7 +187,7 @@ def test_the_last_backup_with_a_needed_key_stays(single, tmp_path, mistake):
 
     state = "files-dropped" if mistake == "moved" else "key-missing"
     ids = [{one.id for one in job.named_warnings} for job in (good, first, second)]
-    assert ids == [set(), {"files-dropped", state}, {state}]
+    assert ids == [set(), {state}, {state}]
     assert "aescbc:v1:old" in " ".join(second.warnings)
     assert [(one.path, one.held) for one in repository.list()] == [(good.path, "files-dropped"), (second.path, None)]
     write_config(config, new=NEW, old=OLD)

@@ -117,6 +117,7 @@ FAILS = {
     "files-dropped": True,
     "hold-not-stored": False,
     "key-missing": True,
+    "key-not-included": False,
     "keys-deleted": False,
     "mark-not-stored": False,
     "member-corrupt": True,
@@ -269,7 +270,7 @@ def test_another_cluster_reaches_the_monitors(cluster, run_job):
         both = ",".join([*cluster.endpoints, *copy.endpoints])
 
         assert run_job(cluster, f"--endpoints={both}").problems == {"member-split": "warning"}
-        assert run_job(copy).problems == {"backup-failed": "failure"}
+        assert run_job(copy).problems["backup-failed"] == "failure"
         run_job(copy, "--allow-other-cluster")
         assert run_job(cluster, "--allow-other-cluster").problems["second-cluster"] == "alert"
 

@@ -101,8 +101,11 @@ def test_a_backup_that_the_next_one_could_not_read_is_held(single, tmp_path):
     [old] = make_backups(single.cluster, tmp_path / "backups", 1)
     manifest_of(old).chmod(0)
     command = [*OBEY_MODES, sys.executable, "-m", "dcos_etcd", "backup", f"{tmp_path}/backups/"]
-    subprocess.run([*command, *cluster_flags(single.cluster.access)], check=True)
+    done = subprocess.run(
+        [*command, *cluster_flags(single.cluster.access)], check=False, capture_output=True, text=True
+    )
     manifest_of(old).chmod(0o600)
+    assert (done.returncode, "[backup-unreadable]" in done.stderr) == (1, True)
 
     report = dcos_etcd.Repository(tmp_path / "backups").prune(keep_last=1, keep_within=0)
 

@@ -260,7 +260,9 @@ def intended_restores(life):
         yield
         life.put(f"/mistake-{number}/", range(5))
         yield
+        life.cluster.remove_data()
         life.cluster.restore(sorted((life.directory / "backups/snapshots").glob("*.tar.zst"))[-2])
+        life.cluster.start()
         yield from [None] * 2
 
 

@@ -151,8 +151,9 @@ fn prune_keeps_what_the_kept_backups_need() {
         }
         let files = &world.scene.files;
         let newest = files.backups.iter().chain(&files.cut_off).map(|it| it.stamp).max().unwrap_or_default();
-        let mut recent = files.good_backups().filter(|it| it.stamp + rules.within_seconds > newest);
-        if let Some(lost) = recent.find(|it| !kept.iter().any(|name| name == it.name())) {
+        let mut lost = files.good_backups().filter(|it| !kept.iter().any(|name| name == it.name())).collect::<Vec<_>>();
+        lost.retain(|it| it.stamp + rules.within_seconds > newest);
+        if let Some(lost) = lost.first() {
             return Faults::from([(WINDOW_STAYS, lost.name().to_owned())]);
         }
         let queries = dice.sample(world.queries_of_backups(&kept), samples(seed));

@@ -196,7 +196,8 @@ impl Product {
     /// Returns the id and the message of each alarm of `check`, except the one that the recorder has stopped.
     pub(crate) fn alarms(&self) -> Result<BTreeMap<&'static str, String>, String> {
         let alarms = text(check(&self.open(), &self.list_options(), MaxAges::default(), TODAY, &NoProgress))?.alarms;
-        Ok(alarms.into_iter().filter(|it| it.id != "changes-not-recorded").map(|it| (it.id, it.message)).collect())
+        let alarms = alarms.into_iter().map(|it| (it.id.into(), it.message));
+        Ok(alarms.filter(|(id, _)| *id != "changes-not-recorded").collect())
     }
 
     pub(crate) fn check(&self, now: u64, max_age: u64) -> Check {

@@ -13,7 +13,7 @@ use dcos_etcd::commands::prune::{KeepRules, PruneOptions, prune};
 use dcos_etcd::repository::continuity::{NewBackup, Observation, Past, Review};
 use dcos_etcd::repository::history::{Lineage, Live};
 use dcos_etcd::repository::marks::HoldReason;
-use dcos_etcd::repository::{ManifestFile, Repository, backup_name};
+use dcos_etcd::repository::{NewManifest, Repository, backup_name};
 use dcos_etcd::snapshot::file::Manifest;
 use dcos_etcd::storage::Location;
 use dcos_etcd::storage::encryption::{MaybeEncrypted, Recipients};
@@ -72,7 +72,7 @@ impl Job {
             new_holds,
             kept,
             message,
-            alarms: alarms.iter().map(|it| it.id).collect(),
+            alarms: alarms.iter().map(|it| it.id.into()).collect(),
         }
     }
 
@@ -115,7 +115,7 @@ impl Job {
         std::fs::write(&path, &archive).unwrap();
         repository.add_history(&decision, self.now).unwrap();
         review.protect(repository, &name).unwrap();
-        let file = ManifestFile {
+        let file = NewManifest {
             archive_size: archive.len() as u64,
             archive_blake3: &blake3::hash(&archive).to_string(),
             without_quorum: false,
