@@ -4,6 +4,7 @@
 
 use std::fmt::{self, Display};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use crate::base::advice::shell_word;
 
@@ -18,6 +19,20 @@ pub fn name_arguments(is_on: bool) {
 /// Returns whether messages name the arguments of Python.
 pub fn names_arguments() -> bool {
     NAMES_ARGUMENTS.load(Ordering::Relaxed)
+}
+
+/// The values of `--env-file`, which can have the address and the keys of a repository's store.
+static ENV_FILES: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+/// Adds these files to each later [`command`].
+pub fn set_env_files(paths: Vec<String>) {
+    *ENV_FILES.lock().unwrap_or_else(PoisonError::into_inner) = paths;
+}
+
+/// Writes a command that opens the user's repository. `words` are quoted already.
+pub fn command(words: impl Display) -> String {
+    let files = ENV_FILES.lock().unwrap_or_else(PoisonError::into_inner);
+    files.iter().fold(format!("dcos-etcdctl {words}"), |line, path| format!("{line} --env-file {}", shell_word(path)))
 }
 
 /// Returns the form for the caller, if a message differs in more than the name of an option.

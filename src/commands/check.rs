@@ -237,7 +237,7 @@ fn age_alarm(timeline: &Timeline, newest: Option<usize>, max_age: Option<u64>) -
         let message = match timeline.hint() {
             Some(hint) => format!("there is no backup at this path. {hint}"),
             None if timeline.is_foreign() => "there is no good backup: check the job that backs up".to_owned(),
-            None => "there is no good backup: run 'dcos-etcdctl backup REPO/'".to_owned(),
+            None => "there is no good backup: run your backup job".to_owned(),
         };
         return Some(Alarm::new(AlertId::NoBackup, message));
     };
@@ -344,7 +344,7 @@ fn explain_baseless(timeline: &Timeline) -> Option<String> {
 
 fn advise_backup(timeline: &Timeline) -> &'static str {
     // A backup of ours would hide the files of the other tool.
-    if timeline.is_foreign() { "let Gardener take a full snapshot" } else { "run 'dcos-etcdctl backup REPO/'" }
+    if timeline.is_foreign() { "let Gardener take a full snapshot" } else { "run your backup job" }
 }
 
 fn cluster_alarm(timeline: &Timeline, rivals: &Rivals) -> Option<Alarm> {

@@ -70,6 +70,12 @@ pub(super) fn name_arguments(is_on: bool) {
     crate::base::option::name_arguments(is_on);
 }
 
+/// Adds `--env-file` with these paths to the commands in later messages.
+#[pyfunction]
+pub(super) fn set_env_files(paths: Vec<String>) {
+    crate::base::option::set_env_files(paths);
+}
+
 /// Returns whether messages name the arguments of Python.
 #[pyfunction]
 pub(super) fn names_arguments() -> bool {

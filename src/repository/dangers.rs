@@ -7,14 +7,14 @@ use serde::Serialize;
 
 use super::inventory::Gap;
 use super::{Sighting, StoredBackup};
-use crate::base::option::{IDENTITY, INCLUDE, RECIPIENT};
+use crate::base::option::{IDENTITY, INCLUDE, RECIPIENT, command};
 use crate::base::warning::{Warning, WarningId};
 use crate::storage::Location;
 
 /// The stable name of an alert of `check`. `docs/errors.md` describes each one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(into = "&str")]
-#[expect(missing_docs, reason = "the manual describes them")]
+#[allow(missing_docs, reason = "the manual describes them")]
 pub enum AlertId {
     BackupFromFuture,
     BackupIncomplete,
@@ -146,14 +146,18 @@ impl Danger {
     pub fn sighting(&self) -> Sighting {
         let id = self.id().name();
         match self {
-            Self::FilesDropped { held, .. } | Self::RecipientDropped { held, .. } => {
-                Sighting::new(id, &held.name, held.created_at)
-            }
+            Self::FilesDropped { held, .. } => Sighting::new(id, &held.name, held.created_at),
+            Self::RecipientDropped { held, .. } => Self::change_of_key(held),
             Self::KeyMissing { key, since, .. } => Sighting::new(id, key, *since),
             Self::NotEncrypted { since, .. } => Self::end_of_encryption(*since),
             // Each later backup shows the same loss, so only the revision tells a new one.
             Self::WritesLost { revision, .. } => Sighting::new(id, &revision.to_string(), 0),
         }
+    }
+
+    /// Returns the sighting of other recipients after the backup `held`.
+    pub(super) fn change_of_key(held: &Held) -> Sighting {
+        Sighting::new(WarningId::RecipientDropped.name(), &held.name, held.created_at)
     }
 
     /// Returns the sighting of plaintext after the encrypted backup with this Unix time.
@@ -185,10 +189,9 @@ impl Danger {
         match self {
             Self::FilesDropped { held: Held { name, .. }, gap, repository, .. } => format!(
                 "{name} is the last backup with {}, so 'prune' keeps it. To see which, run 'dcos-etcdctl files' on it and \
-                 on the newest backup, and then correct {INCLUDE}. If you no longer need its files, release it with \
-                 'dcos-etcdctl unpin {} {name}'",
+                 on the newest backup, and then correct {INCLUDE}. If you no longer need its files, release it with '{}'",
                 gap.describe_files().unwrap_or_default(),
-                repository.quoted()
+                command(format_args!("unpin {} {name}", repository.quoted()))
             ),
             Self::KeyMissing { backup, key, held, .. } => {
                 let held = held.as_ref().map(|held| format!(" The backup {held} has the key, and is kept."));

@@ -11,6 +11,7 @@ use super::timeline::{BackupProblem, Timeline};
 use super::{Repository, StoredBackup, Survey, backup_name, is_refusal};
 use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
+use crate::base::option::command;
 use crate::base::progress::NoProgress;
 use crate::storage::encryption::Identities;
 
@@ -65,7 +66,8 @@ impl Repository {
         let unknown = || {
             let repository = self.location.quoted();
             Error::invalid_argument(format!(
-                "{repository} has no backup {name} of dcos-etcdctl; for the names, run: dcos-etcdctl list {repository}"
+                "{repository} has no backup {name} of dcos-etcdctl; for the names, run: {}",
+                command(format_args!("list {repository}"))
             ))
         };
         let (name, identities) = (&backup_name(Path::new(name)), Identities::default());

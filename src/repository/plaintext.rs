@@ -73,11 +73,13 @@ impl Repository {
         ))
     }
 
-    /// Fails if the new plaintext file `file` would lie in the folder of an encrypted repository.
+    /// Fails if a new plaintext file or repository would lie in the folder of an encrypted repository, or below it.
     #[cfg(feature = "client")]
-    pub fn refuse_around(file: &crate::storage::Location) -> Result<()> {
-        let around =
-            Self::containing(file).map(|(found, _)| found).or_else(|| file.parent().map(|dir| Self::open(&dir)));
-        around.filter(Self::is_encrypted).map_or(Ok(()), |repository| Err(repository.plaintext_error()))
+    pub fn refuse_around(new: &crate::storage::Location) -> Result<()> {
+        // The parent of the working directory is that directory again.
+        let dirs = std::iter::successors(new.parent(), |dir| dir.parent().filter(|up| up.to_path() != dir.to_path()));
+        let mut around =
+            Self::containing(new).map(|(found, _)| found).into_iter().chain(dirs.map(|dir| Self::open(&dir)));
+        around.find(Self::is_encrypted).map_or(Ok(()), |repository| Err(repository.plaintext_error()))
     }
 }

@@ -35,7 +35,7 @@ def test_reports_successes_and_failures(tmp_path: Path, tmp_path_factory: pytest
     assert alarm == (
         "POST",
         f"/{TOKEN}/fail",
-        "there is no good backup: run 'dcos-etcdctl backup REPO/' [no-backup]",
+        "there is no good backup: run your backup job [no-backup]",
     )
     assert error[:2] == ("POST", f"/{TOKEN}/fail")
     assert "x.age" in error[2]

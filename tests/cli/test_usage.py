@@ -241,7 +241,7 @@ def test_quiet_prints_why_the_exit_status_is_1(
 
     for command, argument, reason in (
         ("diagnostic", "--cluster", "the member does not answer [endpoint-unreachable]"),
-        ("check", str(tmp_path / "empty"), "there is no good backup: run 'dcos-etcdctl backup REPO/' [no-backup]"),
+        ("check", str(tmp_path / "empty"), "there is no good backup: run your backup job [no-backup]"),
         ("drill", str(snapshot), "a.db can't be restored: "),
     ):
         assert cli.main([command, argument, "--quiet"]) == 1

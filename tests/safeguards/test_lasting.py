@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import struct
 
 import pytest
@@ -46,6 +47,36 @@ def test_a_change_of_encryption_ends_when_the_recipient_is_back(site):
     assert site.run_job(*flags) == [name]
 
     site.assert_quiet(OLD_KEY, *flags)
+
+
+def test_a_wrong_key_that_is_corrected_needs_no_acceptance(site):
+    site.assert_quiet(OLD_KEY)
+    assert site.run_job(NEW_KEY) == ["recipient-dropped"]
+
+    site.assert_quiet("--keep-last=1", "--keep-within=0", OLD_KEY)
+
+    assert [backup.held for backup in site.repository.list()] == ["recipient-dropped", None]
+    assert site.run_job(NEW_KEY) == ["recipient-dropped"]
+
+
+def test_the_return_to_a_retired_key_fails(site):
+    for flag in (OLD_KEY, NEW_KEY):
+        site.back_up(flag)
+    site.accept()
+
+    assert site.run_job(OLD_KEY) == ["recipient-dropped"]
+
+
+def test_the_command_to_accept_has_the_settings_of_the_job(site, tmp_path):
+    settings = tmp_path / "my job.env"
+    for key in KEYS[:2]:
+        settings.write_text(f"DCOS_ETCD_RECIPIENTS={key.public}\n")
+        done = site.back_up(f"--env-file={settings}")
+
+    [command] = re.findall(r"accept that with: dcos-etcdctl (.*) \[recipient-dropped\]", done.stderr)
+
+    assert shlex.split(command)[-2:] == ["--env-file", str(settings)]
+    assert call_main(*shlex.split(command)).returncode == 0
 
 
 def cut_off_leaf(database):

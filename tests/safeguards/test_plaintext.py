@@ -48,6 +48,8 @@ def test_no_writer_adds_plaintext_to_an_encrypted_repository(member, repository,
         lambda: dcos_etcd.backup(root / "by-hand.tar.gz", **member.access),
         lambda: dcos_etcd.backup(root / "snapshots" / "by-hand.db", **member.access),
         lambda: dcos_etcd.export(archive, root / "by-hand.db"),
+        lambda: dcos_etcd.backup(f"{root}/manual/", **member.access),
+        lambda: dcos_etcd.export(archive, root / "manual" / "2027" / "by-hand.db"),
     ):
         with pytest.raises(InvalidArgumentError, match=BOTH_WAYS):
             write()
@@ -186,3 +188,8 @@ def test_an_export_decrypts_into_a_bucket_only_on_purpose(repository, archive, o
     with pytest.raises(InvalidArgumentError, match=r"must end with \.age.*no_encryption=True"):
         dcos_etcd.export(archive, f"{url}/c.db")
     assert dcos_etcd.verify(dcos_etcd.export(repository, tmp_path / "local.db", identity=identity).path).ok
+
+
+def test_an_empty_list_of_recipients_is_refused(member, tmp_path):
+    with pytest.raises(InvalidArgumentError, match="`recipients` is empty"):
+        dcos_etcd.backup(tmp_path / "etcd.tar.zst", recipients=[], **member.access)

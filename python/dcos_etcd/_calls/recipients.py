@@ -68,7 +68,8 @@ def read_recipients(
             raise InvalidArgumentError(f"{switch('no_encryption')} can't be combined with {given}; leave out one")
         return [], []
     if not paths and not any(map(str.strip, keys)):
-        if keys or isinstance(recipients, str):
+        # The default is an empty tuple. An empty list is what is left of a missing secret.
+        if recipients != ():
             raise _refusal(f"{name} is empty", "pass a public key")
         if uses_variables:
             keys, paths, warnings = _read_variables()

@@ -9,6 +9,7 @@ use super::reset::ResetCheck;
 use super::{BackupOptions, BackupReport, corrupt, states};
 use crate::base::clock::now_millis;
 use crate::base::error::Result;
+use crate::base::option::command;
 use crate::base::threads::uncancellable;
 use crate::base::warning::{Warning, WarningId, Warnings};
 use crate::repository::continuity::{FileHold, NewBackup, Observation, Review};
@@ -51,8 +52,10 @@ impl Publisher {
         let started_at_millis = now_millis();
         let admission = repository.admission(options.allow_other_cluster);
         admission.check_cluster(&ClusterIdentity::from(manifest), || admission.can_compare_keys())?;
-        if options.lacks_recipient() && admission.past.as_ref().is_some_and(|past| past.is_encrypted) {
-            return Err(repository.plaintext_error());
+        match admission.past.as_ref().filter(|_| options.lacks_recipient()) {
+            Some(past) if past.is_encrypted => return Err(repository.plaintext_error()),
+            Some(past) if past.is_empty() => Repository::refuse_around(repository.location())?,
+            _ => {}
         }
         let fingerprints = Recipients::parse(&options.recipients)?.fingerprints();
         Ok(Self {
@@ -102,10 +105,10 @@ impl Publisher {
         }
         // This is no state, because many operators keep their keys elsewhere.
         let message = format!(
-            "this backup lacks a key that its data needs, so 'prune' keeps {0}, the last one that can be restored by \
-             itself. If you keep that key elsewhere, release it with: dcos-etcdctl unpin {1} {0}",
+            "this backup lacks a key that its data needs, so 'prune' keeps {}, the last one that can be restored by \
+             itself. If you keep that key elsewhere, release it with: {}",
             held.name,
-            repository.quoted()
+            command(format_args!("unpin {} {}", repository.quoted(), held.name))
         );
         gap.needs_config.then(|| Warning::new(WarningId::KeyNotIncluded, message))
     }
@@ -232,8 +235,8 @@ impl Publisher {
         };
         let message = format!(
             "{cause} the backup {name}, so 'prune' keeps that backup. Once you are sure that no data is missing, \
-             release it with: dcos-etcdctl unpin {} {name}",
-            self.repository.location().quoted()
+             release it with: {}",
+            command(format_args!("unpin {} {name}", self.repository.location().quoted()))
         );
         Some(Warning::new(id, message))
     }

@@ -7,10 +7,10 @@ use super::Continuity;
 use crate::base::error::{Error, Result};
 use crate::repository::catalog::manifest_name;
 use crate::repository::inventory::Files;
-use crate::repository::marks::{HoldReason, Loss, Mark};
+use crate::repository::marks::{HoldReason, Loss, Mark, MarkKind};
 use crate::repository::plaintext::Encryption;
 use crate::repository::timeline::is_future;
-use crate::repository::{Repository, StoredBackup, StoredManifest};
+use crate::repository::{Danger, Repository, StoredBackup, StoredManifest};
 use crate::snapshot::file::Verdict;
 
 /// Number of backups among which one with a sample, or the source of a restore, is searched. Each needs a request.
@@ -31,6 +31,8 @@ pub struct Past {
     pub(super) open_losses: Vec<Loss>,
     /// The names of the backups that are marked for their included files.
     pub(super) file_marks: BTreeMap<String, HoldReason>,
+    /// The position of the last backup before the newest change of the recipients, unless that change was accepted.
+    pub(super) before_new_key: Option<usize>,
 }
 
 /// An earlier backup that has a sample.
@@ -55,7 +57,18 @@ impl Past {
         let open_losses = Loss::find_all(&catalog.marks).into_iter().filter(Loss::is_open).collect();
         let file_marks =
             Mark::file_holds(&catalog.marks).into_iter().map(|(name, reason)| (name.to_owned(), reason)).collect();
-        Ok(Self { repository: repository.clone(), now, backups, is_encrypted, manifests, open_losses, file_marks })
+        let key_marks = catalog.marks.iter().filter(|mark| mark.kind == MarkKind::Held(HoldReason::RecipientDropped));
+        let before_new_key = key_marks.max_by_key(|mark| mark.place).and_then(|mark| {
+            let is_open = |held: &StoredBackup| !Danger::change_of_key(&held.into()).is_accepted(&catalog.marks);
+            backups.iter().position(|backup| backup.name == mark.backup_name() && is_open(backup))
+        });
+        let repository = repository.clone();
+        Ok(Self { repository, now, backups, is_encrypted, manifests, open_losses, file_marks, before_new_key })
+    }
+
+    /// Returns whether the repository has no backup yet.
+    pub fn is_empty(&self) -> bool {
+        self.backups.is_empty()
     }
 
     /// Returns the positions of the backups, newest first. Those from the future would stay the newest ones, even after the

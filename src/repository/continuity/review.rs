@@ -10,7 +10,7 @@ use super::{Continuity, Course, NewBackup, Past, Turn, Twin};
 use crate::base::error::{Error, Result};
 use crate::repository::marks::{HoldReason, Loss, MarkKind};
 use crate::repository::timeline::COMPARED_BACKUPS;
-use crate::repository::{Danger, Repository};
+use crate::repository::{Danger, Repository, Sighting};
 
 /// Number of cluster ids that a manifest remembers.
 const MAX_TURNS: usize = 8;
@@ -31,6 +31,8 @@ pub struct Review {
     pub is_same_cluster: bool,
     /// Dropped recipients.
     pub danger: Option<Danger>,
+    /// The change of the recipients, if it only corrects a wrong key, and the Unix time.
+    correction: Option<(Sighting, u64)>,
     /// The name of the last backup before a new loss.
     lost: Option<String>,
     /// The backups that are held for deleted keys, each with the number of long-lived keys that were lost after it.
@@ -160,12 +162,22 @@ impl Past {
             return;
         }
         review.holds.push((backup.name.clone(), HoldReason::RecipientDropped));
+        if self.is_correction(recipients) {
+            review.correction = Some((Danger::change_of_key(&backup.into()), self.now));
+            return;
+        }
         // A backup without any recipient is refused, unless that is meant.
         review.danger = (!recipients.is_empty()).then(|| Danger::RecipientDropped {
             held: backup.into(),
             current: recipients.to_vec(),
             dropped,
         });
+    }
+
+    /// Returns whether the recipients from before an open change are back.
+    fn is_correction(&self, recipients: &[String]) -> bool {
+        let earlier = self.before_new_key.and_then(|position| self.manifest(position)?.ok()?.recipients.as_ref());
+        earlier.is_some_and(|earlier| earlier.iter().all(|key| recipients.contains(key)))
     }
 }
 
@@ -187,6 +199,9 @@ impl Review {
     /// Writes the marks that protect older backups. They must exist before the backup `name` is listed.
     pub fn protect(&self, repository: &Repository, name: &str) -> Result<()> {
         self.lost.iter().try_for_each(|before| repository.link_mark(name, MarkKind::Lost, before))?;
+        self.correction
+            .iter()
+            .try_for_each(|(sighting, now)| repository.add_acceptance(&sighting.to_string(), *now))?;
         self.ranks.iter().try_for_each(|(held, lost)| repository.rank_hold(held, *lost))?;
         self.holds.iter().try_for_each(|(held, reason)| repository.add_mark(held, MarkKind::Held(*reason)))
     }

@@ -12,6 +12,7 @@ use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, Want};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
 use crate::base::facts::known_cluster;
+use crate::base::option::command;
 use crate::repository::continuity::Continuity;
 use crate::repository::expected::Expected;
 use crate::repository::manifest::Hashes;
@@ -260,8 +261,9 @@ impl Timeline {
     pub fn lost_pins(&self) -> impl Iterator<Item = String> {
         self.marks.iter().filter(|mark| mark.kind == MarkKind::Pin).map(|mark| {
             format!(
-                "the archive of a pinned backup is missing: copy it again, or delete its pin {} with: dcos-etcdctl unpin {} {}",
-                mark.file_name, self.repository.quoted(), mark.backup_name()
+                "the archive of a pinned backup is missing: copy it again, or delete its pin {} with: {}",
+                mark.file_name,
+                command(format_args!("unpin {} {}", self.repository.quoted(), mark.backup_name()))
             )
         })
     }

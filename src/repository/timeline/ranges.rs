@@ -211,7 +211,7 @@ impl Timeline {
         (!has_file && !is_damaged && !has_backup).then(|| {
             format!(
                 "the recorder has saved the changes up to revision {last} ({}), but the newest change files are missing: \
-                 copy them again, or run 'dcos-etcdctl backup REPO/'",
+                 copy them again, or run your backup job",
                 format_rfc3339(status.saved_until)
             )
         })

@@ -9,6 +9,7 @@ use super::advice::Address;
 use super::{FileState, Plan, Timeline};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
+use crate::base::option::command;
 use crate::repository::catalog::parse_file_name;
 use crate::repository::changes::ChangeFileName;
 use crate::repository::continuity::{EMPTIED_RATIO, FEW_KEYS};
@@ -81,7 +82,8 @@ impl Timeline {
     }
 
     fn advise_log(&self) -> String {
-        format!("For later writes too, find the deletion with: dcos-etcdctl log {}", self.repository.quoted())
+        let log = command(format_args!("log {}", self.repository.quoted()));
+        format!("For later writes too, find the deletion with: {log}")
     }
 
     /// Checks that the plan of the newest data lacks nothing. `verb` begins each choice, as in `pass`.

@@ -5,6 +5,7 @@
 
 use super::{Plan, Timeline, differ};
 use crate::base::clock::format_rfc3339;
+use crate::base::option::command;
 use crate::repository::catalog::parse_backup_name;
 use crate::repository::continuity::Course;
 use crate::repository::marks::{Loss, Mark, MarkKind};
@@ -167,8 +168,8 @@ impl Timeline {
         if plan.revision.is_none() && self.plan_end(last).revision.is_some() {
             return format!(
                 "The last backup before that is {name}, but later writes were recorded. To get them back too, find \
-                 the deletion with: dcos-etcdctl log {}. For only the data of that backup, {advice}",
-                self.repository.quoted()
+                 the deletion with: {}. For only the data of that backup, {advice}",
+                command(format_args!("log {}", self.repository.quoted()))
             );
         }
         format!("The last backup before that is {name}. For the old data, {advice}")
@@ -183,7 +184,7 @@ impl Timeline {
         } else {
             let flag = if count > 1 { "--accept" } else { "--accept-reset" };
             let flags: Vec<_> = all.iter().map(|one| format!("{flag} {}", self.reset_name(*one))).collect();
-            format!("run: dcos-etcdctl check {} {}", self.repository.quoted(), flags.join(" "))
+            format!("run: {}", command(format_args!("check {} {}", self.repository.quoted(), flags.join(" "))))
         };
         let more = if count > 1 { format!(" This has happened {count} times.") } else { String::new() };
         let subject = if count > 1 { "each of these resets" } else { "the reset" };

@@ -3,6 +3,7 @@
 //! `backup`, `check` and `list` all report these, so a restart or another machine sees the same dangers.
 
 use super::Timeline;
+use crate::base::option::command;
 use crate::base::warning::Warning;
 use crate::repository::marks::{HoldReason, MarkKind};
 use crate::repository::plaintext::Encryption;
@@ -53,7 +54,10 @@ impl Timeline {
     pub fn advise_acceptance<'a>(&self, sightings: impl Iterator<Item = &'a Sighting>) -> String {
         let flags: Vec<_> = sightings.map(|sighting| format!("--accept {sighting}")).collect();
         let what = if flags.len() > 1 { format!("all {} cases", flags.len()) } else { "that".to_owned() };
-        format!(", accept {what} with: dcos-etcdctl check {} {}", self.repository.quoted(), flags.join(" "))
+        format!(
+            ", accept {what} with: {}",
+            command(format_args!("check {} {}", self.repository.quoted(), flags.join(" ")))
+        )
     }
 
     fn state_of(&self, danger: &Danger) -> State {

@@ -120,7 +120,7 @@ def read_backup_flags(flags: argparse.Namespace, *, kind: str | None = None, pin
     return SaveOptions.read(
         stall_timeout=flags.stall_timeout,
         max_rate=flags.max_rate,
-        recipients=flags.recipients,
+        recipients=tuple(flags.recipients),
         recipients_file=flags.recipients_file,
         no_encryption=flags.no_encryption,
         include=list_includes(flags.include),

@@ -33,8 +33,10 @@ def load_env_files(paths: Sequence[str]) -> Generator[None]:
     """Set the variables of the files in this process, where the core and `ssh` see them too."""
     try:
         set_variables(read_env_files(paths))
+        _core.set_env_files(list(paths))
         yield
     finally:
+        _core.set_env_files([])
         set_variables({})
 
 
