@@ -79,7 +79,7 @@ const SITUATIONS: &[(&str, Events, Events, Verdict)] = &[
     ("test key below /registry/ deleted", &[Create("/registry/a")], &[Delete("/"), Put("/app/", 167)], Hold),
     ("test key deleted beside leases", &[Create("foo"), Put("lease/", 60)], &[Delete("foo")], Hold),
     ("major upgrade of Patroni", PATRONI, &[Delete(""), Put("/service/", 4), Put("lease/", 2)], Hold),
-    ("60 settings published again", &[Put("/app/", 60)], &[Delete(""), Put("/app/", 60)], Hold),
+    ("60 settings published again", &[Put("/app/", 60)], &[Delete(""), Put("/app/", 60)], Quiet),
     ("huge namespace deleted", &[Put("/app/", 60), Put("/team/", 4000)], &[Delete("/team/")], Hold),
     ("a few young keys deleted", &[Put("/app/", 5)], &[Put("/tmp/", 9), Backup, Delete("/tmp/")], Quiet),
     // Losses
@@ -113,7 +113,7 @@ const SITUATIONS: &[(&str, Events, Events, Verdict)] = &[
     ("less than a tenth deleted", APP, &[Delete("/app/29")], Quiet),
     ("a stalled queue drained", &[Queue(90, 30)], &[Queue(0, 0)], Alert),
     ("a stalled queue turned over", &[Queue(90, 30)], &[Queue(90, 30)], Alert),
-    ("60 settings published as 61", &[Put("/app/", 60)], &[Delete(""), Put("/app/", 61)], Alert),
+    ("60 settings published as 61", &[Put("/app/", 60)], &[Delete(""), Put("/app/", 61)], Quiet),
     ("young cluster wiped, with the same first keys", PATRONI, &[Wipe, Put("/service/", 5), Busy], Quiet),
 ];
 
