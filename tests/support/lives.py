@@ -68,7 +68,7 @@ class Life:
 def play(name, directory, faketime=None, interval=timedelta(hours=1), max_runs=None):
     """Returns the life after its last run, and after a final `check`."""
     story, members = LIVES[name]
-    with Cluster(members, extra_args=QUICK_START if members == 1 else ()) as cluster:
+    with Cluster(members, extra_args=QUICK_START if members == 1 else ["--strict-reconfig-check=false"]) as cluster:
         life = Life(cluster, directory, faketime, interval)
         for flags in story(life):
             if life.runs == max_runs:
@@ -174,11 +174,14 @@ def queue(life):
 
 @life_of(1)
 def bare_queue_with_backlog(life):
+    """If a cluster has nothing but a queue, the end of a backlog looks like a wipe."""
     for number in range(ROUNDS):
-        if number % 4 == 3:
+        if is_drained := number % 4 == 3:
             life.delete("/queue/")
         life.put(f"/queue/{number}/", range(50))
         yield
+        if is_drained:
+            life.accept()
 
 
 @life_of(1)
