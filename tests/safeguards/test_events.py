@@ -3,6 +3,9 @@
 import json
 import re
 import shlex
+import socket
+import subprocess
+import sys
 from datetime import timedelta
 from uuid import uuid4
 
@@ -71,6 +74,18 @@ def test_a_job_that_ends_during_its_report_leaves_its_event(site):
     wait_for_next_second()
 
     assert [site.run_job(), site.run_job()] == [["keys-deleted"], []]
+
+
+def test_a_command_that_is_killed_during_its_ping_leaves_its_event(site):
+    delete_keys(site.cluster)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        flags = [f"--ping-url=http://127.0.0.1:{silent.getsockname()[1]}", *cluster_flags(site.cluster.access)]
+        command = [sys.executable, "-m", "dcos_etcd", "backup", site.path, *flags]
+        with subprocess.Popen(command) as job, silent.accept()[0]:
+            job.kill()
+    wait_for_next_second()
+
+    assert list_ids(site.back_up(f"--textfile={site.path}.prom")) == ["keys-deleted"]
 
 
 def test_a_strict_run_by_hand_takes_no_event_from_the_monitored_job(site):

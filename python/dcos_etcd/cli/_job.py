@@ -20,7 +20,7 @@ from dcos_etcd.exceptions import EtcdError
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Generator
+    from collections.abc import Callable, Generator
 
     from dcos_etcd.models import JobReport
 
@@ -110,6 +110,12 @@ def counting_errors(flags: argparse.Namespace) -> Generator[None]:
                 if failure := write_metrics(flags.textfile, clean_repository_path(flags.path), error, "backup"):
                     print_warning("monitor-not-reached", failure)
         raise
+
+
+def report_once(job: JobSettings, flags: argparse.Namespace, show: Callable[[JobReport], None]) -> JobSettings:
+    """Return the settings of a single run, whose output and ping follow when the command ends."""
+    after_report = current_outcome().after_report.append
+    return job._replace(on_report=show, is_pinged=flags.ping_url is not None, after_report=after_report)
 
 
 def print_run(report: JobReport, flags: argparse.Namespace, *, is_plain: bool = False) -> None:

@@ -65,7 +65,9 @@ def _run_to_end(arguments: Sequence[str]) -> int:
         with ExitStack() as stack:
             stack.enter_context(naming_flags())
             status = _run(arguments, stack)
-        _drain_stdout(status)
+            _drain_stdout(status)
+            for work in current_outcome().after_report:
+                work()
     except KeyboardInterrupt as stop:
         print_error(stop, "; ".join(("interrupted", *get_notes(stop))))
         status = INTERRUPTED

@@ -72,6 +72,7 @@ class Outcome:
         note: What the command has done, for an error while the reports are printed.
         failed_report: As in `Spec`.
         job_failure: The problems that a single run of the job has reported, or `None` if it has not failed.
+        after_report: The work that follows the output and the ping, such as storing that an event was reported.
     """
 
     def __init__(self) -> None:
@@ -82,6 +83,7 @@ class Outcome:
         self.note: str | None = None
         self.failed_report: FailedReport | None = None
         self.job_failure: str | None = None
+        self.after_report: list[Callable[[], None]] = []
 
 
 OUTCOME: ContextVar[Outcome] = ContextVar("OUTCOME")

@@ -32,8 +32,10 @@ class JobSettings(NamedTuple):
     strict: bool = False
     is_pinged: bool = False
     """True if the command sends the ping itself."""
+    after_report: Callable[[Callable[[], None]], None] | None = None
+    """Takes the work that has to wait until the command has printed and sent the result."""
     is_plain: bool = False
-    """True if the command has no job flags, and has only added `on_report` and `is_pinged`."""
+    """True if the command has no job flags, and has only added its way to report."""
 
     @property
     def prunes(self) -> bool:
@@ -47,7 +49,7 @@ class JobSettings(NamedTuple):
     @property
     def must_read(self) -> bool:
         """True if an argument asks for something that a key that can only write can't do."""
-        return self._replace(ping_url=None, on_report=None, is_pinged=False).is_set
+        return self._replace(ping_url=None, on_report=None, is_pinged=False, after_report=None).is_set
 
     @property
     def has_monitor(self) -> bool:

@@ -13,7 +13,7 @@ from dcos_etcd._base.bugs import describe_bug
 from dcos_etcd._base.paths import clean_local_path, clean_repository_path
 from dcos_etcd._calls import log
 from dcos_etcd._calls.results import log_problem
-from dcos_etcd._calls.steps import Callback
+from dcos_etcd._calls.steps import Callback, Steps
 from dcos_etcd._calls.tasks import BlockingTask, StartableTask
 from dcos_etcd._commands.check import check_task
 from dcos_etcd._commands.job.presence import Presence
@@ -114,7 +114,10 @@ class Upkeep:
         await send_result(run, self._settings.ping_url, report._describe_failure())
         if self._settings.on_report is not None:
             await run(Callback(self._settings.on_report, report))
-        await self._add_receipts(run, receipts)
+        if self._settings.after_report is None:
+            await self._add_receipts(run, receipts)
+        else:
+            self._settings.after_report(Steps(partial(self._add_receipts, receipts=receipts)).run)
         return report
 
     async def refresh(self, run: Runner) -> None:

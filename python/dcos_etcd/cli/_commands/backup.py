@@ -206,8 +206,7 @@ def _run_once(flags: argparse.Namespace) -> None:
 def _save(flags: argparse.Namespace) -> None:
     task = _create_task(flags)
     if task.job.is_set and not flags.dry_run:
-        job = task.job._replace(on_report=partial(_job.print_run, flags=flags), is_pinged=flags.ping_url is not None)
-        replace(task, job=job).run()
+        replace(task, job=_job.report_once(task.job, flags, partial(_job.print_run, flags=flags))).run()
         return
     if flags.dry_run or not is_repository(flags.path):  # the verdict on a repository has them
         print_problems(task.read_warnings())
@@ -228,7 +227,7 @@ def _save_file(task: BackupTask, flags: argparse.Namespace) -> None:
         _job.print_run(verdict, flags, is_plain=True)
         current_outcome().note = f"the archive {verdict.backup and verdict.backup.path} is complete"
 
-    job = task.job._replace(on_report=print_verdict, is_pinged=flags.ping_url is not None, is_plain=True)
+    job = _job.report_once(task.job, flags, print_verdict)._replace(is_plain=True)
     try:
         report = replace(task, job=job).run()
     except JobError as error:
