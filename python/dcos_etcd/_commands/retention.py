@@ -48,6 +48,7 @@ def _read_window(window: Duration) -> float:
     seconds = to_seconds("keep_within", window, allow_zero=True)
     if seconds and not isinstance(window, timedelta):
         raise InvalidArgumentError(
-            f'keep_within: {window} has no unit; write "{window}d" for days, "{window}s" for seconds, or a timedelta'
+            f'keep_within: {seconds:g} has no unit; write "{seconds:g}d" for days, "{seconds:g}s" for seconds, or a '
+            "timedelta"
         )
     return seconds

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._base.notes import add_note
 from dcos_etcd._calls.arguments import (
     core_path,
     read_identities,
 )
 from dcos_etcd._calls.results import issue_warnings
-from dcos_etcd._calls.tasks import FollowedTask, StartableTask, Task, make_blocking, model_task
+from dcos_etcd._calls.steps import Runner, Steps
+from dcos_etcd._calls.tasks import BlockingTask, StartableTask, Task, make_blocking, model_task
 from dcos_etcd.exceptions import SnapshotError
 from dcos_etcd.models import SnapshotStatus, VerifyReport
 from dcos_etcd.models._convert import build_model
@@ -55,13 +58,18 @@ def verify(
         core_path(path), identities=read_identities(identity), skip_hash_check=skip_hash_check
     )
     task = model_task(VerifyReport, core_task, progress)
-    return FollowedTask(task, _mark) if mark_bad else task
+    return Steps(partial(_mark_after, task)) if mark_bad else task
 
 
-def _mark(outcome: VerifyReport | Exception) -> str | None:
-    from dcos_etcd._commands.drill.damage import mark_bad  # noqa: PLC0415 - `verify` starts faster
+async def _mark_after(check: Task[VerifyReport], run: Runner) -> VerifyReport:
+    try:
+        return await run(check)
+    except SnapshotError as error:
+        from dcos_etcd._commands.drill.damage import mark_bad  # noqa: PLC0415 - `verify` starts faster
 
-    return mark_bad(outcome) if isinstance(outcome, SnapshotError) else None
+        if warning := await run(BlockingTask(partial(mark_bad, error))):
+            add_note(error, warning)
+        raise
 
 
 @make_blocking
