@@ -115,11 +115,11 @@ def test_debug_shows_the_work_but_no_keys_values_or_secrets(etcd_cluster, object
             (0, "stats", repository, *keys),
             (0, "verify", repository, *keys),
             (1, "diff", repository, cluster.endpoints[0], *cluster_flags(cluster.access)[1:], *keys),
-            (0, "put-back", repository, f"--prefix=/{MARK}", "--yes", *access, *keys),
+            (0, "put-back", repository, f"--prefix=/{MARK}", "--at=now", "--yes", *access, *keys),
             (0, "backup", repository, recipient, ping, *access),
             (0, "drill", repository, "--members=1", *keys),
             (0, "list", repository, *keys),
-            (0, "prune", repository, "--keep-last=1", *keys),
+            (0, "prune", repository, "--keep-last=1", "--yes", *keys),
             (0, "diagnostic", *cluster_flags(cluster.access)),
             (1, "backup", scratch / "x.db", f"--user=root:{MARK}-wrong", *cluster_flags(cluster.access)[:-1]),
         ]:

@@ -87,12 +87,15 @@ def test_diff_reads_no_keys_from_the_cache_of_a_proxy(etcd_cluster: ClusterFacto
 def test_repository_accepts_only_a_restored_cluster(
     etcd_cluster: ClusterFactory, tmp_path: Path, command: str, name: str
 ) -> None:
-    old, new = (etcd_cluster(1, extra_args=QUICK_START, token=token) for token in ("old", "new"))
+    cluster, repository = etcd_cluster(1, extra_args=QUICK_START), dcos_etcd.Repository(tmp_path / "backups")
+    cluster.start()
+    cluster.put("key", "value")
+    saved = repository.backup(**cluster.access).path
+    new = cluster if name == "m1" else etcd_cluster(1, extra_args=QUICK_START, token="new")
+    new.remove_data()
     new.members[0].name, new.initial_cluster = name, {name: new.members[0].peer_url}
-    old.start()
+    dcos_etcd.restore(saved, **new.members[0].restore_arguments | {"initial_cluster_token": "new"})
     new.start()
-    repository = dcos_etcd.Repository(tmp_path / "backups")
-    repository.backup(**old.access)
     refusal = pytest.raises(dcos_etcd.InvalidArgumentError, match=r"another cluster.*\(members other\)")
 
     with run_grpc_proxy(new, tmp_path) as proxy, nullcontext() if name == "m1" else refusal:

@@ -104,7 +104,7 @@ def test_reads_the_directory_of_each_tool(name, place, sample, tmp_path, request
     assert [backup.created_at for backup in listed.snapshots] == TIMES
     assert {(backup.tool, backup.problem) for backup in listed.snapshots} == {(name.split("-")[0], None)}
     assert listed.warnings == ()
-    assert Repository(path).check().not_checked == ("age", "drill-age", "backup-data")
+    assert Repository(path).check().not_checked == ("drill-age", "backup-data")
     assert dcos_etcd.verify(path).status.revision == 7
     assert get(path) == ("7", "")
     assert get(path, "--at", (TIMES[1] + HOUR).isoformat())[0] == "5"
@@ -279,7 +279,7 @@ def test_the_nodes_of_one_cluster_share_a_folder(sample, tmp_path):
         write_files(tmp_path, k3s(TIMES[0] + number * HOUR, snapshot, f"node-{3 - number}"))
 
     assert get(tmp_path) == ("7", "")
-    assert Repository(tmp_path).check().healthy
+    assert Repository(tmp_path).check(max_age=10**10).healthy
 
 
 @pytest.mark.parametrize("layout", [k3s, talos])
@@ -289,7 +289,7 @@ def test_never_chooses_between_clusters(layout, sample, tmp_path):
 
     for command in (["restore", tmp_path, "--data-dir", tmp_path / "new"], ["verify", tmp_path], ["drill", tmp_path]):
         assert f"such as {newest} or {other}" in fail(*command)
-    assert [alarm.id for alarm in Repository(tmp_path).check().alarms] == ["second-cluster"]
+    assert [alarm.id for alarm in Repository(tmp_path).check(max_age=10**10).alarms] == ["second-cluster"]
 
 
 @pytest.mark.parametrize(("node", "time"), [("old", TIMES[0] - 100 * HOUR), ("node-1", TIMES[2] - HOUR)])

@@ -114,7 +114,7 @@ def find(directory, pattern):
 
 
 def list_alarms(path):
-    return [alarm.id for alarm in dcos_etcd.Repository(path).check().alarms]
+    return [alarm.id for alarm in dcos_etcd.Repository(path).check(max_age=10**10).alarms]
 
 
 @pytest.mark.parametrize(
@@ -529,6 +529,6 @@ def test_check_never_advises_to_delete_a_file_that_it_may_not_read(store, tmp_pa
         file.symlink_to(file.rename(tmp_path / "elsewhere"))
         os.lchown(file, 65534, -1)
 
-    [alarm] = dcos_etcd.Repository(store).check().alarms
+    [alarm] = dcos_etcd.Repository(store).check(max_age=10**10).alarms
 
     assert alarm.message.endswith("The file may be good, so keep it")

@@ -101,7 +101,9 @@ def test_each_change_of_the_key_begins_a_recording(scratch: Path) -> None:
     revisions = []
     with Cluster(1, extra_args=QUICK_START) as cluster:
         for key in keys:
-            with record(repository, cluster.endpoints, *([f"--recipient={key.public}"] if key else [])) as recorder:
+            with record(
+                repository, cluster.endpoints, f"--recipient={key.public}" if key else "--no-encryption"
+            ) as recorder:
                 revisions.append(connect(cluster).put(b"key", b"%d" % len(revisions)))
                 recorder.stop()
             wait_for_next_second()
@@ -212,7 +214,7 @@ def test_takes_a_new_backup_if_its_changes_have_no_good_one(
         spoil(archive)
         if not is_running:
             recorder = stack.enter_context(record(repository, cluster.endpoints))
-        wait_until(lambda: recorder.log.read_text().count("backup: ") == 2)
+        wait_until(lambda: recorder.log.read_text().count("record: backup: ") == 2)
         end = gateway.put(b"key", b"last")
         recorder.stop()
 

@@ -49,7 +49,7 @@ def test_backs_up(object_store: ObjectStore, member: Cluster, etcd_state: Cluste
             dcos_etcd.backup(url, **cluster.access)
 
 
-@pytest.mark.parametrize(("suffix", "recipients"), [("", []), (".age", [KEYS[0].public])], ids=["plain", "encrypted"])
+@pytest.mark.parametrize(("suffix", "recipients"), [("", ()), (".age", [KEYS[0].public])], ids=["plain", "encrypted"])
 def test_reads_a_single_key_without_the_rest_of_the_backup(
     object_store, member, monkeypatch, tmp_path, suffix, recipients
 ) -> None:

@@ -131,7 +131,7 @@ def test_the_time_of_the_copy_has_a_warning_after_the_alert(site, tmp_path):
     repository = dcos_etcd.Repository(shutil.copytree(site.stages[3], tmp_path / "repo"))
     for _ in range(16):
         site.prod.put("/more", "value")
-        repository.backup(**site.prod.access)
+        save(repository, **site.prod.access)
     assert repository.check().alarms == ()
 
     with dcos_etcd.open(repository, at=repository.list().snapshots[1].created_at) as snapshot:

@@ -47,14 +47,15 @@ class Story:
         self.cluster.start()
 
     def back_up_copy(self, *flags):
-        """The copy has the name and the peer URL of the member, but listens at other ports."""
-        copy = Cluster(1, binaries=self.cluster.binaries, extra_args=QUICK_START)
+        """The copy has the name and the URLs of the member, but listens at other ports."""
+        flag = f"--advertise-client-urls={self.member.client_url}"
+        copy = Cluster(1, binaries=self.cluster.binaries, extra_args=[*QUICK_START, flag])
         self._restore(f"--data-dir={copy.members[0].data_dir}", *flags)
         with copy:
             for _ in range(40):
                 connect(copy).put(b"key", b"copy")
             wait_for_next_second()
-            self.repository.backup(**copy.access)
+            save(self.repository, **copy.access)
 
     def _restore(self, *flags):
         words = ["snapshot", "restore", self.directory / "saved.db", *self.member.restore_flags, *flags]
