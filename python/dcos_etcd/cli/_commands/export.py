@@ -32,7 +32,8 @@ def _run(flags: argparse.Namespace) -> int:
         raise UsageError("--prefix must not be empty", "omit it to export all keys")
     identity = resolve_prefixes(flags, *PREFIX_FLAGS)
     names = (*DATA_FLAGS, "recipients_file", "no_encryption", "progress")
-    data = {name: getattr(flags, name) for name in names} | {"recipients": tuple(flags.recipients)}
+    data = {name: getattr(flags, name) for name in names}
+    data["recipients"] = tuple(flags.recipients)
     prefixes = {"prefix": data.pop("prefixes") or None, "exclude_prefix": data.pop("exclude_prefixes")}
     report = api.export(
         flags.path, flags.file, identity=identity, salvage=shared.read_salvage(flags), **prefixes, **data
