@@ -175,7 +175,7 @@ def test_never_skips_a_newest_backup_that_it_can_not_read(sample, tmp_path):
     os.lchown(newest, 65534, -1)
 
     assert str(newest) in fail("verify", newest.parent)
-    assert [alarm.id for alarm in Repository(newest.parent).check().alarms] == ["backup-unreadable"]
+    assert [alarm.id for alarm in Repository(newest.parent).check(max_age=10**10).alarms] == ["backup-unreadable"]
 
 
 @pytest.mark.parametrize(
