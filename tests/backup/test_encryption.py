@@ -147,7 +147,7 @@ def test_rejects_backups_that_would_not_be_encrypted(
     cluster: Cluster, tmp_path: Path, name: str, recipient: str | None, message: str
 ) -> None:
     pair = KeyPair(tmp_path / "key.txt")
-    keys = {None: [], "public": [pair.public_key], "private": [pair.private_key]}[recipient]
+    keys = {None: (), "public": [pair.public_key], "private": [pair.private_key]}[recipient]
 
     with pytest.raises(dcos_etcd.InvalidArgumentError, match=message) as caught:
         dcos_etcd.backup(tmp_path / name, recipients=keys, **cluster.access)

@@ -164,7 +164,7 @@ def test_recipients_are_split_and_yield_to_flags(monkeypatch, tmp_path):
     monkeypatch.setenv("DCOS_ETCD_RECIPIENTS_FILE", str(tmp_path / "keys"))
     monkeypatch.setenv("DCOS_ETCD_RECIPIENT", first)
 
-    keys, [warning] = read_recipients([], None, no_encryption=False)
+    keys, [warning] = read_recipients((), None, no_encryption=False)
 
     assert keys == [first, second, third, "ssh-ed25519 AAAA me@host", first]
     assert "DCOS_ETCD_RECIPIENT is ignored; did you mean DCOS_ETCD_RECIPIENTS" in warning.message
