@@ -42,7 +42,7 @@ pub struct NewManifest<'a> {
 }
 
 /// A stored [`NewManifest`]. A field that is missing or malformed has its default, so that it costs no other one. A reader
-/// that can't do without a field [demands](Self::demand) it.
+/// that can't do without a field calls `demand`.
 #[derive(Debug, Default)]
 pub struct StoredManifest {
     pub(super) archive_size: u64,

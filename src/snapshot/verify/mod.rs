@@ -53,6 +53,8 @@ pub use received::ReceivedDatabase;
 pub use report::{SnapshotStatus, VerifyReport};
 pub use status::{StatusReport, file_status, snapshot_status};
 pub use streamed::StreamCheck;
-pub(crate) use temp_file::{dir_of, temp_dirs, with_private_file, with_temp_file};
+#[cfg(feature = "client")]
+pub(crate) use temp_file::{dir_of, with_private_file};
+pub(crate) use temp_file::{temp_dirs, with_temp_file};
 pub(crate) use verified_snapshot::{Scanned, scan};
 pub use verified_snapshot::{VerifiedSnapshot, VerifyOptions, file_report, verify};
