@@ -386,6 +386,14 @@ def test_reads_every_field_of_a_recovery_journal(path, monkeypatch):
     assert keep_fields(json.loads(json.dumps(to_json_value(found))), stored) == stored
 
 
+def test_reads_the_wrapped_journal_of_a_member_with_a_separate_wal(tmp_path, monkeypatch):
+    stored = json.loads(JOURNALS[-1].read_text())
+    monkeypatch.setattr(journal, "PATH", tmp_path / "recovery.json")
+    journal.PATH.write_text(json.dumps({"with_separate_wal": stored}))
+
+    assert journal.read_journal().recovery.id == stored["recovery"]["id"]
+
+
 @pytest.mark.parametrize("path", [one for one in JOURNALS if one.stem == "journal-systemd-switching"], ids=name_of)
 def test_python_callers_learn_of_an_unfinished_recovery(path, tmp_path, monkeypatch):
     monkeypatch.setattr(journal, "PATH", path)

@@ -28,7 +28,6 @@ from typing import Literal
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import to_json_value
-from dcos_etcd._machine import separate_wal
 from dcos_etcd._machine.dcos.start_file import StartFile
 from dcos_etcd._machine.hosting import locate
 from dcos_etcd.exceptions import RecoveryError
@@ -41,7 +40,7 @@ _EARLIER_PATH = STATE_DIR / "earlier-recovery.json"
 """Where older releases keep the only earlier journal."""
 SIDE_PREFIX = "recovery-"
 _WAL_KEY = "with_separate_wal"
-"""Wraps the journal of a member with a separate WAL. Older releases must not open it: they would swap only `member`."""
+"""Releases up to 0.7.0 have stored the journal of a member with a separate WAL under this key."""
 
 GONE = 0
 """The inode of data that no longer exists."""
@@ -356,5 +355,4 @@ def begin_journal(journal: Journal) -> None:
 
 
 def write_journal(journal: Journal, path: Path = PATH) -> None:
-    stored = {_WAL_KEY: journal} if separate_wal.find(journal.setup) else journal
-    _core.replace_file(str(locate(path)), json.dumps(to_json_value(stored)).encode(), mode=0o600, owner=None)
+    _core.replace_file(str(locate(path)), json.dumps(to_json_value(journal)).encode(), mode=0o600, owner=None)
