@@ -34,7 +34,6 @@ const CODES: &[&str] = &[
     "emptied-cluster",
     "keys-dropped",
     "old-data-unprotected",
-    "older-agent",
     "other-cluster",
     "other-history",
     "other-target",

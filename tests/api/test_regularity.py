@@ -317,7 +317,6 @@ FLAWS = {
     "PutBackPlan": {"_refusals": ((), [1]), "_held": ((), [1])},
     "RecoveryPlan": {"risks": ((), [1]), "salvage": (None, INEXACT)},
     "ReplacementPlan": {"risks": ((), [1])},
-    "ReplacementReport": {"not_compared": ((), [1])},
     "RevertPlan": {"steps": ([SimpleNamespace(action="create")], [SimpleNamespace(action="conflict")])},
     "kubernetes.ObjectHistory": {"errors": ((), [1])},
 }

@@ -10,7 +10,6 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd._cluster.recover.export import export_member
-from dcos_etcd._cluster.recover.planning import _doubt_older_salvage
 from dcos_etcd._cluster.recover.risks import check_salvage
 from member.salvaging import erase_entry, salvage, served
 from oracle.bbolt import PAGE_SIZE
@@ -172,23 +171,18 @@ def test_a_key_that_differs_from_the_wal_is_named(aged, tmp_path):
     assert suspects > 0
 
 
-@pytest.mark.parametrize("is_older", [False, True])
-def test_the_risk_of_a_salvage_has_its_report_among_other_warnings(aged, tmp_path, is_older):
+def test_the_risk_of_a_salvage_has_its_report_among_other_warnings(aged, tmp_path):
     history, moment, _ = aged
     data_dir = history.write(tmp_path / "etcd", moment.database, history.wal_at(-1))
     with tempfile.TemporaryFile() as target:
         export = pack(export_member(data_dir, target, salvage=True))
     export = replace(
         export,
-        # Version 0.2.0 calls a salvage exact, but never complete.
-        salvage=replace(export.salvage, is_exact=is_older, is_complete=False),
-        salvage_warning=None if is_older else export.salvage_warning,
+        salvage=replace(export.salvage, is_exact=False, is_complete=False),
         warnings=("first", *export.warnings, "last"),
     )
 
-    export = _doubt_older_salvage(export, "m1")
     [risk] = check_salvage(export)
 
     assert [warning for warning in export.warnings if "was salvaged" in warning] == [risk.message]
     assert {"first", "last"} <= set(export.warnings)
-    assert ("older release" in risk.message) == is_older

@@ -76,7 +76,7 @@ def test_only_ssh_gets_its_options(backup: Path, tmp_path: Path, program: str, *
         ('print(\'{"result": {"protocol": 2, "is_root": false}}\', flush=True); sys.stdin.read()', "not run as root"),
         (
             'print(\'{"result": {"protocol": 2, "is_root": true}}\\n{"result": {}}\', flush=True); sys.stdin.read()',
-            "another release",
+            "can't be read",
         ),
         ("os.write(1, b'x' * (5 << 20)); sys.stdin.read()", "a line of more than 4 MiB"),
     ],

@@ -135,21 +135,14 @@ def test_a_changed_byte_in_the_sent_archive_stops_no_member(site):
         site.plan().apply()
 
 
-@pytest.mark.parametrize("level", [3, 4])
 @pytest.mark.parametrize("position", ["content.rindex(b'saved')", "4095"], ids=["value", "unused"])
-def test_a_changed_byte_in_a_staged_database_stops_no_member(site, tmp_path, monkeypatch, position, level):
+def test_a_changed_byte_in_a_staged_database_stops_no_member(site, tmp_path, monkeypatch, position):
     (tmp_path / "sitecustomize.py").write_text(DAMAGING_AGENT.format(position=position))
-    plan, digests = site.plan(), []
+    plan = site.plan()
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
 
-    def note(send):
-        digests.append((staged := send()).sha256)
-        return staged
-
-    with answering("hello", ["a"], level=level), intercept("stage", note), site.refuses("the new data differs"):
+    with site.refuses("the new data differs"):
         plan.apply()
-
-    assert [digest.startswith("blake3:") for digest in digests] == [level == 4] * 3
 
 
 def is_open(path):

@@ -76,7 +76,7 @@ def test_a_member_that_has_lost_its_new_data_is_left_out_with_an_error(site):
     shutil.rmtree(lost.data_dir / "member")
     plan = site.plan_resume()
 
-    with answering("hello", ["c"], level=1), fails("c: its dcos-etcdctl is from another release", "unfinished"):
+    with failing("release"), fails("c: release has failed", "unfinished"):
         plan.apply()
     assert not any(member.running for member in site.members)
     with fails("c has lost its new data.* The other members are recovered", "recovered"):

@@ -108,10 +108,6 @@ def test_a_stopped_member_needs_a_login_unless_its_certificate_is_root(tmp_path,
         issued.cert_chain_pems[0].write_to_path(files.server_cert)
         issued.private_key_pem.write_to_path(files.server_key)
 
-    def as_older_agent(send):
-        survey = send()
-        return replace(survey, status=replace(survey.status, cert_names=()))
-
     issue(None)
     with Cluster(1, tls=files, extra_args=QUICK_START) as cluster, local_docker(tmp_path) as docker:
         site = Site(cluster, docker, tmp_path)
@@ -124,8 +120,6 @@ def test_a_stopped_member_needs_a_login_unless_its_certificate_is_root(tmp_path,
             site.plan()
         assert site.plan(user=cluster.user).ok
         issue("root")
-        with intercept("survey", as_older_agent):
-            assert site.plan().ok
         assert site.plan().apply().outcome == "recovered"
 
 

@@ -1,14 +1,12 @@
 """`from_member` replaces the data of all members, so it must name a member whose data can be trusted."""
 
 import shutil
-from unittest import mock
 
 import pytest
 
 import dcos_etcd
 from dcos_etcd import InvalidArgumentError
-from dcos_etcd._cluster.fleet import hosts
-from support.faults.agent_calls import answering, before
+from support.faults.agent_calls import before
 
 
 @pytest.mark.parametrize(
@@ -69,22 +67,8 @@ def test_a_database_that_changes_while_it_is_read_in_place_is_not_sent(single):
     assert (single.plan(from_member="a").apply().outcome, single.read()) == ("recovered", ["acknowledged"])
 
 
-def test_a_salvage_needs_its_base_and_an_agent_that_has_it(single, tmp_path):
+def test_a_salvage_needs_its_base(single, tmp_path):
     single.cluster.stop()
 
     with single.refuses("can't read the backup .*missing.db there; copy it into etcd's volume"):
         single.plan(from_member="a", salvage=tmp_path / "missing.db")
-    with answering("hello", level=1), single.refuses("a can't do salvage.* another release"):
-        single.plan(from_member="a", salvage=True)
-
-
-def test_the_agent_keeps_late_writes_for_a_coordinator_that_does_not_compare_logs(single):
-    plan = single.plan(from_member="a")
-    single.put("acknowledged")
-
-    with (
-        mock.patch.object(hosts, "LEVEL", 1),
-        answering("hello", level=1),
-        single.refuses("has got writes since its data was copied"),
-    ):
-        plan.apply()

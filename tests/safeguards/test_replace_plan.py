@@ -9,7 +9,7 @@ from dcos_etcd import InvalidArgumentError
 from dcos_etcd.models import Member
 from dcos_etcd.testing import Cluster
 from safeguards.sites import open_site
-from support.faults.agent_calls import answering, intercept
+from support.faults.agent_calls import intercept
 from support.faults.docker_faults import presenting
 
 
@@ -92,15 +92,6 @@ def test_a_loopback_url_in_another_network_is_refused(broken):
         presenting(broken.docker, "c", HostConfig={"NetworkMode": "container:c"}),
         broken.refuses("c has no peer URL that the others can reach"),
     ):
-        broken.plan_replacement()
-
-
-@pytest.mark.parametrize(
-    ("older", "message"),
-    [(["c"], "c can't take the new member"), (["a", "b"], "older release on a, b, and can't change the members")],
-)
-def test_it_needs_current_agents_on_the_new_host_and_on_another(broken, older, message):
-    with answering("hello", older, level=1), broken.refuses(message):
         broken.plan_replacement()
 
 

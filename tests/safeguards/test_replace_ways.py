@@ -3,6 +3,7 @@
 import shutil
 import sys
 from contextlib import ExitStack
+from dataclasses import replace
 from unittest import mock
 
 import pytest
@@ -10,7 +11,7 @@ import pytest
 import dcos_etcd
 from safeguards.sites import fails, fork, outvote, put_at
 from support.command_line import call_main
-from support.faults.agent_calls import answering, before
+from support.faults.agent_calls import before, intercept
 from support.terminal import open_dialog
 
 WORDS = ("replace-member", "m3", "--host=c", "--containers=a,b,c", "--drop-writes")
@@ -119,13 +120,17 @@ def test_each_risk_needs_its_code_and_must_be_in_the_plan(site):
     stopped(site)
     harmless = site.plan_replacement()
 
-    with answering("hello", ["b"], level=1):
-        with site.refuses("there is a risk that the plan did not show"):
-            harmless.apply(accept="older-agent")
-        with site.refuses("older-agent", dcos_etcd.RiskError):
-            site.plan_replacement().apply()
-        with site.refuses("older-agent", dcos_etcd.RiskError):
-            dcos_etcd.replace_member("m3", containers=site.containers)
-        report = dcos_etcd.replace_member("m3", containers=site.containers, accept="older-agent")
+    def add_risk(send):
+        greeting, risk = send(), dcos_etcd.RecoveryRisk(code="stop-hook", message="a hook may remove the member")
+        return replace(greeting, hosted=replace(greeting.hosted, risks=(risk,)))
 
-    assert report.not_compared == ("b",)
+    with intercept("hello", add_risk):
+        with site.refuses("there is a risk that the plan did not show"):
+            harmless.apply(accept="stop-hook")
+        with site.refuses("stop-hook", dcos_etcd.RiskError):
+            site.plan_replacement().apply()
+        with site.refuses("stop-hook", dcos_etcd.RiskError):
+            dcos_etcd.replace_member("m3", containers=site.containers)
+        dcos_etcd.replace_member("m3", containers=site.containers, accept="stop-hook")
+
+    assert site.read() == ["live"] * 3

@@ -43,8 +43,6 @@ from dcos_etcd._cluster.fleet import calls, examination, session
 from dcos_etcd._cluster.fleet.relay import Relay
 from dcos_etcd._cluster.fleet.wire import (
     CHUNK_SIZE,
-    EXAMINE_LEVEL,
-    LEVEL,
     PROTOCOL,
     Channel,
     ChannelLostError,
@@ -58,7 +56,7 @@ from dcos_etcd._cluster.recover.member import LocalMember, retire_learner
 from dcos_etcd._cluster.replace import calls as replace_calls
 from dcos_etcd._cluster.replace.seed import Seed, take_seed
 from dcos_etcd._cluster.replace.steps import Steps
-from dcos_etcd._machine import hosting, lock, separate_wal
+from dcos_etcd._machine import hosting, lock
 from dcos_etcd._machine.data_dir import inspect, nearest_dir
 from dcos_etcd._machine.discovery.api import discover_member
 from dcos_etcd._machine.discovery.hosted import (
@@ -117,7 +115,6 @@ class Agent:
         self._last_survey = LastSurvey()
         self._user: tuple[str, str] | None = None
         self._timeout = SILENCE
-        self._level = 1
         self._relay: Relay | None = None
 
     def bind_calls(self) -> dict[str, Handler]:
@@ -129,7 +126,6 @@ class Agent:
             session.fetch.bind(self.on_fetch),
             session.receive.bind(self.on_receive),
             calls.survey.bind(self.on_survey),
-            calls.reach.bind(self.on_reach),
             calls.ask_peer.bind(self.on_ask_peer),
             calls.chains.bind(self.on_chains),
             calls.check_peers.bind(self.on_check_peers),
@@ -223,17 +219,13 @@ class Agent:
         self,
         user: tuple[str, str] | None,
         timeout: float,
-        level: int = 1,
         container: Container | None = None,
-        **_newer: object,
+        **_of_other_protocol: object,
     ) -> session.Greeting:
-        self._level = level
         self._user = user
         self._timeout = timeout
         self._channel.silence = choose_silence(timeout)
-        greeting = session.Greeting(
-            protocol=PROTOCOL, level=LEVEL, version=_core.__version__, is_root=os.geteuid() == 0
-        )
+        greeting = session.Greeting(protocol=PROTOCOL, version=_core.__version__, is_root=os.geteuid() == 0)
         return replace(greeting, hosted=self._enter(container)) if container else greeting
 
     def _enter(self, container: Container) -> session.Hosted:
@@ -279,7 +271,6 @@ class Agent:
         setup, obstacle = _find_member(unit), None
         try:
             check_setup(setup, journal)
-            self._check_coordinator(setup)
         except RecoveryError as error:
             if not as_is or not find_platform(setup).is_examinable:
                 raise
@@ -315,9 +306,6 @@ class Agent:
         if reason := find_platform(setup).explain_silence(reached):
             status = replace(status, answers=False, denied=False, error=reason)
         return calls.Forwarding(status=status, certificates=certificates)
-
-    def on_reach(self, urls: Sequence[str]) -> bool:
-        return peers.probe(None, urls).is_listening
 
     def on_ask_peer(self, setup: MemberSetup, urls: Sequence[str]) -> peers.Probe:
         return peers.ask(setup.peer, urls)
@@ -426,10 +414,10 @@ class Agent:
             self._close_file()
             raise RecoveryError(f"the new data can't be written to {self._file_dir}: {error.strerror}") from None
 
-    def on_stage(self, revision: int | None, changes: Rewrite, *, blake3: bool = False) -> Staged:
+    def on_stage(self, revision: int | None, changes: Rewrite) -> Staged:
         snapshot, options = self._current_path(), {"revision": revision, **changes._asdict()}
         try:
-            return self._own_member().stage(snapshot, options, self._report, blake3=blake3)
+            return self._own_member().stage(snapshot, options, self._report)
         finally:
             self._close_file()
 
@@ -516,14 +504,6 @@ class Agent:
         steps = Steps(setup, self._user, self._pause, self._timeout, self._current_path)
         return steps.bind_calls()[step](arguments, b"")
 
-    def _check_coordinator(self, setup: MemberSetup) -> None:
-        """Refuse a coordinator that would send the settings back without `wal_dir`, so that the old WAL would stay."""
-        if self._level < EXAMINE_LEVEL and (wal_dir := separate_wal.find(setup)):
-            raise RecoveryError(
-                f"the etcd of {setup.source} has the separate wal-dir {wal_dir}; run the command with version "
-                f"{_core.__version__} of dcos-etcdctl, as on this member"
-            )
-
     def _describe_stop(self, *, is_leader: bool) -> recover_calls.StopNeeds:
         member = self._own_member()
         has_dependents = bool(member.journal.before and member.journal.before.dependents)
@@ -542,7 +522,6 @@ class Agent:
     def _own_member(self) -> LocalMember:
         if self._member is None:
             raise RecoveryError("the machine has no journal of this recovery")
-        self._member.checks_survivor = self._level == 1
         return self._member
 
     def _create_file(self, data_dir: Path) -> IO[bytes]:

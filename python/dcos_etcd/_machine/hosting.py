@@ -54,7 +54,6 @@ class Container:
         mark: A random text that the API server has stored in its own etcd.
         pod_key: The end of the key under which the API server stores the pod with that text.
         certificates: The operator's client certificate.
-        launcher: The words that run this program next to it. Only agents of 0.4.0 need them, for their advice.
         files: The path and the text of a configuration file that is on no volume.
     """
 
@@ -73,7 +72,6 @@ class Container:
     mark: str = ""
     pod_key: str = ""
     certificates: Certificates | None = None
-    launcher: tuple[str, ...] = ()
     files: tuple[tuple[str, str], ...] = ()
 
     def hides(self, path: str | os.PathLike[str] | None) -> bool:

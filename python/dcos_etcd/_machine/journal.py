@@ -192,8 +192,7 @@ class Staged:
     """The new data of a member before its first start.
 
     Attributes:
-        sha256: The SHA-256 of its database, or `blake3:` and that hash. All members of a recovery have the same kind,
-            so a coordinator of any release can compare them.
+        sha256: `blake3:` and that hash of its database. A journal of 0.5.0 or older has the SHA-256.
         last_index: The end of its WAL.
         api_servers: The addresses of the Kubernetes API servers that have registered in this data.
     """

@@ -20,11 +20,11 @@ class AdviceStep:
             commands in a row, run each only if the one before has succeeded.
         text: The words, or a line for the shell of `Finding.host`.
         needs: What a command works on. `shell`: only the operator's programs. `files`: the files or the services of a
-            member, as root. `etcd`: a connection to etcd. `None` for other steps, and from an agent of 0.4.0 or older.
+            member, as root. `etcd`: a connection to etcd. `None` for other steps.
         words: For a command that needs `etcd` and names no endpoint itself: its program and arguments, without the
             flags for the connection.
         can_ask: True for a command that has a plan to confirm, and takes `--ask` on a terminal. A program adds `--yes`
-            instead. False if it is unknown whether the release that will run the command has `--ask`.
+            instead.
     """
 
     kind: Literal["sentence", "condition", "command"]

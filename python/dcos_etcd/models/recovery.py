@@ -49,8 +49,8 @@ class RecoveryRisk(Risk):
             keys or share their hosts with it.
             `own-member-left-out`: the default hosts lack the member of this machine. `survivor-behind`: another member
             has newer data than the survivor. `emptied-cluster`: the cluster had lost its data before this backup.
-            `salvage-inexact`: the data of a corrupt member could not be saved exactly. `older-agent`: a member has an
-            older release, so checks are missing. `other-history`: the survivor is the best copy, but another member has
+            `salvage-inexact`: the data of a corrupt member could not be saved exactly.
+            `other-history`: the survivor is the best copy, but another member has
             writes of its own. `lock-moved`: a key with a lease has another holder now. `prefix-unmatched`: a prefix
             matches no key. `keys-dropped`: `prefix` drops all other keys. `other-target`: on the command line, an
             inherited `ETCDCTL_ENDPOINTS` names another cluster. `stop-hook`: a pod's `preStop` hook may remove its
@@ -66,7 +66,6 @@ class RecoveryRisk(Risk):
         "survivor-behind",
         "emptied-cluster",
         "salvage-inexact",
-        "older-agent",
         "other-history",
         "lock-moved",
         "prefix-unmatched",
@@ -183,11 +182,10 @@ class ReplacementReport(TabularReport):
         cluster_id: The id of the cluster, which stays the same.
         member_id: The id of the new member.
         revision: The revision at which the members were compared.
-        hash: The hash of the key space that they have all reported, except those in `not_compared`.
+        hash: The hash of the key space that they have all reported.
         kept: The directory on the host with the old data, or `None` if it had none.
         members: The members that were reached.
         warnings: The warnings.
-        not_compared: The hosts whose hash is unknown, because they have an older release.
     """
 
     name: str
@@ -199,18 +197,10 @@ class ReplacementReport(TabularReport):
     kept: Path | None
     members: tuple[RecoveryMember, ...]
     warnings: tuple[str, ...]
-    not_compared: tuple[str, ...] = ()
-
-    @property
-    def ok(self) -> bool:
-        """True if the hashes of all members were compared."""
-        return not self.not_compared
 
     def _printable(self) -> PrintableReport:
         pairs = [("member", f"{self.name} ({self.member_id})"), ("cluster", self.cluster_id)]
         proof = f"{self.name} votes, and has the hash {self.hash} at revision {self.revision}, like the others"
-        if self.not_compared:
-            proof += f" that were compared; the hash of {', '.join(self.not_compared)} is unknown"
         kept = [("old data", f"{self.host}:{self.kept}")] if self.kept else []
         result = FieldList([*kept, ("replaced", proof)], highlight="good")
         return PrintableReport("Replacement", (FieldList(pairs), recovery_table(self.members), result), self.warnings)

@@ -8,8 +8,6 @@ from typing import Literal
 class Salvage:
     """How the data of a corrupt member was saved, and what it lacks.
 
-    A member with version 0.2.0 checks no values, and leaves the attributes after `doubts` at their defaults.
-
     Attributes:
         way: The database to which the WAL was added. `last-commit` and `earlier-commit`: a commit of the member's own.
             `backup`: the named backup. `wal`: an empty one. `scan`: the entries on all pages.

@@ -22,7 +22,6 @@ from dcos_etcd._cluster.fleet import examination, membership
 from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
 from dcos_etcd._cluster.fleet.hosts import describe_failures
 from dcos_etcd._cluster.fleet.progress import open_progress
-from dcos_etcd._cluster.fleet.signatures import OTHER_RELEASE
 from dcos_etcd._cluster.fleet.surveys import check_one_cluster, survey_hosts
 from dcos_etcd._cluster.fleet.transport import is_host, is_refusal
 from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Log, Unknown
@@ -174,7 +173,7 @@ class _Cluster:
     def _settle_unit(self) -> str | None:
         """Return the meant unit if a machine may have shown the member of its other cluster.
 
-        A machine that lacks the meant unit does that, and so does an agent of 0.5.0, which does not report its unit.
+        A machine that lacks the meant unit does that.
         """
         shown = {found.controls.unit for found in self._found.values()}
         for found in self._found.values():
@@ -231,8 +230,6 @@ class _Cluster:
         self._asked.update(hosts)
 
         def examine(host: Host) -> Examination:
-            if not host.can_examine:
-                raise RecoveryError(OTHER_RELEASE)
             found = host.call(
                 examination.examine,
                 unit=request.unit,
@@ -243,7 +240,7 @@ class _Cluster:
             return replace(found, own=replace(found.own, host=host.name))
 
         self._fleet.report(hosts, "checking")
-        found, failures = self._fleet.attempt(hosts, examine)
+        found, failures = self._fleet.attempt(hosts, examine, is_optional=True)
         self._failures |= failures
         if request.hosts:
             ids = {host: _read_ids(examined.own) for host, examined in found.items()}

@@ -12,7 +12,7 @@ from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._calls.tasks import run_quietly
 from dcos_etcd._cluster.examine import sources
 from dcos_etcd._cluster.judge import evidence
-from dcos_etcd._cluster.judge.evidence import Evidence, Unknown
+from dcos_etcd._cluster.judge.evidence import Evidence
 from dcos_etcd._machine.data_dir import inspect, nearest_dir
 from dcos_etcd._machine.discovery.access import current_tls, leads_here
 from dcos_etcd._machine.discovery.units import is_absent_credential
@@ -52,8 +52,7 @@ class Status:
 
     Attributes:
         denied: True if it has rejected the certificate or the user.
-        cert_names: The user in the certificate, for a plan without a login. Empty if it is unknown. An agent of
-            version 0.5.0 or older sends it only after a denial, together with the issuer's name.
+        cert_names: The user in the certificate, for a plan without a login. Empty if it is unknown.
     """
 
     answers: bool
@@ -97,13 +96,12 @@ class Survey:
         terms: As in `DataDirInspection`, like `database_size`.
         defects: The codes of the defects that were found without a check of all pages.
         replacement: The journal of the last replacement of a member.
-        evidence: The member for the judge, from an agent of level 3. `to_evidence` works for all agents.
+        evidence: The member for the judge. `to_evidence` adds the host.
         obstacle: Why a recovery can't stop and start this member. Only a survey that takes it as it is has one.
         has_v2_keys: As in `DataDirInspection`, like `is_unused`. `None` if the data is lost or corrupt and shows
-            no key, and from an agent of version 0.3.0 or older.
+            no key.
         auth_enabled: True if the data in place has authentication enabled.
         side_auth_enabled: The same for the `member` that is put aside.
-        is_older: True if the agent has level 1. The coordinator sets it.
     """
 
     setup: MemberSetup
@@ -134,13 +132,12 @@ class Survey:
     database_size: int = 0
     defects: tuple[str, ...] = ()
     replacement: Replacement | None = None
-    evidence: Evidence | None = None
+    evidence: Evidence
     obstacle: str | None = None
     has_v2_keys: bool | None = None
     is_unused: bool = False
     auth_enabled: bool = False
     side_auth_enabled: bool = False
-    is_older: bool = False
 
     @property
     def is_empty(self) -> bool:
@@ -183,19 +180,11 @@ class Survey:
 
     @property
     def present_log(self) -> Log | None:
-        """The log in place, with the revision that etcd reports. An older agent reports no positions."""
+        """The log in place, with the revision that etcd reports."""
         if self.revision is None:
             return None
         log = self.log or Log(cluster_id=self.cluster_id, member_id=self.member_id, revision=0)
         return replace(log, revision=self.revision)
-
-    @property
-    def kept_log(self) -> Log | None:
-        """The log of the `member` that is put aside. An older agent reports only its revision."""
-        if not self.is_older or self.journal is None or self.side_revision is None:
-            return self.side_log
-        kept = self.before if self.has_new_data else self.journal.staged
-        return Log(cluster_id=kept.cluster_id if kept else None, member_id=None, revision=self.side_revision)
 
     @property
     def origin(self) -> Recovery | None:
@@ -242,30 +231,7 @@ class Survey:
         return self.has_old_data or (self.has_new_data and self.side_inode == self.before.inode)
 
     def to_evidence(self, host: str) -> Evidence:
-        if self.evidence is not None:
-            return replace(self.evidence, host=host)
-        status, log = self.status, self.log
-        ids = sources.to_ids(status.cluster_id or self.cluster_id, self.server_id, self.members, is_live=False)
-        if isinstance(ids, evidence.Ids):
-            ids = sources.add_origin(replace(ids, unstarted=self.unstarted), self.origin)
-        found: evidence.Log | Unknown = Unknown("its agent is too old to read the log")
-        if log is not None and log.has_positions:
-            ends = [*(first - 1 for first, _ in self.terms[1:]), log.end[1]]
-            runs = tuple(
-                evidence.Run(first, last, term, None) for (first, term), last in zip(self.terms, ends, strict=False)
-            )
-            committed = log.write[1] if log.write[1] <= log.committed else 0
-            is_whole = not any(code.startswith("wal-") for code in self.defects)
-            found = evidence.Log(runs=runs, write=log.write[1], committed_write=committed, is_whole=is_whole)
-        return replace(
-            _from_status(self.setup, status, is_started=self.is_started),
-            host=host,
-            ids=ids,
-            database="none" if self.is_empty else "unchecked",
-            log=found,
-            revision=Unknown("its database can't be read") if self.revision is None else self.revision,
-            applied=Unknown("its database can't be read") if self.applied_index is None else self.applied_index,
-        )
+        return replace(self.evidence, host=host)
 
     def describe(self, host: str, recovery_id: str) -> RecoveryMember:
         journal = self.journal

@@ -30,32 +30,27 @@ class Forwarding:
 
 @Call
 def survey(*, unit: str | None, recovery_id: str | None, as_is: bool = False, is_deep: bool = False) -> Survey:
-    """Look at the member. `as_is` needs level 3. `is_deep` checks all pages and keys even during a recovery."""
-
-
-@Call
-def reach(*, urls: Sequence[str]) -> bool:
-    """Return whether one of the peer URLs of another member accepts a connection."""
+    """Look at the member. `is_deep` checks all pages and keys even during a recovery."""
 
 
 @Call
 def ask_peer(*, setup: MemberSetup, urls: Sequence[str]) -> Probe:
-    """Ask another member at its peer URLs. Needs level 2."""
+    """Ask another member at its peer URLs."""
 
 
 @Call
 def chains(*, setup: MemberSetup) -> Chains:
-    """Return the member's peer certificates. Needs level 2."""
+    """Return the member's peer certificates."""
 
 
 @Call
 def check_peers(*, setup: MemberSetup, others: tuple[Peer, ...]) -> list[str]:
-    """Return the reasons why the member could not listen, or talk to the others. Needs level 2."""
+    """Return the reasons why the member could not listen, or talk to the others."""
 
 
 @Call
 def expect(*, setup: MemberSetup) -> None:
-    """Open a file for `receive`. Needs level 3."""
+    """Open a file for `receive`."""
 
 
 @Call
@@ -65,12 +60,12 @@ def probe() -> Startup:
 
 @Call
 def explain() -> str | None:
-    """Return what etcd has logged about a failure since its start. Needs level 2."""
+    """Return what etcd has logged about a failure since its start."""
 
 
 @Call
 def prove(*, revision: int, setup: MemberSetup | None = None) -> HashKv:
-    """Return the hash at a revision, or at the newest for 0. `setup` stands in for a journal, and needs level 2."""
+    """Return the hash at a revision, or at the newest for 0. `setup` stands in for a journal."""
 
 
 @Call

@@ -10,4 +10,4 @@ from dcos_etcd._cluster.fleet.signatures import Call
 
 @Call
 def examine(*, unit: str | None, flags: Sequence[str], dial_timeout: float, command_timeout: float) -> Examination:
-    """Do what `diagnostic` does on the machine. Needs level 3."""
+    """Do what `diagnostic` does on the machine."""

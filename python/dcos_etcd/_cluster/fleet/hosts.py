@@ -24,18 +24,7 @@ from dcos_etcd._cluster.fleet import session
 from dcos_etcd._cluster.fleet.runtime import Runtime
 from dcos_etcd._cluster.fleet.target import refuse_hosts
 from dcos_etcd._cluster.fleet.transport import SSH_FAILED, is_refusal
-from dcos_etcd._cluster.fleet.wire import (
-    BLAKE3_LEVEL,
-    CHUNK_SIZE,
-    EXAMINE_LEVEL,
-    LEVEL,
-    PROTOCOL,
-    REPLACE_LEVEL,
-    REUSE_LEVEL,
-    Channel,
-    ChannelLostError,
-    choose_silence,
-)
+from dcos_etcd._cluster.fleet.wire import CHUNK_SIZE, PROTOCOL, Channel, ChannelLostError, choose_silence
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import RecoveryProgress
 
@@ -113,6 +102,10 @@ class TakenOverError(RecoveryError):
     """Another coordinator has acted on a member, so this one must not."""
 
 
+class OtherProtocolError(RecoveryError):
+    """An agent is from a release that this coordinator can't work with. Its member may still have the newest data."""
+
+
 class Host:
     """The agent of one machine.
 
@@ -121,15 +114,11 @@ class Host:
         caller: Gets the progress, and can cancel a call.
         is_lost: True if `ssh` can't reach the machine. Later steps then fail at once.
         is_refusing: True if the machine has answered, but `ssh` has not logged in.
-        is_current: False if the agent lacks the calls of level 2.
-        can_examine: False if it lacks those of level 3.
-        has_blake3: False if it lacks those of level 4.
-        can_reuse: False if it lacks those of level 5.
     """
 
     def __init__(self, name: str, access: Access, caller: Caller) -> None:
         self.name = name
-        self.is_lost = self.is_refusing = self.is_current = self.can_examine = self.has_blake3 = self.can_reuse = False
+        self.is_lost = self.is_refusing = False
         self._access, self.caller = access, caller
         self._resources = ExitStack()
         self._channel: Channel | None = None
@@ -223,7 +212,7 @@ class Host:
         while True:
             try:
                 return self._connect()
-            except TakenOverError:
+            except (TakenOverError, OtherProtocolError):
                 raise
             except (RecoveryError, ChannelLostError) as error:
                 if clock.monotonic() > deadline:
@@ -251,23 +240,22 @@ class Host:
         access = self._access
         container = access.runtime.describe(self.name) if access.runtime else None
         try:
-            greeting = self.call(
-                session.hello, user=access.user, timeout=access.timeout, level=LEVEL, container=container
-            )
+            greeting = self.call(session.hello, user=access.user, timeout=access.timeout, container=container)
         except ChannelLostError as error:
             message = self._explain(error, process, errors)
             self.is_lost = process.returncode in (None, SSH_FAILED)
             raise RecoveryError(message) from None
         self.is_lost = self.is_refusing = False
+        if greeting.protocol != PROTOCOL:
+            raise OtherProtocolError(f"it has dcos-etcdctl {greeting.version or 'of an unknown version'}")
         if access.runtime and not access.runtime.accept(self.name, greeting):
             self.close()
             self._greet()
             return
-        _check_greeting(greeting)
-        self.is_current = greeting.level >= REPLACE_LEVEL
-        self.can_examine = greeting.level >= EXAMINE_LEVEL
-        self.has_blake3 = greeting.level >= BLAKE3_LEVEL
-        self.can_reuse = greeting.level >= REUSE_LEVEL
+        if not (greeting.is_root or greeting.hosted):
+            raise RecoveryError(
+                f"dcos-etcdctl does not run as root there; begin {option('remote_command')} with 'sudo -n'"
+            )
         channel.silence = choose_silence(self._access.timeout)
 
     def _spawn(self) -> tuple[subprocess.Popen[bytes], IO[bytes]]:
@@ -302,13 +290,6 @@ class Host:
         problem = "can't log in" if process.returncode == SSH_FAILED else "can't run dcos-etcdctl"
         self.is_refusing = process.returncode == SSH_FAILED and is_refusal(" ".join(lines))
         return f"{problem} ({cause}); {self._access.transport.advise(self.name, process.returncode, said)}"
-
-
-def _check_greeting(greeting: session.Greeting) -> None:
-    if greeting.protocol != PROTOCOL:
-        raise RecoveryError(f"its dcos-etcdctl has another protocol; install version {_core.__version__} there")
-    if not (greeting.is_root or greeting.hosted):
-        raise RecoveryError(f"dcos-etcdctl does not run as root there; begin {option('remote_command')} with 'sudo -n'")
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:
@@ -358,8 +339,14 @@ class Fleet:
         for name in names:
             self.caller.report(RecoveryProgress(host=name, step=step))
 
-    def attempt(self, names: Iterable[str], step: Callable[[Host], R]) -> tuple[dict[str, R], dict[str, str]]:
-        """Run a step on several hosts at the same time. Returns the results and the error messages, by host."""
+    def attempt(
+        self, names: Iterable[str], step: Callable[[Host], R], *, is_optional: bool = False
+    ) -> tuple[dict[str, R], dict[str, str]]:
+        """Run a step on several hosts at the same time. Returns the results and the error messages, by host.
+
+        Agents with another protocol raise an error, because callers may take a host that has failed for lost, and go on
+        without its data. Only for a step that `is_optional` are they failures like any other.
+        """
         hosts = [self._hosts.setdefault(name, Host(name, self.access, self.caller)) for name in names]
         results: dict[str, R] = {}
         errors: dict[str, BaseException] = {}
@@ -380,10 +367,20 @@ class Fleet:
         for error in errors.values():
             if isinstance(error, TakenOverError) or not isinstance(error, RecoveryError):
                 raise error
-        return (
-            {host.name: results[host.name] for host in hosts if host.name in results},
-            {host.name: str(errors[host.name]) for host in hosts if host.name in errors},
+        failures = {host.name: str(errors[host.name]) for host in hosts if host.name in errors}
+        others = {name: text for name, text in failures.items() if isinstance(errors[name], OtherProtocolError)}
+        if others and not is_optional:
+            raise RecoveryError(f"{describe_failures(others)}. {self._advise_upgrade()}")
+        failures |= {name: f"{text}. {self._advise_upgrade()}" for name, text in others.items()}
+        return {host.name: results[host.name] for host in hosts if host.name in results}, failures
+
+    def _advise_upgrade(self) -> str:
+        way_out = (
+            f"Name an image of this version with {option('image')}"
+            if self.access.runtime
+            else f"Install this version there, or unpack its bundle there and name it with {option('remote_command')}"
         )
+        return f"Version {_core.__version__} on this machine has another protocol. {way_out}; etcd needs no restart"
 
     def run(self, names: Iterable[str], step: Callable[[Host], R]) -> dict[str, R]:
         """Run a step that must succeed on all these hosts."""

@@ -96,7 +96,7 @@ def wait_for_quorum(
 
 
 def _add_causes(fleet: Fleet, failures: dict[str, str]) -> dict[str, str]:
-    causes, _ = fleet.attempt(failures, lambda host: host.call(calls.explain) if host.is_current else None)
+    causes, _ = fleet.attempt(failures, lambda host: host.call(calls.explain))
     added = {host: f"; its log says: {cause}" if cause else "; read its log" for host, cause in causes.items()}
     return {host: text + added.get(host, "") for host, text in failures.items()}
 

@@ -26,7 +26,6 @@ EXEMPT = {
     "evidence": "it repeats the other fields, with the state of the process",
     "free_space": "other programs change it, and a step that lacks space fails before etcd is stopped",
     "defects": "an unfinished write of a running etcd looks like one, and no step repairs the old data",
-    "is_older": "each call checks the level of its agent",
     "has_v2_keys": "it only causes a warning",
 }
 """The fields of a `Survey` that are not compared, each with the reason. A new field is compared."""

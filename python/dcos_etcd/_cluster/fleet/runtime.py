@@ -112,12 +112,11 @@ class Runtime(ABC):
 
     def describe(self, host: str) -> Container:
         """Return the container as the last `command` has found it."""
-        return replace(self._describe(host), certificates=self._certificates, launcher=self.launcher(host))
+        return replace(self._describe(host), certificates=self._certificates)
 
     def accept(self, host: str, greeting: Greeting) -> bool:
         """Return false if the host needs another agent."""
-        if greeting.hosted is None:
-            raise RecoveryError(f"{self.image} is too old; name version {_core.__version__} with {option('image')}")
+        assert greeting.hosted is not None  # noqa: S101 - the call has named a container
         self.login = self.login or greeting.hosted.login
         self._greetings[host] = greeting.hosted
         return True

@@ -18,7 +18,7 @@ class Hosted:
         login: A user of etcd in the container's variables.
         needs_network: True if etcd can be reached only from its own network.
         client_flags: The flags for an etcdctl in the container.
-        public_url: The client URL for an etcdctl outside of it. `None` from an agent of 0.5.0 or older.
+        public_url: The client URL for an etcdctl outside of it.
         risks: What its start script can do to a repair.
     """
 
@@ -35,17 +35,14 @@ class Greeting:
     """All fields have defaults, so that the answer of an agent with another protocol can be read too."""
 
     protocol: int | None = None
-    level: int = 1
     version: str = ""
     is_root: bool = False
     hosted: Hosted | None = None
 
 
 @Call
-def hello(
-    *, user: tuple[str, str] | None, timeout: float, level: int = 1, container: Container | None = None
-) -> Greeting:
-    """Begin a connection. `user` has the name and the password for etcd."""
+def hello(*, user: tuple[str, str] | None, timeout: float, container: Container | None = None) -> Greeting:
+    """Begin a connection. `user` has the name and the password for etcd. Every protocol must understand this call."""
 
 
 @Call

@@ -1,9 +1,8 @@
 """Gives each call of the agent one signature, against which mypy checks the coordinator and the agent.
 
 A call is declared as a function without a body, decorated with `Call`. Its name and the names of its keyword arguments
-are those on the wire, so they never change. A positional argument is sent as the raw bytes after the message.
-
-An argument that equals its default is not sent, because older agents reject arguments that were added later.
+are those on the wire. A positional argument is sent as the raw bytes after the message. After any change of a call or
+of its types, raise `PROTOCOL`.
 
 `build_model` converts JSON to the declared types. So these must be imported at run time, several models must be a
 tuple and no list, and the only union with a model is `Model | None`.
@@ -29,10 +28,6 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 R = TypeVar("R")
 
-OTHER_RELEASE = (
-    f"its dcos-etcdctl is from another release; install the build of this machine ({_core.__version__}) there"
-)
-
 
 class Signature(Generic[P, R]):
     """The name, the arguments and the result of a request to an agent."""
@@ -48,12 +43,7 @@ class Signature(Generic[P, R]):
 
     def write_arguments(self, /, *args: P.args, **kwargs: P.kwargs) -> tuple[Message, bytes]:
         """Return the keys of the message, and the bytes after it."""
-        defaults = self._stub.__kwdefaults__ or {}
-        message: Message = {}
-        for name, value in kwargs.items():
-            is_default = name in defaults and value == defaults[name]
-            if not is_default:
-                message[name] = value.to_json() if isinstance(value, Rewrite) else value
+        message = {name: value.to_json() if isinstance(value, Rewrite) else value for name, value in kwargs.items()}
         return message, cast("bytes", args[0]) if args else b""
 
     def read_result(self, result: object, payload: bytes = b"") -> R:
@@ -61,7 +51,9 @@ class Signature(Generic[P, R]):
         try:
             return cast("R", payload if kind is bytes else _from_json(kind, result))
         except (TypeError, ValueError, AttributeError):
-            raise RecoveryError(OTHER_RELEASE) from None
+            raise RecoveryError(
+                f"its answer to {self.name} can't be read; install this build of version {_core.__version__} there"
+            ) from None
 
     def bind(self, method: Callable[P, R]) -> tuple[str, Handler]:
         """Return the name, and a function that answers a message with `method`. Unknown arguments stay JSON."""

@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from dcos_etcd import _core
 from dcos_etcd._base.output.options import switch
-from dcos_etcd._cluster.examine.peers import Chains, Peer, Probe
+from dcos_etcd._cluster.examine.peers import Peer, Probe
 from dcos_etcd._cluster.examine.survey import Survey
 from dcos_etcd._cluster.fleet import calls
 from dcos_etcd._cluster.fleet.hosts import describe_failures
 from dcos_etcd._cluster.fleet.relatives import may_be_unrelated, refuse_unrelated_containers, refuse_unrelated_hosts
 from dcos_etcd._machine.system import is_loopback
 from dcos_etcd.exceptions import RecoveryError
-from dcos_etcd.models import RecoveryRisk
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -27,13 +24,8 @@ if TYPE_CHECKING:
 def survey_hosts(
     fleet: Fleet, hosts: Iterable[str], unit: str | None = None, recovery_id: str | None = None, *, as_is: bool = False
 ) -> tuple[dict[str, Survey], dict[str, str]]:
-    """With `as_is`, a member that can't be recovered is no failure, unless its agent is older."""
-
-    def survey(host: Host) -> Survey:
-        found = host.call(calls.survey, unit=unit, recovery_id=recovery_id, as_is=as_is and host.can_examine)
-        return replace(found, is_older=not host.is_current)
-
-    return fleet.attempt(hosts, survey)
+    """With `as_is`, a member that can't be recovered is no failure."""
+    return fleet.attempt(hosts, lambda host: host.call(calls.survey, unit=unit, recovery_id=recovery_id, as_is=as_is))
 
 
 def check_one_cluster(fleet: Fleet, answers: Mapping[str, tuple[str, str] | None], unit: str | None = None) -> None:
@@ -50,27 +42,17 @@ def check_one_cluster(fleet: Fleet, answers: Mapping[str, tuple[str, str] | None
 def ask_peer(fleet: Fleet, surveys: Mapping[str, Survey], peer_urls: Sequence[str]) -> Probe:
     """Ask a member that has no agent at its peer URLs, from the first of the hosts."""
     name, survey = next(iter(surveys.items()))
-
-    def ask(host: Host) -> Probe:
-        if host.is_current:
-            return host.call(calls.ask_peer, setup=survey.setup, urls=peer_urls)
-        return Probe(reach="silent" if host.call(calls.reach, urls=peer_urls) else "closed")
-
-    return fleet.run([name], ask)[name]
+    return fleet.run([name], lambda host: host.call(calls.ask_peer, setup=survey.setup, urls=peer_urls))[name]
 
 
 def check_peers(fleet: Fleet, surveys: Mapping[str, Survey], urls: Mapping[str, tuple[str, ...]], subject: str) -> None:
-    """Refuse hosts that could not listen, or could not talk to each other at these peer URLs.
-
-    A host with an older agent tries nothing itself, but the others still try to reach it.
-    """
-    current = [host for host in urls if not surveys[host].is_older]
-    chains = fleet.run(current, lambda host: host.call(calls.chains, setup=surveys[host.name].setup))
+    """Refuse hosts that could not listen, or could not talk to each other at these peer URLs."""
+    chains = fleet.run(urls, lambda host: host.call(calls.chains, setup=surveys[host.name].setup))
     peers = [
         Peer(
             host=host,
             urls=urls[host],
-            chains=chains.get(host, Chains()),
+            chains=chains[host],
             is_running=surveys[host].status.answers,
             cluster_id=surveys[host].status.cluster_id or surveys[host].cluster_id,
         )
@@ -81,7 +63,7 @@ def check_peers(fleet: Fleet, surveys: Mapping[str, Survey], urls: Mapping[str, 
         others = tuple(peer for peer in peers if peer.host != host.name)
         return ". ".join(host.call(calls.check_peers, setup=surveys[host.name].setup, others=others)[:1])
 
-    faults = {host: text for host, text in fleet.run(current, check).items() if text}
+    faults = {host: text for host, text in fleet.run(urls, check).items() if text}
     if not faults and len(urls) > 1:
         faults = dict(_check_listeners(fleet, surveys, urls))
     if faults:
@@ -126,13 +108,3 @@ def _listens_elsewhere(peer_url: str, listen_urls: Sequence[str], *, is_running:
         return is_running and not any(bound.is_unspecified or bound == address for bound in map(ip_address, hosts))
     except ValueError:  # a name can stand for any address
         return False
-
-
-def check_agents(surveys: Mapping[str, Survey], unchecked: str) -> Iterator[RecoveryRisk]:
-    """Name the hosts whose agents lack calls, and what is `unchecked` there."""
-    if older := ", ".join(host for host, survey in surveys.items() if survey.is_older):
-        yield RecoveryRisk(
-            code="older-agent",
-            message=f"dcos-etcdctl is from an older release on {older}. So this is not checked there: {unchecked}. For "
-            f"all checks, first install version {_core.__version__} there",
-        )

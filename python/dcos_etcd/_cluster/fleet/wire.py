@@ -22,27 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 PROTOCOL = 2
-"""Changes if a coordinator and an agent of different releases can't work together."""
-
-LEVEL = 5
-"""Rises when calls or fields are added within one `PROTOCOL`. A side that names none has level 1.
-
-A plan leaves out the checks for which an agent lacks the calls, and names them in the risk `older-agent`.
-Compare an agent's level with the one that introduced a call, never with this one: the next level would otherwise
-disable the call on agents that have it.
-"""
-
-REPLACE_LEVEL = 2
-"""From this level on, an agent replaces a member and checks the peers."""
-
-EXAMINE_LEVEL = 3
-"""From this level on, an agent sends evidence, examines its machine, and exchanges files with others."""
-
-BLAKE3_LEVEL = 4
-"""From this level on, an agent can hash its staged database with BLAKE3."""
-
-REUSE_LEVEL = 5
-"""From this level on, an agent can stage the data that it has exported, without getting it back."""
+"""A coordinator works only with agents that have the same number. Raise it after any change of a call."""
 
 CHUNK_SIZE = 4 << 20
 """The maximum size of a line, and of the bytes after it."""

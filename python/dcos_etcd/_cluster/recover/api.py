@@ -90,8 +90,7 @@ class RecoveryPlan(TabularReport):
         leased_keys: The keys of a new recovery that have a lease, by prefix.
         changes: A line for each option that changes the data of a new recovery.
         dropped_keys: The number of its keys that `prefix` and `exclude_prefix` leave out.
-        needs: What a restored cluster needs besides the data. `None` unless the recovery is new, and for the data
-            of a member with version 0.5.0 or older.
+        needs: What a restored cluster needs besides the data. `None` unless the recovery is new.
     """
 
     action: Literal["recover", "resume", "undo"]

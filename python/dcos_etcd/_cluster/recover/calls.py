@@ -13,11 +13,11 @@ from dcos_etcd.models import MemberSetup
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StopNeeds:
-    """What decides whether and when a member is stopped. An agent of level 1 reports no dependents."""
+    """What decides whether and when a member is stopped."""
 
     is_leader: bool
     needs_exchange: bool
-    has_dependents: bool = False
+    has_dependents: bool
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -40,12 +40,12 @@ def journal(*, recovery_id: str | None) -> Journal | None:
 
 @Call
 def export(*, setup: MemberSetup, changes: Rewrite, salvage: bool | str = False, has_base: bool = False) -> Export:
-    """Copy the member's data for `fetch`. `salvage` needs level 2, and `has_base` level 3."""
+    """Copy the member's data for `fetch`."""
 
 
 @Call
 def moved_locks(*, setup: MemberSetup, holders: tuple[Holder, ...]) -> list[str]:
-    """Return the keys that another lease has in the member's data. Needs level 3."""
+    """Return the keys that another lease has in the member's data."""
 
 
 @Call
@@ -55,20 +55,20 @@ def count_written(*, setup: MemberSetup, after: int | None) -> dict[str, int]:
 
 @Call
 def past(*, setup: MemberSetup, revision: int) -> Past | None:
-    """Read the member's data at an earlier revision, if possible. Fails on an agent of version 0.3.0 or older."""
+    """Read the member's data at an earlier revision, if possible."""
 
 
 @Call
-def open(*, recovery: Recovery, setup: MemberSetup, reuses_export: bool = False) -> bool | None:  # noqa: A001 - the name on the wire
+def open(*, recovery: Recovery, setup: MemberSetup, reuses_export: bool = False) -> bool:  # noqa: A001 - the name on the wire
     """Begin the journal, and open a file for `receive`.
 
-    With `reuses_export`, which needs level 5, returns true instead if the agent still has the file of its `export`.
+    With `reuses_export`, returns true instead if the agent still has the file of its `export`.
     """
 
 
 @Call
-def stage(*, revision: int | None, changes: Rewrite, blake3: bool = False) -> Staged:
-    """Restore the received file next to the old data. `blake3` needs level 4, on all members."""
+def stage(*, revision: int | None, changes: Rewrite) -> Staged:
+    """Restore the received file next to the old data."""
 
 
 @Call
@@ -98,7 +98,7 @@ def retire(*, learner: Learner, recovery_id: str) -> None:
 
 @Call
 def release() -> None:
-    """End the journal of a member that can't get the wanted data. Needs level 2."""
+    """End the journal of a member that can't get the wanted data."""
 
 
 @Call
@@ -108,12 +108,12 @@ def discard(*, failure: str) -> None:
 
 @Call
 def log() -> Log | None:
-    """Return how far the member's data has got, if it can be read. Needs level 2."""
+    """Return how far the member's data has got, if it can be read."""
 
 
 @Call
 def stop_dependents() -> None:
-    """Stop the services that depend on etcd. Needs level 2."""
+    """Stop the services that depend on etcd."""
 
 
 @Call
@@ -133,7 +133,7 @@ def start() -> None:
 
 @Call
 def wait_for_port() -> None:
-    """Wait until etcd answers the other members. Needs level 2."""
+    """Wait until etcd answers the other members."""
 
 
 @Call

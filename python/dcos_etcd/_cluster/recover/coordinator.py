@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dcos_etcd._cluster.fleet.hosts import Fleet
-from dcos_etcd._cluster.fleet.signatures import OTHER_RELEASE
 from dcos_etcd._cluster.recover import calls
 from dcos_etcd._cluster.recover.backward import abandon, add_warnings, go_back
 from dcos_etcd._cluster.recover.forward import compare_staged, go_forward, stage
@@ -17,7 +16,7 @@ from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 
 if TYPE_CHECKING:
     from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd._cluster.fleet.hosts import Access, Host
+    from dcos_etcd._cluster.fleet.hosts import Access
     from dcos_etcd._cluster.recover.pending import Pending
     from dcos_etcd._cluster.recover.planning import Draft
     from dcos_etcd.models import RecoveryReport
@@ -50,7 +49,7 @@ def go_on(access: Access, pending: Pending, caller: Caller) -> RecoveryReport:
             recheck_skipped(fleet, pending)
             run.take_over()
             run.set_outcome(outcome)
-            fleet.run(run.released, _release)
+            fleet.run(run.released, lambda host: host.call(calls.release))
             report = _end(run, pending) if pending.surveys else None
             if report is None or run.released:
                 run.set_outcome("unchanged" if report is None else report.outcome, _REPLACE)
@@ -71,12 +70,6 @@ def _return_to_undo(access: Access, pending: Pending, caller: Caller) -> Pending
             run.set_outcome("unfinished")
             without = (*pending.absent, *recovery.left_out)
             return find_pending(fleet, run.hosts, without, recovery.shown_id, None, is_undo=True)
-
-
-def _release(host: Host) -> None:
-    if not host.is_current:
-        raise RecoveryError(OTHER_RELEASE)
-    host.call(calls.release)
 
 
 def _end(run: Run, pending: Pending) -> RecoveryReport:

@@ -42,8 +42,7 @@ class Export:
         time: When the cluster had this data, if that is known.
         members: The members of the old cluster.
         database_size: The size of the database in the archive, in bytes.
-        key_count: The number of keys before the options are applied. `None` with a `cut_revision`, and from an agent
-            of version 0.5.0 or older.
+        key_count: The number of keys before the options are applied. `None` with a `cut_revision`.
         auth_enabled: True if authentication is enabled after the restore.
         highest_revision: The highest revision in the source, and in the repository around it.
         warnings: Warnings about the choice of the data, and about its content.
@@ -54,11 +53,11 @@ class Export:
         sharing_warning: The warning that a second cluster has written to the repository.
         login_error: Why the data does not let the given user in as root.
         salvage: How the data of a corrupt member was saved.
-        salvage_warning: The one of the `warnings` which reports the salvage. Use `find_salvage_warning`.
+        salvage_warning: The one of the `warnings` which reports the salvage.
         leased_keys: The keys that have a lease, by prefix.
         holders: The first of them that can be locks.
         risks: The risks of the options.
-        needs: What a restored cluster needs besides the data. `None` from an agent of version 0.5.0 or older.
+        needs: What a restored cluster needs besides the data.
     """
 
     path: str
@@ -103,14 +102,6 @@ class Export:
             if self.salvage is None
             else replace(self.salvage, doubts=tuple(map(change, self.salvage.doubts))),
         )
-
-    def find_salvage_warning(self) -> str | None:
-        """Return the warning that reports the salvage."""
-        if self.salvage is None or self.salvage_warning is not None:
-            return self.salvage_warning
-        # All releases that send no `salvage_warning` have these words in their report.
-        words = f" was salvaged up to revision {self.salvage.revision} from "
-        return next((warning for warning in self.warnings if words in warning), None)
 
 
 @dataclass(kw_only=True, slots=True)

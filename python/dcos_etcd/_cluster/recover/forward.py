@@ -36,17 +36,14 @@ _PATIENCE = 5.0
 
 def stage(run: Run, draft: Draft) -> Staged:
     """Send the data to all members, and restore it next to their old data. A failure removes it again."""
-    blake3 = all(run.fleet.run(run.hosts, lambda host: host.has_blake3).values())
 
     def send(host: Host) -> Staged:
         setup = run.planned[host.name].setup
-        reuses_export = host.can_reuse and setup.name == run.recovery.survivor
+        reuses_export = setup.name == run.recovery.survivor
         if not host.call(calls.open, recovery=run.recovery, setup=setup, reuses_export=reuses_export):
             host.send(draft.data.file)
         host.report("staging")
-        return host.call(
-            calls.stage, revision=draft.data.export.cut_revision, changes=draft.request.changes, blake3=blake3
-        )
+        return host.call(calls.stage, revision=draft.data.export.cut_revision, changes=draft.request.changes)
 
     try:
         run.set_outcome("unfinished")
@@ -148,7 +145,7 @@ def _find_late_writes(run: Run) -> dict[str, str]:
 
     def check(host: Host) -> None:
         # Data that can't be read is no reason to stop: the staged copy may be all that is left of a survivor.
-        if not host.is_current or (log := host.call(calls.log)) is None:
+        if (log := host.call(calls.log)) is None:
             return
         if planned[host.name].setup.name == recovery.survivor and recovery.lacks_write_of_survivor(log):
             raise RecoveryError(LATE_WRITES)

@@ -39,7 +39,9 @@ def retire(run: Run) -> dict[str, str]:
     learners = {learner.host: learner for learner in run.recovery.learners if learner.host}
     with run.fleet.caller.shield():
         return run.fleet.attempt(
-            learners, lambda host: host.call(calls.retire, learner=learners[host.name], recovery_id=run.recovery.id)
+            learners,
+            lambda host: host.call(calls.retire, learner=learners[host.name], recovery_id=run.recovery.id),
+            is_optional=True,
         )[1]
 
 

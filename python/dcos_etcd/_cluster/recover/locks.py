@@ -42,8 +42,6 @@ def find_moved_locks(fleet: Fleet, export: Export, surveys: Mapping[str, Survey]
     """Compare the holders in a backup with those on the host that has the `best` data. `None` means unknown."""
 
     def ask(host: Host) -> list[str] | None:
-        if not host.can_examine:
-            return None
         return host.call(calls.moved_locks, setup=surveys[host.name].setup, holders=export.holders)
 
     if not export.holders:

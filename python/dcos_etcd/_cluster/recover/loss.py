@@ -145,7 +145,7 @@ def count_kept(recovery: Recovery, surveys: Mapping[str, Survey], *, is_undo: bo
         has_begun = survey.before is not None
         has_wanted_data = not survey.has_new_data if is_undo else survey.has_new_data
         if has_begun and has_wanted_data:
-            logs[host] = survey.kept_log
+            logs[host] = survey.side_log
     return _count(recovery, surveys, logs, is_undo=is_undo)
 
 

@@ -6,7 +6,6 @@ data is wanted, and a member that has it in place is not stopped.
 
 from __future__ import annotations
 
-import hashlib
 import time
 from contextlib import suppress
 from dataclasses import replace
@@ -16,7 +15,7 @@ from dcos_etcd import _core
 from dcos_etcd._base import clock
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.examine import peers
-from dcos_etcd._cluster.examine.survey import LATE_WRITES, to_log
+from dcos_etcd._cluster.examine.survey import to_log
 from dcos_etcd._commands import read
 from dcos_etcd._commands.restore import restore
 from dcos_etcd._machine import member_files, replacement, separate_wal
@@ -42,7 +41,6 @@ from dcos_etcd.models import Progress
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from pathlib import Path
 
     from dcos_etcd._cluster.examine.survey import Status
     from dcos_etcd._machine.journal import Learner, Recovery, State
@@ -57,19 +55,6 @@ _DEPENDENTS_TIME = 100.0
 _PEER_TIME = 15.0
 """Seconds after which the next member is started although this one does not answer the others yet."""
 _MAX_FAILURE_LENGTH = 2000
-_BLOCK_BYTES = 8 << 20
-
-
-def _hash_file(path: Path, progress: Callable[[Progress], object], *, blake3: bool) -> str:
-    """Return `Staged.sha256`. BLAKE3 is several times faster, but agents up to 0.5.0 have only SHA-256."""
-    if blake3:
-        return f"blake3:{run_raw(_core.hash_file(str(path)), progress)}"
-    digest, size = hashlib.sha256(), path.stat().st_size
-    with path.open("rb") as file:
-        while block := file.read(_BLOCK_BYTES):
-            digest.update(block)
-            progress(Progress(stage="check", done=file.tell(), total=size))
-    return digest.hexdigest()
 
 
 def retire_learner(learner: Learner, recovery_id: str, pause: Callable[[], None], timeout: float) -> None:
@@ -89,15 +74,10 @@ def retire_learner(learner: Learner, recovery_id: str, pause: Callable[[], None]
 
 
 class LocalMember:
-    """The member on this machine, with its journal. The caller holds the lock.
-
-    Attributes:
-        checks_survivor: True for a coordinator of level 1, which does not compare the logs after the stop.
-    """
+    """The member on this machine, with its journal. The caller holds the lock."""
 
     def __init__(self, journal: Journal) -> None:
         self.journal = journal
-        self.checks_survivor = False
         self._started_at = time.time()
         self.service = find_service(journal.setup)
         self._data_dir = str(journal.setup.data_dir)
@@ -112,9 +92,7 @@ class LocalMember:
         locate(replacement.PATH).unlink(missing_ok=True)
         return cls(journal)
 
-    def stage(
-        self, snapshot: str, options: dict[str, Any], progress: Callable[[Progress], object], *, blake3: bool = False
-    ) -> Staged:
+    def stage(self, snapshot: str, options: dict[str, Any], progress: Callable[[Progress], object]) -> Staged:
         """Restore a snapshot next to the old data, which may be in use."""
         journal = self.journal
         recovery, setup = journal.recovery, journal.setup
@@ -138,7 +116,7 @@ class LocalMember:
             **options,
         )
         database = journal.side_dir / "member/snap/db"
-        sha256 = _hash_file(database, progress, blake3=blake3)
+        sha256 = f"blake3:{run_raw(_core.hash_file(str(database)), progress)}"
         with read.open(database, progress=progress) as restored:
             key_space = restored.hash_kv()
             leases = restored.range(prefix=_API_SERVERS, limit=_MAX_API_SERVERS, keys_only=True)
@@ -164,7 +142,6 @@ class LocalMember:
         if not self._is_new():
             self._check_staged()
             member_files.check_space(journal.setup)
-            self._check_survivor()
         before = journal.before
         if before is None or journal.state == "undone":
             undo = read_undo(journal.recovery)
@@ -230,8 +207,6 @@ class LocalMember:
         """Stop etcd, unless the wanted data is in place."""
         if self.needs_exchange():
             self.halt(pause, timeout)
-            if not self.journal.is_reversed:
-                self._check_survivor()
 
     def halt(self, pause: Callable[[], None], timeout: float) -> None:
         halt(self.service, self.journal.setup.data_dir, pause, timeout)
@@ -368,14 +343,6 @@ class LocalMember:
         if data is None or data.defects:
             reason = data.defects[0] if data is not None else "it can't be read"
             raise RecoveryError(f"the new data in {journal.side_dir} is corrupt: {reason}")
-
-    def _check_survivor(self) -> None:
-        recovery = self.journal.recovery
-        if not self.checks_survivor or recovery.survivor != self.journal.setup.name or self._inode() is None:
-            return
-        log = to_log(self.inspect())
-        if log is None or recovery.lacks_write_of_survivor(log):
-            raise RecoveryError(LATE_WRITES)
 
     def _update(self, **changes: Any) -> None:  # noqa: ANN401 - fields of the journal
         journal = replace(self.journal, **changes)

@@ -46,15 +46,12 @@ def check_timeline(fleet: Fleet, draft: Draft) -> Recovery:
 
 
 def _compare_members(fleet: Fleet, surveys: Mapping[str, Survey], data: ChosenData) -> dict[str, bool | None]:
-    """Return whether each member that has the backup's ids and revision has its past too. `None` is unknown.
-
-    A member with an agent of level 1 is left out. The plan says that only its revision is compared.
-    """
+    """Return whether each member that has the backup's ids and revision has its past too. `None` is unknown."""
     export = data.export
     hosts = [
         host
         for host, survey in surveys.items()
-        if identity.is_from(export, survey.cluster_id, survey.member_ids) and not survey.is_older
+        if identity.is_from(export, survey.cluster_id, survey.member_ids)
         if 1 < export.revision <= (survey.revision or 0)
     ]
 

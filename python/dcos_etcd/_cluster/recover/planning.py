@@ -16,8 +16,7 @@ from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._cluster.fleet import membership
 from dcos_etcd._cluster.fleet.calls import expect
 from dcos_etcd._cluster.fleet.hosts import describe_failures
-from dcos_etcd._cluster.fleet.signatures import OTHER_RELEASE
-from dcos_etcd._cluster.fleet.surveys import ask_peer, check_agents, check_peers, survey_hosts
+from dcos_etcd._cluster.fleet.surveys import ask_peer, check_peers, survey_hosts
 from dcos_etcd._cluster.fleet.target import check_members, refuse_hosts
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.judge import copies
@@ -92,18 +91,6 @@ def refuse_rivals(fleet: Fleet, surveys: Mapping[str, Survey], rivals: Iterable[
                 "that are left out have a quorum together, so there would be two clusters: stop their etcd and move "
                 "their data away, or recover them too"
             )
-
-
-def _doubt_older_salvage(export: Export, host: str) -> Export:
-    """Version 0.2.0 calls a salvage exact without a proof, and never calls one complete."""
-    if export.salvage is None or export.salvage.is_complete or not export.salvage.is_exact:
-        return export
-    doubt = f"dcos-etcdctl on {host} is from an older release, which checks no values"
-    salvage = replace(export.salvage, is_exact=False, is_complete=True, doubts=(doubt,))
-    report = f"{export.path} was salvaged up to revision {salvage.revision}. It is NOT exact; {doubt}"
-    unproven = export.find_salvage_warning()
-    others = [warning for warning in export.warnings if warning != unproven]
-    return replace(export, salvage=salvage, salvage_warning=report, warnings=(*others, report))
 
 
 def _may_have_host(member: Member) -> bool:
@@ -333,12 +320,10 @@ class _Planner:
 
     def _export_survivor(self, survivor: str) -> ChosenData:
         request, survey = self._request, self._surveys[survivor]
-        if request.salvage and survey.is_older:
-            raise RecoveryError(f"{survivor} can't do {switch('salvage')}: {OTHER_RELEASE}")
         lender = self._fetch_base(survivor) if request.salvage is True else None
 
         def fetch(host: Host) -> Export:
-            has_base = lender is not None and host.can_examine
+            has_base = lender is not None
             if has_base:
                 host.call(expect, setup=survey.setup)
                 host.send(self._file)
@@ -356,7 +341,7 @@ class _Planner:
                 self._warnings.append(f"the salvage had the data of {lender} as its base")
             return export
 
-        export = _doubt_older_salvage(self._fleet.run([survivor], fetch)[survivor], survivor)
+        export = self._fleet.run([survivor], fetch)[survivor]
         self._add_hosts(list(self._surveys))  # the logs must not be older than the copy
         others = [host for host, one in self._surveys.items() if host != survivor and one.has_keys]
         if export.revision <= 1 and others:
@@ -487,5 +472,4 @@ class _Planner:
             *([] if request.changes.disable_auth else risks.check_auth(surveys, stays_enabled=export.auth_enabled)),
             *options,
             *risks.check_salvage(export),
-            *check_agents(surveys, risks.OLDER_RECOVERY),
         ]

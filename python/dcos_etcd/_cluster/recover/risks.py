@@ -27,12 +27,6 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.judge.verdict import Verdict
     from dcos_etcd._cluster.recover.export import Export
 
-OLDER_RECOVERY = (
-    "whether etcd can listen and reach the other members, which services stop with it, and whether it gets writes "
-    "after this plan. Its data is compared only by revision, and not by term and index"
-)
-"""What a recovery can't check on a member with an older agent."""
-
 
 def check_source(export: Export, surveys: Mapping[str, Survey]) -> Iterator[RecoveryRisk]:
     """Check the data of a backup."""
@@ -216,5 +210,5 @@ def check_auth(surveys: Mapping[str, Survey], *, stays_enabled: bool) -> Iterato
 
 def check_salvage(export: Export) -> Iterator[RecoveryRisk]:
     if export.salvage is not None and not export.salvage.is_exact:
-        report = export.find_salvage_warning() or f"the salvage of {export.path} is NOT exact"
+        report = export.salvage_warning or f"the salvage of {export.path} is NOT exact"
         yield RecoveryRisk(code="salvage-inexact", message=report)

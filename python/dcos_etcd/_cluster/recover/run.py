@@ -171,7 +171,7 @@ class Run:
 
         def start_first(host: Host) -> None:
             start(host)
-            if host.is_current and host.name != hosts[-1]:
+            if host.name != hosts[-1]:
                 host.call(calls.wait_for_port)
 
         return {name: text for host in hosts for name, text in self.fleet.attempt([host], start_first)[1].items()}

@@ -47,7 +47,7 @@ class ReplacementPlan(TabularReport):
         summary: What `apply` does, as text.
         members: The machine of the new member, and those of the members that serve.
         warnings: The warnings, which begin with the messages of `risks`. Read them before you apply the plan.
-        risks: The choices that are dangerous, and the checks that are missing because of an older release.
+        risks: The choices that are dangerous.
         removed_members: The entries of the member list whose ids are in `removed`.
     """
 

@@ -1,4 +1,4 @@
-"""The calls and steps of a replacement. All need level 2. `fleet/signatures.py` has the rules for declaring one."""
+"""The calls and steps of a replacement. `fleet/signatures.py` has the rules for declaring one."""
 
 # mypy: disable-error-code="empty-body"
 
@@ -36,7 +36,7 @@ def members(*, setup: MemberSetup) -> tuple[Member, ...]:
 
 @Call
 def seed(*, setup: MemberSetup) -> Seed:
-    """Save a snapshot for a new member, which `fetch` then returns. Needs level 3."""
+    """Save a snapshot for a new member, which `fetch` then returns."""
 
 
 @Call
@@ -76,7 +76,7 @@ def halt() -> None:
 
 @StepCall
 def join(*, member_id: str, initial_cluster: str, seed: Seed | None = None) -> None:
-    """Give the machine the data of a listed learner. `seed` describes the received file, and needs level 3."""
+    """Give the machine the data of a listed learner. `seed` describes the received file."""
 
 
 @StepCall

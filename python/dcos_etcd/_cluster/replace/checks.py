@@ -12,7 +12,7 @@ from dcos_etcd._cluster.fleet import membership
 from dcos_etcd._cluster.fleet.hosts import describe_failures
 from dcos_etcd._cluster.fleet.proof import compare_members
 from dcos_etcd._cluster.fleet.relatives import refuse_unrelated_containers
-from dcos_etcd._cluster.fleet.surveys import check_agents, check_peers, survey_hosts
+from dcos_etcd._cluster.fleet.surveys import check_peers, survey_hosts
 from dcos_etcd._cluster.fleet.target import check_members
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Unknown
@@ -46,7 +46,7 @@ def check(fleet: Fleet, request: Request, scene: Scene) -> Checked:
     refuse_unrelated_containers(scene.surveys)
     _check_journals(fleet, scene)
     _check_place(fleet, scene)
-    if failures := compare_members(fleet, scene.helpers, scene.setups).failures:
+    if failures := compare_members(fleet, scene.others, scene.setups).failures:
         raise RecoveryError(
             f'the other members must have the same keys. {describe_failures(failures)}. Run "{DIAGNOSE}"'
         )
@@ -77,17 +77,12 @@ def survey_again(fleet: Fleet, request: Request, scene: Scene) -> Scene:
 
 
 def _find_risks(fleet: Fleet, scene: Scene) -> tuple[RecoveryRisk, ...]:
-    unchecked = "whether etcd has the same keys as the other members, and whether it can reach the new member"
-    return (
-        *check_members(fleet.access.named, scene.surveys),
-        *fleet.access.transport.list_risks([scene.host]),
-        *check_agents(scene.others, unchecked),
-    )
+    return (*check_members(fleet.access.named, scene.surveys), *fleet.access.transport.list_risks([scene.host]))
 
 
 def advise_salvage(scene: Scene) -> str:
     """Return the command that repairs a cluster whose log does not lead to its keys."""
-    source = next(iter(scene.helpers))
+    source = next(iter(scene.others))
     return str(
         Command(PROGRAM, "recover", "--from-member", source, "--salvage", *hosts_flag(scene.surveys), Need.MEMBERS)
     )
@@ -115,10 +110,9 @@ def _check_join(fleet: Fleet, scene: Scene) -> None:
             f'{name} can\'t be replaced, because the others do not agree on one timeline. Run "{DIAGNOSE}"'
         )
     if outdated := scene.outdated:
-        can_seed = scene.target.evidence and any(one.evidence for one in scene.others.values())
         # A snapshot lacks the keys of the v2 API.
         serves_v2 = any(survey.setup.peer and survey.setup.peer.serves_v2 for survey in scene.surveys.values())
-        if not can_seed or serves_v2 or any(survey.has_v2_keys for survey in scene.others.values()):
+        if serves_v2 or any(survey.has_v2_keys for survey in scene.others.values()):
             raise RecoveryError(
                 f"{name} could not find the leader, because the initial-advertise-peer-urls of {', '.join(outdated)} "
                 "is not its peer URL in the member list; correct this setting there, and restart one member after the "

@@ -5,13 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from dcos_etcd import _core
 from dcos_etcd._base.output.commands import DIAGNOSE, name_members_option
 from dcos_etcd._base.output.options import option
 from dcos_etcd._cluster.examine import sources
 from dcos_etcd._cluster.fleet import membership
 from dcos_etcd._cluster.fleet.hosts import describe_failures
-from dcos_etcd._cluster.fleet.signatures import OTHER_RELEASE
 from dcos_etcd._cluster.fleet.surveys import survey_hosts
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.judge import copies
@@ -55,7 +53,6 @@ class Scene:
     Attributes:
         host: The machine of the new member, which `target` describes.
         others: The other machines whose members have a vote and a quorum.
-            An agent of an older release among them can neither change the members nor report a hash.
         members: The members of the cluster.
         old: Those of them that the new member replaces. An interrupted replacement may have left none, or a learner.
         namesakes: The machines that show that an entry with the old member's name belongs to another member.
@@ -102,14 +99,9 @@ class Scene:
         return next(iter(self.others.values())).status.cluster_id or ""
 
     @property
-    def helpers(self) -> dict[str, Survey]:
-        """Those of the `others` whose agents have all calls."""
-        return {host: one for host, one in self.others.items() if not one.is_older}
-
-    @property
     def setups(self) -> dict[str, MemberSetup]:
-        """The settings of the members whose hashes can be compared."""
-        return {host: one.setup for host, one in self.surveys.items() if not one.is_older}
+        """The settings of all members, by host."""
+        return {host: one.setup for host, one in self.surveys.items()}
 
     @property
     def peer_urls(self) -> tuple[str, ...]:
@@ -160,8 +152,6 @@ class Finder:
         target = self._surveys[host]
         if target.obstacle:
             raise RecoveryError(describe_failures({host: target.obstacle}))
-        if target.is_older:
-            raise RecoveryError(f"{host} can't take the new member: {OTHER_RELEASE}")
         urls = set(membership.choose_peer_urls(target, is_alone=False))
         if request.hosts is None:
             self._add_members(named)
@@ -173,7 +163,6 @@ class Finder:
             raise _unknown(request.name, members)
         others = self._serving(without={one.id for one in old})
         self._check_quorum(members, others)
-        _find_helper(others)
         return Scene(
             host=host, target=target, others=others, members=members, old=tuple(old), namesakes=tuple(namesakes)
         )
@@ -275,7 +264,7 @@ class Finder:
                 f'the others are split into different clusters ({listed}); run "{DIAGNOSE}", or name the machines of '
                 f"one with {option('hosts')}"
             )
-        return list_members(self._fleet, *_find_helper(serving))
+        return list_members(self._fleet, *next(iter(serving.items())))
 
     def _find_host(self, named: list[Member], members: tuple[Member, ...]) -> str:
         """Return the machine of the old member. A member that the cluster has removed is searched."""
@@ -308,17 +297,6 @@ class Finder:
             f"{self._request.name} can't be replaced, because {cause} ({describe_failures(states | self._failures)}). "
             f'Run "{DIAGNOSE}", which names the repair, or check {option(name_members_option())}'
         )
-
-
-def _find_helper(serving: dict[str, Survey]) -> tuple[str, Survey]:
-    """Return a member through whose agent the list of members can be read and changed."""
-    for host, survey in serving.items():
-        if not survey.is_older:
-            return host, survey
-    raise RecoveryError(
-        f"dcos-etcdctl is from an older release on {', '.join(serving)}, and can't change the members; install version "
-        f"{_core.__version__} on one of them, and on the machine of the new member"
-    )
 
 
 def _remote_hosts(urls: Iterable[str]) -> list[str]:

@@ -105,7 +105,7 @@ class _Run:
         self.outcome = "unfinished"
         self._set_note(has_quorum=True)
         self._call(scene.host, calls.begin, host=scene.host, cluster_id=scene.cluster_id)
-        for host in scene.helpers:
+        for host in scene.others:
             self._call(host, calls.note, name=name, host=scene.host, cluster_id=scene.cluster_id)
         if checks.is_joining(scene):
             [new] = scene.old
@@ -196,7 +196,7 @@ class _Run:
         deadline, next_check = clock.monotonic() + self._fleet.access.timeout, clock.monotonic() + _CHECK_INTERVAL
         outage = None
         while True:
-            for host in self._scene.helpers:
+            for host in self._scene.others:
                 try:
                     result = step(host)
                 except _NotYetError as error:
@@ -216,7 +216,7 @@ class _Run:
 
     def _find_outage(self) -> str | None:
         """Describe the other members if none of them shows a quorum."""
-        helpers = self._scene.helpers
+        helpers = self._scene.others
 
         def probe(host: Host) -> Status:
             return take_step(host, helpers[host.name].setup, calls.probe).status
@@ -307,7 +307,7 @@ class _Run:
         scene, name = self._scene, self._scene.target.setup.name
         self._call(scene.host, calls.halt)
         self._repeat(lambda host: self._remove(host, {new.id}))
-        for host in scene.helpers:
+        for host in scene.others:
             self._call(host, calls.note, name=name, host=scene.host, cluster_id=scene.cluster_id, has_failed_proof=True)
         self._fleet.caller.note = f'{name} is stopped and removed, and its old data is kept. Run "{DIAGNOSE}"'
 
@@ -368,7 +368,6 @@ class _Run:
             kept=kept,
             members=tuple(survey.describe(host, "") for host, survey in surveys.items()),
             warnings=tuple(dict.fromkeys(warnings)),
-            not_compared=tuple(host for host in scene.others if host not in scene.helpers),
         )
 
     def _report(self, step: Step, obstacle: str | None = None) -> None:
