@@ -3,7 +3,6 @@
 #     docker build --tag localhost/dcos-etcd:0.7.0 .
 #
 # It uses no feature of BuildKit, because the Docker packages of some distributions lack Buildx.
-# The released path deploy/Containerfile has a copy of Dockerfile, because BuildKit follows no link out of a directory.
 
 # To use a mirror, set these with --build-arg. The Python image must not have an older glibc than the Rust image.
 ARG RUST_IMAGE=docker.io/library/rust:1.95-slim-trixie

@@ -19,13 +19,10 @@ groups:
           summary: "The etcd backups in {{ $labels.repository }} have the warning {{ $labels.id }}"
           description: "The log of the backup job says what to do"
       - alert: EtcdBackupKeysHalved
-        # Keys with a lease expire, so they count only in the comparison with a run that had no other number.
+        # Keys with a lease expire, so they don't count.
         expr: >-
           dcos_etcd_repository_newest_backup_keys_without_lease
           <= (max_over_time(dcos_etcd_repository_newest_backup_keys_without_lease[1d]) >= 20) / 2
-          or dcos_etcd_repository_newest_backup_keys
-          <= (max_over_time((dcos_etcd_repository_newest_backup_keys
-          unless dcos_etcd_repository_newest_backup_keys_without_lease)[1d:5m]) >= 20) / 2
         labels: {severity: warning}
         annotations:
           summary: "The keys in the etcd backups in {{ $labels.repository }} have halved within a day, to {{ $value }}"

@@ -23,6 +23,70 @@ The functions return the frozen dataclasses of `dcos_etcd.models`, and raise the
 verdict of each report is `ok`. The module `dcos_etcd.aio` has the same functions as coroutines.
 
 Each name and submodule is imported when it is first used, so `import dcos_etcd` is fast.
+
+Each function blocks until it is complete. It releases the GIL in the meantime, and Ctrl-C stops it at once. In a
+coroutine these functions block the event loop; use the functions with the same names in `dcos_etcd.aio` instead.
+
+Functions that connect to a cluster share these arguments:
+
+* `endpoints`: the URLs of the members, with `http://` or `https://`. A list, or text with commas between the URLs.
+* `containers`, `statefulset`, `context`, `image`: instead of `endpoints`, for members without a published port. See
+  below. `tls` is then needed only if the containers lack a client certificate with the role root.
+* `tls`: the certificates, see `Tls`.
+* `user`: name and password, if the cluster has authentication enabled.
+* `dial_timeout`, `command_timeout`: the timeouts for a connection and for a request.
+
+A duration is a number of seconds, a `timedelta`, or text such as `"90s"`. The argument `at` is a `datetime`, a `date`,
+an age as `timedelta`, text such as `"5 minutes ago"`, or the name of a backup. Text means the same as on the
+command line. If the machine does not use UTC, a time without a zone is refused, and so is a `date`.
+
+Functions that read a snapshot accept the path or URL of a file, or of a repository, from which they read the newest
+backup. A repository is an existing directory, or a path that ends with `/`. Each of them also takes a
+`Repository`, a backup from `Repository.list`, or the report of `backup`, `verify` or `export`.
+`~` at the start of a path is the home directory.
+
+`prefix` is one prefix or a list. `None` and `""` mean all keys, and so does `limit=None`.
+
+Each report can be printed, `to_html()` returns it as a page, and `to_dict()` as plain data for JSON.
+A result with a verdict has it in `ok`. The result is false if it has
+failed. `to_pandas()` returns the first table of a result, and
+`to_pandas("gaps")` the attribute of that name. Keys are text there if they are valid UTF-8, and a nested field gets a
+column such as `backup_name`. It raises `MissingDependencyError` if pandas is not installed.
+
+Slow functions have the argument `progress`. `True` draws a progress bar if stderr is a terminal. A function is called
+with a `Progress` object at most every 50 ms. If it raises an exception, the work is cancelled and cleaned up, and the
+exception is raised unchanged. It is called on the calling thread. The callback, like a signal handler, can itself call
+the functions of this module.
+
+The documentation of a function lists only the exceptions that are special to it. These can be raised by any function
+that needs the arguments, files or servers:
+
+* `InvalidArgumentError` for invalid arguments, and `OSError` for files that can't be read or written
+* `NotASnapshotError`, `CorruptSnapshotError`, `UnsupportedStorageVersionError` and `DatabaseChangedError` for snapshots
+* `CompactedError` and `FutureRevisionError` for revisions that a snapshot or a cluster does not have
+* `NoEndpointAvailableError`, `AccessDeniedError` and `RequestRefusedError` for clusters
+
+The functions for a whole cluster, such as `plan_recovery` and `replace_member`, share these arguments:
+
+* `hosts`: the machines, as `ssh` accepts them. A list, or text with commas.
+* `without`: the names or hosts of members that are skipped.
+* `ssh`: the command that is run instead of `ssh`, such as `"ssh -F config"`. Text is split into words, and never run by
+  a shell.
+* `remote_command`: the command that runs `dcos-etcdctl` as root on a host. By default, it is searched, and run with
+  `sudo -n`.
+* `containers`: the names of Docker containers, instead of `hosts`. They are reached with the `docker` of this machine.
+* `statefulset`: `"NAMESPACE/NAME"`, instead of `hosts`. Its pods are reached with the `kubectl` of this machine.
+* `context`: the context of `kubectl` for `statefulset`. The default is its current one.
+* `image`: the image of dcos-etcd that runs next to these containers. The default is `$DCOS_ETCD_IMAGE`, or else
+  `localhost/dcos-etcd:VERSION`.
+* `client_tls`: a client certificate on this machine, if those in the containers lack the role root.
+* `user`: name and password of a user with the role root, if etcd has authentication enabled.
+* `timeout`: the timeout for the stop of etcd, and again for its start.
+* `progress`: `True` draws a line if stderr is a terminal. A function is called with each `RecoveryProgress`, on the
+  calling thread.
+
+Ctrl-C, a cancelled coroutine and an exception of `progress` take effect before etcd is stopped, or after it was started
+again. A note of the exception says what is left to do.
 """
 
 from __future__ import annotations
@@ -40,64 +104,88 @@ if TYPE_CHECKING:
     from types import ModuleType
 
     from dcos_etcd import aio as aio
-    from dcos_etcd import api as api
-    from dcos_etcd import change_log as change_log
     from dcos_etcd import cli as cli
-    from dcos_etcd import comparing as comparing
     from dcos_etcd import dcos as dcos
-    from dcos_etcd import discovery as discovery
-    from dcos_etcd import display as display
-    from dcos_etcd import drilling as drilling
     from dcos_etcd import exceptions as exceptions
     from dcos_etcd import kubernetes as kubernetes
     from dcos_etcd import models as models
-    from dcos_etcd import plots as plots
-    from dcos_etcd import putting_back as putting_back
-    from dcos_etcd import reader as reader
-    from dcos_etcd import recovering as recovering
-    from dcos_etcd import repository as repository
-    from dcos_etcd import reverting as reverting
     from dcos_etcd import testing as testing
+    from dcos_etcd._cluster.defrag.api import defrag as defrag
+    from dcos_etcd._cluster.diagnose.all_members import diagnose_all_members as diagnose_all_members
+    from dcos_etcd._cluster.diagnose.endpoints import diagnose as diagnose
+    from dcos_etcd._cluster.diagnose.endpoints import member_list as member_list
+    from dcos_etcd._cluster.diagnose.member import diagnose_member as diagnose_member
+    from dcos_etcd._cluster.fleet.tunnel import open_tunnel as open_tunnel
+    from dcos_etcd._cluster.recover.api import RecoveryPlan as RecoveryPlan
+    from dcos_etcd._cluster.recover.api import plan_recovery as plan_recovery
+    from dcos_etcd._cluster.recover.api import plan_resume as plan_resume
+    from dcos_etcd._cluster.recover.api import plan_undo as plan_undo
+    from dcos_etcd._cluster.recover.api import resume_recovery as resume_recovery
+    from dcos_etcd._cluster.recover.api import undo_recovery as undo_recovery
+    from dcos_etcd._cluster.replace.api import ReplacementPlan as ReplacementPlan
+    from dcos_etcd._cluster.replace.api import plan_replacement as plan_replacement
+    from dcos_etcd._cluster.replace.api import replace_member as replace_member
+    from dcos_etcd._commands.backup import BackupPlan as BackupPlan
+    from dcos_etcd._commands.backup import backup as backup
+    from dcos_etcd._commands.backup import plan_backup as plan_backup
+    from dcos_etcd._commands.compare import compare as compare
+    from dcos_etcd._commands.drill.api import drill as drill
+    from dcos_etcd._commands.export import export as export
+    from dcos_etcd._commands.files import files as files
+    from dcos_etcd._commands.install_etcd import install_etcd as install_etcd
+    from dcos_etcd._commands.log.api import log as log
+    from dcos_etcd._commands.ping import ping as ping
+    from dcos_etcd._commands.put_back import PutBackPlan as PutBackPlan
+    from dcos_etcd._commands.put_back import plan_put_back as plan_put_back
+    from dcos_etcd._commands.put_back import put_back as put_back
+    from dcos_etcd._commands.read import Snapshot as Snapshot
+    from dcos_etcd._commands.read import SnapshotAtRevision as SnapshotAtRevision
+    from dcos_etcd._commands.read import open as open
+    from dcos_etcd._commands.repository import Repository as Repository
+    from dcos_etcd._commands.restore import restore as restore
+    from dcos_etcd._commands.revert.api import RevertPlan as RevertPlan
+    from dcos_etcd._commands.revert.api import plan_revert as plan_revert
+    from dcos_etcd._commands.revert.api import revert as revert
+    from dcos_etcd._commands.verify import status as status
+    from dcos_etcd._commands.verify import verify as verify
     from dcos_etcd._core import __version__ as __version__
-    from dcos_etcd.api import *
-    from dcos_etcd.change_log import *
-    from dcos_etcd.comparing import *
-    from dcos_etcd.discovery import *
-    from dcos_etcd.drilling import *
+    from dcos_etcd._machine.discovery.api import discover_access as discover_access
+    from dcos_etcd._machine.discovery.api import discover_member as discover_member
     from dcos_etcd.exceptions import *
     from dcos_etcd.models import *
-    from dcos_etcd.putting_back import *
-    from dcos_etcd.reader import *
-    from dcos_etcd.recovering import *
-    from dcos_etcd.repository import *
-    from dcos_etcd.reverting import *
 
     __all__: list[str]
 
-# Maps public names to their modules. The other public names are `aio`, and all names of `_MODULES_OF_CLASSES`.
-_MODULE_OF_NAME = {
-    "__version__": "_core",
-    **dict.fromkeys(("backup", "defrag", "diagnose", "export", "member_list", "restore", "status", "verify"), "api"),
-    **dict.fromkeys(("Snapshot", "SnapshotAtRevision", "open"), "reader"),
-    **dict.fromkeys(("BackupPlan", "files", "plan_backup"), "api"),
-    "log": "change_log",
-    "compare": "comparing",
-    **dict.fromkeys(("diagnose_member", "discover_access", "discover_member"), "discovery"),
-    **dict.fromkeys(("drill", "install_etcd"), "drilling"),
-    **dict.fromkeys(("RecoveryPlan", "plan_recovery", "plan_undo", "resume_recovery", "undo_recovery"), "recovering"),
-    **dict.fromkeys(("ReplacementPlan", "diagnose_all_members", "plan_replacement", "plan_resume"), "recovering"),
-    **dict.fromkeys(("Repository", "ping"), "repository"),
-    **dict.fromkeys(("RevertPlan", "plan_revert", "revert"), "reverting"),
-    "open_tunnel": "recovering",
-    "replace_member": "recovering",
-    **dict.fromkeys(("PutBackPlan", "plan_put_back", "put_back"), "putting_back"),
+# The public names by their modules. The other public names are `aio`, and all names of `_MODULES_OF_CLASSES`.
+_NAMES = {
+    "_cluster.defrag.api": "defrag",
+    "_cluster.diagnose.all_members": "diagnose_all_members",
+    "_cluster.diagnose.endpoints": "diagnose member_list",
+    "_cluster.diagnose.member": "diagnose_member",
+    "_cluster.fleet.tunnel": "open_tunnel",
+    "_cluster.recover.api": "RecoveryPlan plan_recovery plan_resume plan_undo resume_recovery undo_recovery",
+    "_cluster.replace.api": "ReplacementPlan plan_replacement replace_member",
+    "_commands.backup": "BackupPlan backup plan_backup",
+    "_commands.compare": "compare",
+    "_commands.drill.api": "drill",
+    "_commands.export": "export",
+    "_commands.files": "files",
+    "_commands.install_etcd": "install_etcd",
+    "_commands.log.api": "log",
+    "_commands.ping": "ping",
+    "_commands.put_back": "PutBackPlan plan_put_back put_back",
+    "_commands.read": "Snapshot SnapshotAtRevision open",
+    "_commands.repository": "Repository",
+    "_commands.restore": "restore",
+    "_commands.revert.api": "RevertPlan plan_revert revert",
+    "_commands.verify": "status verify",
+    "_core": "__version__",
+    "_machine.discovery.api": "discover_access discover_member",
 }
+_MODULE_OF_NAME = {name: module for module, names in _NAMES.items() for name in names.split()}
 _MODULES_OF_CLASSES = ("exceptions", "models")
 # `pytest_plugin` is missing, because it can be imported only where pytest is installed.
-_SUBMODULES = (
-    "aio", "api", "change_log", "cli", "comparing", "dcos", "discovery", "display", "drilling", "exceptions",
-    "kubernetes", "models", "plots", "putting_back", "reader", "recovering", "repository", "reverting", "testing",
-)  # fmt: skip
+_SUBMODULES = ("aio", "cli", "dcos", "exceptions", "kubernetes", "models", "testing")
 
 
 def _import_submodule(name: str) -> ModuleType:
@@ -112,15 +200,13 @@ def _load_name(name: str) -> object:
         # `help` would print 10,000 lines of classes before the first function.
         if caller.f_code.co_filename.endswith("/pydoc.py"):
             return [one for one in _MODULE_OF_NAME if one[0].islower()]
-        return _import_submodule("_base.compat").extend_star_import(__name__, __dir__(), caller)
+        return __dir__()
     if name in _SUBMODULES:
         return _import_submodule(name)
     module = _MODULE_OF_NAME.get(name)
     # `from dcos_etcd import _core` calls this function too, and must not import the modules of the classes.
     if module is None and name[:1].isupper():
         module = next((one for one in _MODULES_OF_CLASSES if name in _import_submodule(one).__all__), None)
-        if module is None:
-            return _import_submodule("_base.compat").get_old_class(__name__, name, _sys._getframe(1))
     if name in ("diagnostic", "diagnostics"):
         # With a `name` of its own, the error does not get Python's suggestion, which would be the class `Diagnosis`.
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}. Did you mean: 'diagnose'?", name=name)

@@ -29,7 +29,7 @@ import asyncio
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, cast, overload
 
-from dcos_etcd import api, change_log, comparing, discovery, drilling, putting_back, recovering, reverting
+import dcos_etcd
 from dcos_etcd._base.notes import drop_frames
 from dcos_etcd._calls.callbacks import wrap_callbacks
 from dcos_etcd._calls.results import log_warnings
@@ -117,59 +117,59 @@ def _make_async(blocking_function: Callable[P, R]) -> Callable[P, Coroutine[Any,
     return coroutine
 
 
-backup: Final = _make_async(api.backup)
-plan_backup: Final = _make_async(api.plan_backup)
-verify: Final = _make_async(api.verify)
-status: Final = _make_async(api.status)
-restore: Final = _make_async(api.restore)
-export: Final = _make_async(api.export)
-files: Final = _make_async(api.files)
-install_etcd: Final = _make_async(drilling.install_etcd)
-defrag: Final = _make_async(api.defrag)
-diagnose: Final = _make_async(api.diagnose)
-diagnose_all_members: Final = _make_async(recovering.diagnose_all_members)
-diagnose_member: Final = _make_async(discovery.diagnose_member)
-drill: Final = _make_async(drilling.drill)
+backup: Final = _make_async(dcos_etcd.backup)
+plan_backup: Final = _make_async(dcos_etcd.plan_backup)
+verify: Final = _make_async(dcos_etcd.verify)
+status: Final = _make_async(dcos_etcd.status)
+restore: Final = _make_async(dcos_etcd.restore)
+export: Final = _make_async(dcos_etcd.export)
+files: Final = _make_async(dcos_etcd.files)
+install_etcd: Final = _make_async(dcos_etcd.install_etcd)
+defrag: Final = _make_async(dcos_etcd.defrag)
+diagnose: Final = _make_async(dcos_etcd.diagnose)
+diagnose_all_members: Final = _make_async(dcos_etcd.diagnose_all_members)
+diagnose_member: Final = _make_async(dcos_etcd.diagnose_member)
+drill: Final = _make_async(dcos_etcd.drill)
 ping: Final = _make_async(pinging.ping)
-member_list: Final = _make_async(api.member_list)
-log: Final = _make_async(change_log.log)
-compare: Final = _make_async(comparing.compare)
-put_back: Final = _make_async(putting_back.put_back)
-plan_put_back: Final = _make_async(putting_back.plan_put_back)
-plan_recovery: Final = _make_async(recovering.plan_recovery)
-plan_replacement: Final = _make_async(recovering.plan_replacement)
-plan_revert: Final = _make_async(reverting.plan_revert)
-replace_member: Final = _make_async(recovering.replace_member)
-revert: Final = _make_async(reverting.revert)
-plan_resume: Final = _make_async(recovering.plan_resume)
-plan_undo: Final = _make_async(recovering.plan_undo)
-resume_recovery: Final = _make_async(recovering.resume_recovery)
-undo_recovery: Final = _make_async(recovering.undo_recovery)
+member_list: Final = _make_async(dcos_etcd.member_list)
+log: Final = _make_async(dcos_etcd.log)
+compare: Final = _make_async(dcos_etcd.compare)
+put_back: Final = _make_async(dcos_etcd.put_back)
+plan_put_back: Final = _make_async(dcos_etcd.plan_put_back)
+plan_recovery: Final = _make_async(dcos_etcd.plan_recovery)
+plan_replacement: Final = _make_async(dcos_etcd.plan_replacement)
+plan_revert: Final = _make_async(dcos_etcd.plan_revert)
+replace_member: Final = _make_async(dcos_etcd.replace_member)
+revert: Final = _make_async(dcos_etcd.revert)
+plan_resume: Final = _make_async(dcos_etcd.plan_resume)
+plan_undo: Final = _make_async(dcos_etcd.plan_undo)
+resume_recovery: Final = _make_async(dcos_etcd.resume_recovery)
+undo_recovery: Final = _make_async(dcos_etcd.undo_recovery)
 
-_apply_put_back = _make_async(putting_back.PutBackPlan.apply)
+_apply_put_back = _make_async(dcos_etcd.PutBackPlan.apply)
 _APPLY_OTHERS: dict[type, Callable[..., Coroutine[Any, Any, object]]] = {
-    api.BackupPlan: _make_async(api.BackupPlan.apply),
-    recovering.RecoveryPlan: _make_async(recovering.RecoveryPlan.apply),
-    recovering.ReplacementPlan: _make_async(recovering.ReplacementPlan.apply),
-    reverting.RevertPlan: _make_async(reverting.RevertPlan.apply),
+    dcos_etcd.BackupPlan: _make_async(dcos_etcd.BackupPlan.apply),
+    dcos_etcd.RecoveryPlan: _make_async(dcos_etcd.RecoveryPlan.apply),
+    dcos_etcd.ReplacementPlan: _make_async(dcos_etcd.ReplacementPlan.apply),
+    dcos_etcd.RevertPlan: _make_async(dcos_etcd.RevertPlan.apply),
 }
 
 
 class _Apply(Protocol):
     @overload
-    async def __call__(self, plan: putting_back.PutBackPlan, *, progress: ProgressArgument = None) -> PutBackReport: ...
+    async def __call__(self, plan: dcos_etcd.PutBackPlan, *, progress: ProgressArgument = None) -> PutBackReport: ...
     @overload
     async def __call__(
-        self, plan: recovering.RecoveryPlan, *, progress: RecoveryProgressArgument = None
+        self, plan: dcos_etcd.RecoveryPlan, *, progress: RecoveryProgressArgument = None
     ) -> RecoveryReport: ...
     @overload
     async def __call__(
-        self, plan: recovering.ReplacementPlan, *, progress: RecoveryProgressArgument = None
+        self, plan: dcos_etcd.ReplacementPlan, *, progress: RecoveryProgressArgument = None
     ) -> ReplacementReport: ...
     @overload
-    async def __call__(self, plan: reverting.RevertPlan, *, progress: ProgressArgument = None) -> RevertReport: ...
+    async def __call__(self, plan: dcos_etcd.RevertPlan, *, progress: ProgressArgument = None) -> RevertReport: ...
     @overload
-    async def __call__(self, plan: api.BackupPlan, *, progress: ProgressArgument = None) -> BackupReport: ...
+    async def __call__(self, plan: dcos_etcd.BackupPlan, *, progress: ProgressArgument = None) -> BackupReport: ...
 
 
 @wraps(_apply_put_back)
@@ -202,6 +202,3 @@ class Repository(repository.RepositoryPath):
     drill: Final = repository.as_method(drill, repository.DRILL_DOCUMENTATION)
     files: Final = repository.as_method(files, repository.FILES_DOCUMENTATION)
     restore: Final = repository.as_method(restore, repository.RESTORE_DOCUMENTATION)
-
-    # A released name, which programs may still use.
-    archive: Final = record

@@ -58,7 +58,6 @@ import errno
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal
 
-from dcos_etcd._base import compat
 from dcos_etcd._base.errors import EtcdError, InvalidArgumentError, MissingDependencyError
 
 if TYPE_CHECKING:
@@ -566,6 +565,3 @@ class DcosError(EtcdError, RuntimeError):
 
     The functions of `dcos_etcd.dcos` also raise other exceptions, for example `DataDirInUseError`.
     """
-
-
-compat.add_old_names(__name__)

@@ -10,23 +10,16 @@ use crate::base::error::Result;
 use crate::commands::diagnose::DiagnoseOptions;
 
 #[pyfunction]
-#[pyo3(signature = (*, access, expected_members, expect_flag, refuse_unknown_members, quota=None, compares_keys=true))]
+#[pyo3(signature = (*, access, expected_members, expect_flag, quota=None, compares_keys=true))]
 pub(super) fn diagnose_cluster(
     access: PyAccess,
     expected_members: Vec<String>,
     expect_flag: String,
-    refuse_unknown_members: bool,
     quota: Option<i64>,
     compares_keys: bool,
 ) -> Result<PyStartableTask> {
-    let options = DiagnoseOptions {
-        access: access.into_access()?,
-        expect: expected_members,
-        expect_flag,
-        refuse_unknown_members,
-        quota,
-        compares_keys,
-    };
+    let options =
+        DiagnoseOptions { access: access.into_access()?, expect: expected_members, expect_flag, quota, compares_keys };
     let work = |_| async move { crate::commands::diagnose::diagnose(&options).await };
     Ok(PyStartableTask::with_runtime(Duration::ZERO, work))
 }

@@ -115,8 +115,8 @@ mod _core {
     #[pymodule_export]
     use super::rules::{
         can_defragment, check_json_size, check_risks, default_quota, failing_warnings, format_age, format_size,
-        is_takeover_warning, is_url_warning, kind_of_extension, name_arguments, names_arguments, now_stamp,
-        read_recipients, reuses_defrag_file, set_env_files, shell_word, warning_classes,
+        kind_of_extension, name_arguments, names_arguments, now_stamp, read_recipients, reuses_defrag_file,
+        set_env_files, shell_word, warning_classes,
     };
     #[pymodule_export]
     use super::verify::{snapshot_status, verify_backups, verify_snapshot};

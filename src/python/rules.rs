@@ -112,15 +112,3 @@ pub(super) fn warning_classes(py: Python<'_>) -> PyResult<Bound<'_, PyAny>> {
 pub(super) fn failing_warnings() -> Vec<&'static str> {
     WarningId::ALL.iter().filter(|id| id.fails()).map(|id| id.name()).collect()
 }
-
-/// See [`crate::repository::timeline::is_takeover_warning`].
-#[pyfunction]
-pub(super) fn is_takeover_warning(warning: &str) -> bool {
-    crate::repository::timeline::is_takeover_warning(warning)
-}
-
-/// See [`crate::repository::is_url_warning`].
-#[pyfunction]
-pub(super) fn is_url_warning(warning: &str) -> bool {
-    crate::repository::is_url_warning(warning)
-}

@@ -49,11 +49,6 @@ fn lacks_slash(location: &Location) -> bool {
     location.as_local().is_none() && !location.ends_with_slash()
 }
 
-/// Returns whether a warning is one of [`resolve_url`].
-pub fn is_url_warning(warning: &str) -> bool {
-    warning.contains(BOTH) || warning.contains(UNLISTED)
-}
-
 /// Adds the slash to a URL that means a repository. A doubt is added to [`Location::warnings`].
 ///
 /// # Errors

@@ -62,7 +62,7 @@ use std::fs;
 use std::path::Path;
 
 #[cfg(feature = "client")]
-pub use self::bare_url::{Purpose, is_bare_url, is_url_warning, resolve_url};
+pub use self::bare_url::{Purpose, is_bare_url, resolve_url};
 pub(crate) use self::catalog::new_backup_name;
 use self::catalog::{Catalog, new_ordered_name};
 pub use self::catalog::{StoredBackup, backup_name};

@@ -70,10 +70,7 @@ def test_one_name_has_one_type():
 @pytest.mark.parametrize(
     ("name", "companions"),
     [
-        ("prefixes", "prefix"),
-        ("exclude_prefixes", "exclude_prefix"),
         ("discard_old", "existing"),
-        ("as_database", "kind"),
         ("deleted", "revisions"),
         ("recipients", "recipients_file"),
         ("at", "revision identity"),

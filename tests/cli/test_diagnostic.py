@@ -5,7 +5,8 @@ import json
 
 import pytest
 
-from dcos_etcd import api, cli
+import dcos_etcd
+from dcos_etcd import cli
 from dcos_etcd._cluster.diagnose.endpoints import build_diagnosis
 from support import sample_reports
 from support.fake_api import FakeApiFunction, replace_api_function
@@ -60,7 +61,7 @@ def test_advised_commands_contain_the_given_flags(
         command("dcos-etcdctl diagnostic --endpoints https://b:2379", "login"),
     ]
     result = sample_reports.DIAGNOSIS | {"findings": [sample_reports.DIAGNOSIS["findings"][0] | {"advice": steps}]}
-    monkeypatch.setattr(api, "diagnose", lambda **_: build_diagnosis(result))
+    monkeypatch.setattr(dcos_etcd, "diagnose", lambda **_: build_diagnosis(result))
 
     flags = "--endpoints https://a:2379 --cacert ca.pem --user root:secret"
     assert cli.main(["diagnostic", *flags.split()]) == 1

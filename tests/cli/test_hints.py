@@ -68,7 +68,7 @@ def test_the_json_of_get_is_no_failed_download(tmp_path: Path) -> None:
     assert "JSON can't be imported. Pass a backup that has these keys" in done.stderr
 
 
-@pytest.mark.parametrize("flag", ["--backup-every", "--every", "--snapshot-every"])
+@pytest.mark.parametrize("flag", ["--backup-every", "--every"])
 def test_record_takes_each_name_of_the_interval(flag: str) -> None:
     assert parse_command_line(["record", "repo/", flag, "2h"]).backup_every == 7200
 

@@ -28,8 +28,9 @@ _report.print_report(REPORTS[sys.argv[1]]._printable())
 DIAGNOSTIC = """
 import sys
 from support.sample_models import REPORTS
-from dcos_etcd import api, cli
-api.diagnose = lambda *_, **__: REPORTS["diagnosis"]
+import dcos_etcd
+from dcos_etcd import cli
+dcos_etcd.diagnose = lambda *_, **__: REPORTS["diagnosis"]
 sys.exit(cli.main(["diagnostic", *sys.argv[1:]]))
 """
 

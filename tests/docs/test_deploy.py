@@ -201,10 +201,6 @@ def test_the_stateful_set_job_is_restricted_and_gets_nothing_of_the_node():
     assert (context["capabilities"], context["seccompProfile"]) == ({"drop": ["ALL"]}, {"type": "RuntimeDefault"})
 
 
-def test_the_released_path_has_the_same_recipe():
-    assert (DEPLOY / "Containerfile").read_text() == (ROOT / "Dockerfile").read_text(), "copy Dockerfile there"
-
-
 def test_the_user_of_the_image_gets_a_new_volume():
     [group] = re.findall(r"USER \d+:(\d+)", (ROOT / "Dockerfile").read_text())
 

@@ -108,20 +108,6 @@ PYTHON_LAYERS = (
     {"_machine"},
     {"_commands", "_servers"},
     {"_cluster"},
-    {
-        "api",
-        "change_log",
-        "comparing",
-        "discovery",
-        "display",
-        "drilling",
-        "plots",
-        "putting_back",
-        "reader",
-        "recovering",
-        "repository",
-        "reverting",
-    },
     {"aio", "dcos"},
     {"cli", "__main__"},
     {"testing", "pytest_plugin"},
@@ -206,8 +192,8 @@ BACK_IMPORTS = {
     "dcos_etcd._commands.route": {"dcos_etcd._cluster.fleet.tunnel"},
     # `drill` starts such a cluster, which gets its keys through these two commands.
     "dcos_etcd._servers.cluster": {"dcos_etcd._commands.put_back", "dcos_etcd._commands.restore"},
-    # This file is a part of `_base`, but has a released name.
-    "dcos_etcd.exceptions": {"dcos_etcd._base.compat", "dcos_etcd._base.errors", JOB_ERROR[1]},
+    # This file is a part of `_base`, but has a public name.
+    "dcos_etcd.exceptions": {"dcos_etcd._base.errors", JOB_ERROR[1]},
     # A report prints itself, and this one can have Kubernetes objects as values.
     "dcos_etcd.models.comparison": {"dcos_etcd.kubernetes._values"},
 }

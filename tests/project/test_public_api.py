@@ -3,6 +3,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import pkgutil
+import re
 
 import pytest
 
@@ -19,38 +20,10 @@ def test_all_names_can_be_imported() -> None:
     assert public - {"TYPE_CHECKING", "annotations"} == {*dcos_etcd.__all__} - {"__version__", "aio"}
 
 
-def test_all_contains_the_names_of_all_public_modules() -> None:
-    from dcos_etcd import (  # noqa: PLC0415
-        api,
-        change_log,
-        comparing,
-        discovery,
-        drilling,
-        exceptions,
-        models,
-        putting_back,
-        reader,
-        recovering,
-        repository,
-        reverting,
-    )
+def test_type_checkers_see_each_name_that_is_loaded_on_first_use() -> None:
+    imported = re.findall(r"from dcos_etcd\.([\w.]+) import (\w+) as", inspect.getsource(dcos_etcd))
 
-    assert set(dcos_etcd.__all__) == {
-        *models.__all__,
-        *exceptions.__all__,
-        *api.__all__,
-        *reader.__all__,
-        *change_log.__all__,
-        *comparing.__all__,
-        *discovery.__all__,
-        *drilling.__all__,
-        *recovering.__all__,
-        *putting_back.__all__,
-        *repository.__all__,
-        *reverting.__all__,
-        "__version__",
-        "aio",
-    }
+    assert {name: module for module, name in imported} == dcos_etcd._MODULE_OF_NAME
 
 
 def test_an_unknown_name_raises_attribute_error() -> None:

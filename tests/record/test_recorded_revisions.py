@@ -232,7 +232,7 @@ def test_records_changes_while_backups_fail(scratch: Path) -> None:
     set_directory_available(repository / "snapshots", available=True)
     with (
         Cluster(1, extra_args=QUICK_START) as cluster,
-        record(repository, cluster.endpoints, "--snapshot-every=100ms") as recorder,
+        record(repository, cluster.endpoints, "--backup-every=100ms") as recorder,
     ):
         wait_until(lambda: count_backups(repository) >= 2)
         set_directory_available(repository / "snapshots", available=False)

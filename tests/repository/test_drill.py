@@ -21,10 +21,7 @@ import pytest
 import dcos_etcd
 from dcos_etcd import _core
 from dcos_etcd._commands.drill import verdict
-from dcos_etcd.drilling import (
-    delete_leftovers,
-    drill_backup_and_store_result,
-)
+from dcos_etcd._commands.drill.leftovers import delete_leftovers
 from dcos_etcd.testing import Cluster, EtcdBinaries, Member, ServerExitedError, make_snapshot
 from oracle import bbolt
 from support.command_line import call_main, run
@@ -117,7 +114,7 @@ def test_finds_damage_only_servers_show(tmp_path: Path, monkeypatch: pytest.Monk
 
     def find_failure(damage: Damage) -> str | None:
         current.damage = damage
-        return drill_backup_and_store_result(snapshot, members=1).failure
+        return dcos_etcd.drill(snapshot, members=1).failure
 
     with ThreadPoolExecutor(4) as threads:
         failures = dict(zip(DAMAGES, threads.map(find_failure, DAMAGES.values()), strict=True))
@@ -141,7 +138,7 @@ def test_compares_the_hash_after_the_revision_has_changed(tmp_path: Path, monkey
 
     monkeypatch.setattr(Cluster, "start", damage_start_and_write)
 
-    assert "has the hash" in str(drill_backup_and_store_result(snapshot, members=1).failure)
+    assert "has the hash" in str(dcos_etcd.drill(snapshot, members=1).failure)
 
 
 def test_a_single_failure_of_the_servers_is_no_damage(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -154,7 +151,7 @@ def test_a_single_failure_of_the_servers_is_no_damage(tmp_path: Path, monkeypatc
         start(cluster)
 
     monkeypatch.setattr(Cluster, "start", damage_once_and_start)
-    result = drill_backup_and_store_result(snapshot, members=1)
+    result = dcos_etcd.drill(snapshot, members=1)
 
     assert result.failure is None
     assert "the test was repeated" in result.warnings[0]
@@ -171,7 +168,7 @@ def test_a_lack_of_memory_is_no_damage(tmp_path: Path, monkeypatch: pytest.Monke
     monkeypatch.setattr(Cluster, "start", exit_like_go)
 
     with pytest.raises(dcos_etcd.EtcdError, match=r"no result was stored: .* out of memory"):
-        drill_backup_and_store_result(snapshot, members=1)
+        dcos_etcd.drill(snapshot, members=1)
 
 
 def test_warns_if_the_hash_is_not_compared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -192,7 +189,7 @@ def test_warns_if_the_hash_is_not_compared(tmp_path: Path, monkeypatch: pytest.M
         return request_hash_kv(access=access, revision=revision + 100)
 
     monkeypatch.setattr(_core, "request_hash_kv", request_future_hash)
-    result = drill_backup_and_store_result(normal, members=1)
+    result = dcos_etcd.drill(normal, members=1)
     assert result.failure is None
     assert re.search("because m1 returned no hash: .* future revision", result.warnings[0])
 
@@ -208,11 +205,11 @@ def test_needs_only_etcd_where_its_advice_says(
     monkeypatch.setenv("PATH", "")
     monkeypatch.setenv("DCOS_ETCD_BINARIES", str(programs))
     with pytest.raises(dcos_etcd.EtcdError, match=r"put the program etcd on the PATH, or .* DCOS_ETCD_BINARIES names"):
-        drill_backup_and_store_result(snapshot, members=1)
+        dcos_etcd.drill(snapshot, members=1)
 
     (programs / "etcd").symlink_to(etcd)
 
-    result = drill_backup_and_store_result(snapshot, members=1)
+    result = dcos_etcd.drill(snapshot, members=1)
     # `make_snapshot` writes a database of etcd 3.5.
     expected = ["the backup is from etcd 3.5"] if release_line == "3.4" else []
     assert (result.failure, [warning.partition(",")[0] for warning in result.warnings]) == (None, expected)
@@ -318,7 +315,7 @@ def test_damaged_changes_are_an_alarm_but_no_problem_of_the_backup(
 
 def test_a_random_drill_refuses_a_revision():
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="omit `revision`"):
-        drill_backup_and_store_result("repository", at="random", revision=7)
+        dcos_etcd.drill("repository", at="random", revision=7)
 
 
 @pytest.mark.parametrize("is_good", [True, False])

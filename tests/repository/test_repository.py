@@ -14,7 +14,6 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from dcos_etcd.drilling import drill_backup_and_store_result
 from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries, Member, make_snapshot
 from support.command_line import call_main, cluster_flags
 from support.faults.small_disk import mount_tmpfs
@@ -374,7 +373,7 @@ def test_drill_starts_servers_and_stores_the_result(cluster: Cluster, repository
 def test_drill_of_one_archive_stores_the_result(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
     archive = repository.backup(**cluster.access).path
 
-    result = drill_backup_and_store_result(archive, members=1)
+    result = dcos_etcd.drill(archive, members=1)
 
     listed = repository.list()
     assert (listed.drills, result.backup, result.failure) == ((result,), listed.snapshots[0].name, None)
@@ -394,7 +393,7 @@ def test_drill_stores_no_result_if_the_test_is_not_possible(
         with pytest.raises(dcos_etcd.EtcdError, match=r"verified offline, but no server was started, .*: no etcd"):
             repository.drill()
         (tmp_path / "damaged.tar.zst").write_bytes(b"damaged")
-        assert drill_backup_and_store_result(tmp_path / "damaged.tar.zst").failure
+        assert dcos_etcd.drill(tmp_path / "damaged.tar.zst").failure
     with monkeypatch.context() as patch:
         patch.setattr(Member, "ready", lambda _member: False)
         patch.setattr(Cluster.wait, "__defaults__", (0,))
@@ -443,7 +442,7 @@ def test_drill_finds_damage_without_starting_servers(
 
         with pytest.raises(dcos_etcd.SnapshotError):
             dcos_etcd.verify(archive)
-        assert drill_backup_and_store_result(archive).failure
+        assert dcos_etcd.drill(archive).failure
 
     drilled = call_main("drill", tmp_path)
     assert (drilled.returncode, "can't be restored" in drilled.stdout) == (1, True)

@@ -31,11 +31,6 @@ def check_nothing_is_written(cluster, tmp_path):
     assert (connect(cluster).read_revision(), list(tmp_path.iterdir())) == (3, [])
 
 
-def test_a_backup_has_one_kind(cluster, tmp_path):
-    with pytest.raises(InvalidArgumentError, match="can't be combined with as_database"):
-        dcos_etcd.backup(tmp_path / "etcd", kind="tar.gz", as_database=True, **cluster.access)
-
-
 @pytest.mark.parametrize(
     ("members", "message"),
     [

@@ -4,13 +4,11 @@ import inspect
 import json
 import pkgutil
 import re
-import warnings
 from importlib import import_module
 
 import dcos_etcd
 from dcos.fake_master.master import FakeMaster
 from dcos_etcd import pytest_plugin
-from dcos_etcd._base import compat
 from dcos_etcd.cli._parsing.help import COMMANDS
 from dcos_etcd.cli._parsing.parser import build_command_parser, build_global_parser
 from dcos_etcd.testing import make_snapshot
@@ -38,10 +36,6 @@ def list_names():
             if id(value) not in seen:
                 seen.add(id(value))
                 yield from list_members(path, value) if inspect.isclass(value) else list_parameters(path, value)
-        with warnings.catch_warnings():
-            warnings.simplefilter("ignore", DeprecationWarning)
-            old_names = (name for classes in compat.CLASSES.values() for name in classes)
-            yield from (f"name {module.__name__}.{name}" for name in old_names if hasattr(module, name))
 
 
 def list_members(path, cls):
@@ -55,7 +49,7 @@ def list_members(path, cls):
             yield f"member {path}.{name}"
             # The fields of a dataclass are its parameters.
             is_listed = name == "__init__" and getattr(getattr(cls, "__dataclass_params__", None), "frozen", False)
-            if not is_listed and not isinstance(inspect.getattr_static(cls, name, None), compat._OldMember):
+            if not is_listed:
                 yield from list_parameters(f"{path}.{name}", getattr(cls, name, None))
 
 
@@ -70,20 +64,12 @@ def list_parameters(path, function):
         name = {parameter.VAR_POSITIONAL: "*", parameter.VAR_KEYWORD: "**"}.get(parameter.kind, parameter.name)
         if name != "self" and not name.startswith("_"):
             place = f" #{position}" if parameter.kind is parameter.POSITIONAL_OR_KEYWORD else ""
-            aliases = [
-                old for old, new in compat.ALIASES.get(inspect.unwrap(function).__qualname__, {}).items() if new == name
-            ]
-            for one in (name, *aliases):
-                yield f"parameter {path} {one}{place}{'' if parameter.default is parameter.empty else ' optional'}"
-    yield from (
-        f"parameter {path} {old} optional" for old in compat.PARAMETERS.get(inspect.unwrap(function).__qualname__, ())
-    )
+            yield f"parameter {path} {name}{place}{'' if parameter.default is parameter.empty else ' optional'}"
 
 
 def list_flags():
     """Yields the commands with their flags, and what the pytest plugin offers."""
     parsers = {"*": build_global_parser()} | {name: build_command_parser(name) for name in COMMANDS}
-    parsers |= {alias: parsers[name] for alias, name in compat.COMMANDS.items()}
     for command, parser in parsers.items():
         yield from (f"flag {command} {flag}" for flag in parser._option_string_actions)
         positionals = [action for action in parser._actions if not action.option_strings]

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from dcos_etcd import api
+import dcos_etcd
 from dcos_etcd._commands import verify
 from dcos_etcd._commands.backup import BackupTask
 
@@ -34,6 +34,5 @@ def replace_api_function(monkeypatch: pytest.MonkeyPatch, name: str, answer: obj
 
         monkeypatch.setattr(BackupTask, "run", run)
         return function
-    # The commands that must start quickly do not import all of `api`.
-    monkeypatch.setattr(verify if name in ("status", "verify") else api, name, function)
+    monkeypatch.setattr(verify if name in ("status", "verify") else dcos_etcd, name, function)
     return function

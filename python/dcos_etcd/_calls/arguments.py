@@ -77,12 +77,12 @@ class ClusterAccess:
 
 
 def _expand_tls(tls: Tls | None) -> Tls | None:
-    """Return a plain `Tls` with `~` expanded. Released programs may pass any object that has its first attributes."""
+    """Check a `Tls`, and expand `~` in its paths."""
     if tls is None:
         return None
-    if not all(hasattr(tls, name) for name in ("cacert", "cert", "key", "server_name")):
+    if not isinstance(tls, Tls):
         raise InvalidArgumentError(f"tls: {type(tls).__name__} is not a dcos_etcd.Tls; write Tls(cacert=...)")
-    is_insecure = getattr(tls, "insecure_skip_tls_verify", False)
+    is_insecure = tls.insecure_skip_tls_verify
     if not isinstance(is_insecure, bool):
         raise InvalidArgumentError(f"tls: insecure_skip_tls_verify is {is_insecure!r}; give True or False")
     cacert, cert, key = (path and os.path.expanduser(path) for path in (tls.cacert, tls.cert, tls.key))  # noqa: PTH111

@@ -5,7 +5,6 @@ from __future__ import annotations
 from contextvars import ContextVar
 from typing import TYPE_CHECKING
 
-from dcos_etcd import _core
 from dcos_etcd._base.notes import warn_caller
 from dcos_etcd._calls import log
 from dcos_etcd.exceptions import SnapshotWarning
@@ -16,42 +15,21 @@ if TYPE_CHECKING:
 
     from dcos_etcd.models import Problem
 
-_ISSUED: ContextVar[dict[str, bool] | None] = ContextVar("_ISSUED", default=None)
-"""The last warnings of the running call. The value is true for a Python warning, and false for a logged one."""
+_ISSUED: ContextVar[frozenset[str]] = ContextVar("_ISSUED", default=frozenset())
+"""The last Python warnings of the running call."""
 
 
 def issue_problems(warnings: Iterable[Problem]) -> None:
-    """Issue Python warnings. A released function must get no new one, because `-W error` would make it fail."""
-    _issue({warning.message: True for warning in warnings})
+    """Issue a Python warning for each problem."""
+    issue_warnings(warning.message for warning in warnings)
 
 
 def issue_warnings(messages: Iterable[str]) -> None:
-    """Like `issue_problems`, for the commands that read a backup. Their warnings have no ids."""
-    # A program that reads a repository after a rebuild must keep working. The command line prints Python warnings.
-    is_python = _core.names_arguments()
-    _issue({message: not (is_python and _core.is_takeover_warning(message)) for message in messages})
-
-
-def _issue(messages: dict[str, bool]) -> None:
-    for message, is_python_warning in messages.items():
-        if not (is_python_warning and _warn(message)):
-            messages[message] = False
-            log.warning("call", f"warning: {message}")
-    _ISSUED.set(messages)
-
-
-def _warn(message: str) -> bool:
-    """Issue a Python warning, and return whether that has worked.
-
-    A warning about the meaning of a URL never becomes an error. Programs for 0.5.0 read such URLs with `-W error`.
-    """
-    try:
+    """Issue a Python warning for each message, once."""
+    unique = dict.fromkeys(messages)
+    for message in unique:
         warn_caller(message, SnapshotWarning)
-    except SnapshotWarning:
-        if not _core.is_url_warning(message):
-            raise
-        return False
-    return True
+    _ISSUED.set(frozenset(unique))
 
 
 def log_problem(topic: str, problem: Problem, *, is_error: bool = False) -> None:
@@ -61,11 +39,8 @@ def log_problem(topic: str, problem: Problem, *, is_error: bool = False) -> None
 
 def log_warnings(result: object) -> None:
     """Log the warnings of the result of a public function."""
-    if issued := _ISSUED.get() or {}:
-        _ISSUED.set(None)
+    issued = _ISSUED.get()
+    _ISSUED.set(frozenset())
     for warning in list_warnings(result):
-        if warning.message not in issued:
-            log_problem("call", warning)
-        elif issued[warning.message]:
-            # Python has already printed this warning, unless the program filters it.
-            log.warning("call", f"warning: {warning}", is_shown=True)
+        # Python has already printed an issued warning, unless the program filters it.
+        log.warning("call", f"warning: {warning}", is_shown=warning.message in issued)

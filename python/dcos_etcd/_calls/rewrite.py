@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd._calls.arguments import encode_keys, encode_prefixes
-from dcos_etcd.exceptions import InvalidArgumentError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -14,25 +13,8 @@ if TYPE_CHECKING:
     from dcos_etcd._core_types import RewriteOptions
 
 
-def choose_prefixes(
-    prefix: Key | Iterable[Key] | None,
-    exclude_prefix: Key | Iterable[Key] | None,
-    prefixes: Key | Iterable[Key],
-    exclude_prefixes: Key | Iterable[Key],
-) -> tuple[list[bytes], list[bytes]]:
-    """Return the prefixes to keep and to leave out, from the arguments of `restore` and their released names."""
-    kept, excluded = encode_keys("prefixes", prefixes), encode_keys("exclude_prefixes", exclude_prefixes)
-    for name, value, released in (("prefix", prefix, kept), ("exclude_prefix", exclude_prefix, excluded)):
-        if value is not None and released:
-            raise InvalidArgumentError(f"{name} and {name}es are the same argument; pass only {name}")
-    if prefix is not None:
-        given = encode_keys("prefix", prefix)
-        kept = [] if encode_prefixes(given) == [b""] else given
-    return kept, excluded if exclude_prefix is None else encode_keys("exclude_prefix", exclude_prefix)
-
-
 class Rewrite(NamedTuple):
-    """The fields have the released names of the arguments of `restore`, which describes them."""
+    """How the data is changed. The arguments of `restore` describe the fields."""
 
     prefixes: tuple[bytes, ...] = ()
     exclude_prefixes: tuple[bytes, ...] = ()
@@ -41,9 +23,12 @@ class Rewrite(NamedTuple):
     drop_leases: bool = False
 
     @classmethod
-    def check(cls, prefixes: Key | Iterable[Key], exclude_prefixes: Key | Iterable[Key], *switches: bool) -> Rewrite:
+    def check(cls, prefix: Key | Iterable[Key] | None, exclude: Key | Iterable[Key] | None, *switches: bool) -> Rewrite:
         """Convert the arguments of a public function, in the order of the fields."""
-        keys = (encode_keys("prefixes", prefixes), encode_keys("exclude_prefixes", exclude_prefixes))
+        kept = [] if prefix is None else encode_keys("prefix", prefix)
+        if prefix is not None and encode_prefixes(kept) == [b""]:
+            kept = []
+        keys = (kept, encode_keys("exclude_prefix", () if exclude is None else exclude))
         return cls._make([*map(tuple, keys), *map(bool, switches)])
 
     @classmethod

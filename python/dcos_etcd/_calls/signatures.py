@@ -14,9 +14,6 @@ from dcos_etcd._base.notes import is_from_package
 P = ParamSpec("P")
 R = TypeVar("R")
 
-_HARMLESS_TEXTS = frozenset({"", "1", "on", "t", "true", "y", "yes"})
-"""Texts whose truth value is what they say. Released programs may pass them, for example from a variable."""
-
 _TAKE_TEXT = frozenset({"str", "StrPath", "Revisions"})
 """With one of these types beside `bool`, text is a value of its own, such as the path in `salvage`."""
 
@@ -80,7 +77,6 @@ def _list_literals(annotation: object) -> list[str]:
 
 
 def _check_switch(name: str, value: object, literals: list[str]) -> None:
-    text = value.decode(errors="replace") if isinstance(value, bytes) else value
-    if isinstance(text, str) and text.lower() not in _HARMLESS_TEXTS and value not in literals:
+    if isinstance(value, str | bytes) and value not in literals:
         expected = " or ".join(map(repr, [True, False, *literals]))
         raise _build_error({name: f"expected {expected}, got {type(value).__name__}"})

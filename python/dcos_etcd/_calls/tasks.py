@@ -15,7 +15,6 @@ from dataclasses import dataclass, field
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
 
-from dcos_etcd._base import compat
 from dcos_etcd._base.notes import add_note, drop_frames, is_inner_call
 from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import ProgressArgument
@@ -292,7 +291,7 @@ def make_blocking(function: Callable[P, Task[R]]) -> Callable[P, R]:
     # The documentation shows the return type that callers get: `Diagnosis` and not `StartableTask[Diagnosis]`.
     return_type = function.__annotations__["return"]
     function.__annotations__["return"] = return_type.partition("[")[2].removesuffix("]")
-    function = compat.accept_old_parameters(check_arguments(wrap_callbacks(function)))
+    function = check_arguments(wrap_callbacks(function))
 
     @wraps(function)
     @hide_frames

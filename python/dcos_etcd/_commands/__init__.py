@@ -1,1 +1,1 @@
-"""The functions of the API, one module or package for each command. The released modules import them."""
+"""The functions of the API, one module or package for each command."""

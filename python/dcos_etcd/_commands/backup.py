@@ -33,7 +33,7 @@ from dcos_etcd._calls.urls import is_bare_url, locate_repository, locate_url
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.retention import Retention
 from dcos_etcd._commands.route import Route
-from dcos_etcd.exceptions import InvalidArgumentError, JobError
+from dcos_etcd.exceptions import JobError
 from dcos_etcd.models import BackupReport, SkippedEndpoint
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._warnings import add_warnings, make_warning
@@ -63,7 +63,6 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     stall_timeout: Duration = STALL_TIMEOUT,
     max_rate: Rate = None,
     kind: Literal["tar.zst", "tar.gz", "tar", "db"] | None = None,
-    as_database: bool = False,
     recipients: str | Iterable[str] = (),
     recipients_file: StrPath | Iterable[StrPath] | None = None,
     no_encryption: bool = False,
@@ -125,7 +124,6 @@ def backup(  # noqa: PLR0913 - one argument for each flag
         max_rate: The maximum number of bytes per second to read from the server, or text such as `"20 MiB/s"`. During
             a slow backup the database of a busy cluster can grow, because etcd can't reuse freed pages.
         kind: The format of the file, whatever its extension is.
-        as_database: The same as `kind="db"`.
         recipients: Encrypt the file for the owners of these public keys of `age` or SSH, such as `age1...`. The name
             of the file must end with `.age`, for example `monday.tar.zst.age`. Without this argument and
             `recipients_file`, the variables `DCOS_ETCD_RECIPIENTS` and `DCOS_ETCD_RECIPIENTS_FILE` are read.
@@ -153,7 +151,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
         metrics_address: `HOST:PORT` at which `/metrics` and `/healthz` are served. It needs `every`.
         ping_url: The URL for `dcos_etcd.ping`. A failed ping is only logged.
         on_report: A function that is called with the `JobReport` of each run.
-        progress: See `dcos_etcd.api`.
+        progress: See `help(dcos_etcd)`.
 
     Raises:
         ArchiveExistsError: `path` already exists.
@@ -169,8 +167,6 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     if path == "-":
         message = '"-" is a file here, and standard output only for the command; write "./-", or another name'
         issue_problems([make_warning("file-name", message)])
-    if as_database and kind not in (None, "db"):
-        raise InvalidArgumentError(f"kind: {kind!r} can't be combined with as_database")
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     route = Route(access, containers, statefulset, context, image)
     paths = list_includes(include)
@@ -185,7 +181,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
             no_encryption=no_encryption,
             include=paths,
             allow_other_cluster=allow_other_cluster,
-            kind="db" if as_database else kind,
+            kind=kind,
             pin=pin,
         )
         issue_problems(options.warnings)
@@ -404,7 +400,7 @@ class BackupPlan(TabularReport):
         """Call `backup` with the arguments of the plan. It saves the data that the cluster has by then.
 
         Args:
-            progress: See `dcos_etcd.api`. `None` keeps the argument of `plan_backup`.
+            progress: See `help(dcos_etcd)`. `None` keeps the argument of `plan_backup`.
         """
         return self._task if progress is None else replace(self._task, progress=progress)
 

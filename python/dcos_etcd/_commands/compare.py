@@ -129,7 +129,7 @@ def compare(
         user: Name and password for clusters. Comparing more than keys needs the role root.
         dial_timeout: The timeout for a connection.
         command_timeout: The timeout for a request.
-        progress: See `dcos_etcd.api`.
+        progress: See `help(dcos_etcd)`.
 
     Raises:
         RiskError: A prefix matches no key of either side.

@@ -10,7 +10,7 @@ from dcos_etcd._base.paths import resolve_path
 from dcos_etcd._calls.arguments import core_path
 from dcos_etcd._calls.moments import choose_moment
 from dcos_etcd._calls.recipients import read_recipients
-from dcos_etcd._calls.rewrite import Rewrite, choose_prefixes
+from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd._commands.restore import data_options
@@ -73,7 +73,7 @@ def export(  # noqa: D417 - `restore` describes the others
         RiskError: The export has a risk that is not in `accept`.
     """
     moment = choose_moment(at, revision)
-    rewrite = Rewrite.check(*choose_prefixes(prefix, exclude_prefix, (), ()), compact, disable_auth, drop_leases)
+    rewrite = Rewrite.check(prefix, exclude_prefix, compact, disable_auth, drop_leases)
     options: FileOptions = {
         **data_options(moment, rewrite, bump_revision, salvage, identity),
         "accept": read_accepted(accept),

@@ -44,7 +44,7 @@ def files(
         revision: The same for a revision.
         identity: As in `restore`.
         dry_run: Check the files and `extract`, and write nothing.
-        progress: See `dcos_etcd.api`.
+        progress: See `help(dcos_etcd)`.
 
     Raises:
         CorruptSnapshotError: A file does not match its hash, or its path is not safe. Nothing was written.

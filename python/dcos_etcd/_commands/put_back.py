@@ -112,7 +112,7 @@ def put_back(
             a lease, the user must also be able to write all other keys of that lease.
         dial_timeout: The timeout for a connection.
         command_timeout: The timeout for a request.
-        progress: See `dcos_etcd.api`.
+        progress: See `help(dcos_etcd)`.
 
     Raises:
         RiskError: A prefix or an exact key matches no key. Nothing was written.
@@ -395,7 +395,7 @@ class PutBackPlan(ReportDisplay):
         `PutBackReport.unanswered` and a warning list such transactions.
 
         Args:
-            progress: See `dcos_etcd.api`.
+            progress: See `help(dcos_etcd)`.
 
         Raises:
             PutBackRefusedError: The plan has `refusals`, or would have some now. Nothing was written.

@@ -9,7 +9,6 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast, overload
 
 from dcos_etcd import _core
-from dcos_etcd._base import compat
 from dcos_etcd._base.output import html
 from dcos_etcd._base.output.formats import escape_bytes
 from dcos_etcd._base.output.frames import decode_key, import_pandas
@@ -109,7 +108,7 @@ def open(  # noqa: A001 - like `gzip.open`
             newest data, with the recorded changes.
         at: If `path` is a repository, read the keys as they were at this time. Without recorded changes
             (`Repository.record`), open the newest backup that started at this time or earlier. The name of a
-            backup chooses it alone. `dcos_etcd.api` lists the other forms. Outside UTC, a time needs a zone. A
+            backup chooses it alone. `help(dcos_etcd)` lists the other forms. Outside UTC, a time needs a zone. A
             `StoredHistory.name` chooses that history, alone or with `revision`.
         revision: Read the keys at this revision. In a repository, this can be any revision that
             `Repository.record` has recorded, also between two backups.
@@ -117,7 +116,7 @@ def open(  # noqa: A001 - like `gzip.open`
             added. `Snapshot.history` then contains all recorded changes, but `hash_kv` differs from the cluster's.
         salvage: As in `restore`. `Snapshot.salvage` says whether the result is exact.
         identity: As in `verify`.
-        progress: The progress of the decompression, see `dcos_etcd.api`.
+        progress: The progress of the decompression, see `help(dcos_etcd)`.
 
     Warns:
         SnapshotWarning: The file is the database of a member, one of its two meta pages is corrupt, or it had to be
@@ -617,6 +616,3 @@ def _encode_ranges(
 ) -> list[dict[str, bytes | None]]:
     """Return a range for each prefix. They are sorted, and have no key in common."""
     return [_encode_range(one, start, end) for one in ([None] if prefix is None else encode_prefixes(prefix))]
-
-
-compat.add_old_names(__name__)

@@ -95,7 +95,7 @@ def record_changes_and_back_up_regularly(  # noqa: D417, PLR0913 - the method of
         backup_every: The time between two backups, such as `"6h"`.
         on_start: A function that is called once, without arguments. All changes after this call are recorded.
         on_notice: A function that is called with each message for a log, for example after a server has failed.
-        progress: See `dcos_etcd.api`.
+        progress: See `help(dcos_etcd)`.
 
     Raises:
         UnsavedChangesError: The call was stopped, but it is not certain that all changes are saved and have a backup.

@@ -146,7 +146,7 @@ def verify_backups(  # noqa: D417 - the method of `Repository` has no path
             `False`, nothing is written, as with `--dry-run`.
         identity: The file with the private key, or a list of such files.
         skip_hash_check: Accept the backups of another tool that have no SHA-256.
-        progress: See `dcos_etcd.api`.
+        progress: See `help(dcos_etcd)`.
     """
     core_task = _core.verify_backups(
         core_path(path),
@@ -256,7 +256,3 @@ class Repository(RepositoryPath):
         read.open, "Open the newest data for reading. The arguments are those of `dcos_etcd.open` after the path."
     )
     record_in_background: Final = as_method(as_context(record_changes_and_back_up_regularly), BACKGROUND_DOC)
-
-    # Released names, which programs may still use.
-    archive: Final = record
-    archive_in_background: Final = record_in_background

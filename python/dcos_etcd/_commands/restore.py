@@ -16,7 +16,7 @@ from dcos_etcd._calls.arguments import (
     to_list,
 )
 from dcos_etcd._calls.moments import choose_moment
-from dcos_etcd._calls.rewrite import Rewrite, choose_prefixes
+from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd._machine.unfinished import recovery_warnings
@@ -34,7 +34,7 @@ InitialCluster = str | Mapping[str, str | Iterable[str]]
 
 
 @make_blocking
-def restore(  # noqa: PLR0913 - two arguments also have their released names
+def restore(  # noqa: PLR0913 - one argument for each flag
     path: StrPath,
     *,
     at: Time = None,
@@ -62,8 +62,6 @@ def restore(  # noqa: PLR0913 - two arguments also have their released names
     accept: str | Iterable[str] = (),
     dry_run: bool = False,
     progress: ProgressArgument = None,
-    prefixes: Key | Iterable[Key] = (),
-    exclude_prefixes: Key | Iterable[Key] = (),
 ) -> StartableTask[RestoreReport]:
     """Create the data directory of one member of a new cluster from a snapshot.
 
@@ -113,9 +111,7 @@ def restore(  # noqa: PLR0913 - two arguments also have their released names
         identity: As in `verify`.
         accept: The code of each `Risk` that is intended.
         dry_run: Write nothing. The report lists the steps of the restore.
-        progress: See `dcos_etcd.api`.
-        prefixes: An older name of `prefix`. Here, an empty list means all keys.
-        exclude_prefixes: An older name of `exclude_prefix`.
+        progress: See `help(dcos_etcd)`.
 
     Raises:
         RestoreDestinationNotEmptyError: `data_dir` or `wal_dir` is not empty.
@@ -133,9 +129,7 @@ def restore(  # noqa: PLR0913 - two arguments also have their released names
     if initial_advertise_peer_urls is not None:
         advertised = ",".join(to_list(initial_advertise_peer_urls))
     moment, data_dir = choose_moment(at, revision), clean_local_path("data_dir", data_dir)
-    rewrite = Rewrite.check(
-        *choose_prefixes(prefix, exclude_prefix, prefixes, exclude_prefixes), compact, disable_auth, drop_leases
-    )
+    rewrite = Rewrite.check(prefix, exclude_prefix, compact, disable_auth, drop_leases)
     options: RestoreOptions = {
         "data_dir": data_dir,
         "wal_dir": clean_local_path("wal_dir", wal_dir) if wal_dir else None,

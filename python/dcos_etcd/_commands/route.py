@@ -22,7 +22,7 @@ R = TypeVar("R")
 
 
 class Route:
-    """The checked arguments with which a function reaches etcd. `dcos_etcd.api` describes them."""
+    """The checked arguments with which a function reaches etcd. `help(dcos_etcd)` describes them."""
 
     def __init__(
         self,

@@ -47,7 +47,7 @@ def verify(
             `False`, nothing is written, as with `--dry-run`.
         identity: The file with the private key, if the snapshot is encrypted, or a list of such files. `age-keygen`
             creates them.
-        progress: See `dcos_etcd.api`.
+        progress: See `help(dcos_etcd)`.
 
     Raises:
         CorruptSnapshotError: The snapshot is corrupt. The attribute `defects` lists all defects.
@@ -86,7 +86,7 @@ def status(
         path: A snapshot in any format that `verify` accepts. It does not need a SHA-256. A repository means its newest
             data, with the recorded changes.
         identity: As in `verify`.
-        progress: See `dcos_etcd.api`.
+        progress: See `help(dcos_etcd)`.
 
     Warns:
         SnapshotWarning: The file is not a snapshot, but the database of a member.

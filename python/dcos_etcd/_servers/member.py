@@ -290,7 +290,7 @@ class Member:
         """Return the text of the `/metrics` page.
 
         Args:
-            timeout: The timeout, in seconds or as another duration, see `dcos_etcd.api`.
+            timeout: The timeout, in seconds or as another duration, see `help(dcos_etcd)`.
 
         Raises:
             OSError: The server does not answer.

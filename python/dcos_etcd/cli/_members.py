@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
-from dcos_etcd import api
+import dcos_etcd
 from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._calls.progress import clear_progress_line
 from dcos_etcd._cluster.fleet.access import TIMEOUT
@@ -81,7 +81,7 @@ def _ask_named_cluster(flags: argparse.Namespace, user: tuple[str, str] | None) 
     source = "--endpoints" if hasattr(flags, "endpoints") else "--env-file" if _VARIABLE in FROM_FILES else _VARIABLE
     try:
         endpoints, tls = read_endpoints(flags, os.environ)
-        listed = api.member_list(endpoints, tls=tls, user=user, dial_timeout=_PATIENCE, command_timeout=_PATIENCE)
+        listed = dcos_etcd.member_list(endpoints, tls=tls, user=user, dial_timeout=_PATIENCE, command_timeout=_PATIENCE)
     except (EtcdError, OSError, UsageError) as error:
         # In an outage, it is normal that nothing answers.
         if source == "--endpoints":

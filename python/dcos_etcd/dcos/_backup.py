@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from dcos_etcd import api
+import dcos_etcd
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._calls.steps import Steps
 from dcos_etcd._calls.tasks import hide_frames
@@ -53,7 +53,7 @@ def backup(
         OSError: The archive could not be written.
     """
     master = local_master.read_local_master(root)
-    report = api.backup(path, endpoints=_list_endpoints(master), tls=master.tls, **options)
+    report = dcos_etcd.backup(path, endpoints=_list_endpoints(master), tls=master.tls, **options)
     return _note_sender(report, master)
 
 
@@ -70,7 +70,7 @@ def plan_backup(
     True
     """
     master = local_master.read_local_master(root)
-    return api.plan_backup(path, endpoints=_list_endpoints(master), tls=master.tls, **options)
+    return dcos_etcd.plan_backup(path, endpoints=_list_endpoints(master), tls=master.tls, **options)
 
 
 class MasterRoute(Route):
@@ -132,5 +132,5 @@ def member_list(
     with contextlib.suppress(DcosError):
         masters = master_lists.find_masters(master, None, allow_disagreeing_sources=True)
         hosts += [host for host in masters.addresses if host != master.address]
-    listed = api.member_list([master.client_url(host) for host in hosts], tls=master.tls, **timeouts)
+    listed = dcos_etcd.member_list([master.client_url(host) for host in hosts], tls=master.tls, **timeouts)
     return {"header": listed.header._to_etcd_json(), "members": [member._to_etcd_json() for member in listed.members]}

@@ -18,7 +18,6 @@ class BackupOptions(MemberListOptions, total=False):
     stall_timeout: Duration
     max_rate: Rate
     kind: Literal["tar.zst", "tar.gz", "tar", "db"] | None
-    as_database: bool
     recipients: str | Iterable[str]
     recipients_file: StrPath | Iterable[StrPath] | None
     no_encryption: bool
@@ -60,5 +59,3 @@ class RestoreOptions(TypedDict, total=False):
     salvage: bool | StrPath
     identity: IdentityFiles
     progress: ProgressArgument
-    prefixes: Key | Iterable[Key]
-    exclude_prefixes: Key | Iterable[Key]

@@ -39,7 +39,8 @@ import threading
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal
 
-from dcos_etcd import _core, api
+import dcos_etcd
+from dcos_etcd import _core
 from dcos_etcd._calls.arguments import as_local_path, core_path
 from dcos_etcd._calls.moments import locate
 from dcos_etcd._calls.risks import read_accepted
@@ -125,7 +126,7 @@ def restore(
         initial_cluster = local_master.build_initial_cluster(master_list.addresses)
         hooks = _StartFileWriter(master, initial_cluster, local_master.etcd_owner(master), lock)
         restore_data_dir = partial(
-            api.restore,
+            dcos_etcd.restore,
             path,
             data_dir=master.data_dir,
             name=local_master.member_name(master.address),

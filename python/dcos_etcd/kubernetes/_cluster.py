@@ -177,7 +177,7 @@ class Cluster:
             since: Leave out the changes before this time, and do not read older backups. It has the forms of `at`.
             all_fields: Also compare `status`, `managedFields`, `generation` and the last-applied annotation.
             show_secrets: Return the values of Secrets. Otherwise they are `(hidden)`.
-            progress: The progress of opening older backups, see `dcos_etcd.api`.
+            progress: The progress of opening older backups, see `help(dcos_etcd)`.
 
         Raises:
             ObjectNotFoundError: No version of the object was found.

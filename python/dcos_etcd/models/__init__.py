@@ -9,8 +9,6 @@ seconds. Times are `datetime` values in UTC.
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from dcos_etcd._base import compat
-
 if TYPE_CHECKING:
     from dcos_etcd.exceptions import DataDefect
     from dcos_etcd.models.advice import AdviceStep
@@ -258,6 +256,3 @@ if not TYPE_CHECKING:  # a type checker would accept every name
 
 def __dir__() -> list[str]:
     return sorted({*globals(), *__all__})
-
-
-compat.add_old_names(__name__)

@@ -21,20 +21,6 @@ def build_model(model: type[Model], core_data: "Data[Model] | Mapping[str, objec
     return built
 
 
-def rebuild_fields(model: object, **kinds: type) -> None:
-    """Convert the dictionaries in these fields to models, for `Model(**data)` with data from `to_dict` or `asdict`.
-
-    A released model calls this for each nested model that it gains, because older programs pass that field on as it is.
-    """
-    for name, kind in kinds.items():
-        value = getattr(model, name)
-        if isinstance(value, dict):
-            object.__setattr__(model, name, build_model(kind, value))
-        elif isinstance(value, list | tuple):
-            items = (build_model(kind, item) if isinstance(item, dict) else item for item in value)
-            object.__setattr__(model, name, tuple(items))
-
-
 @cache
 def _converter(expected_type: Any) -> Callable[[Any], Any]:  # noqa: ANN401, PLR0911 - any type of a field
     """Return the function that converts data of the core to a value of the given type."""

@@ -3,7 +3,6 @@
 from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
 
-from dcos_etcd._base import compat
 from dcos_etcd._base.output.formats import (
     dump_json,
     escape_bytes,
@@ -183,6 +182,3 @@ def _format_state(state: State | None) -> str | None:
     if state is None:
         return None
     return dump_json({"ttl": state.ttl} if isinstance(state, Lease) else state)
-
-
-compat.add_old_names(__name__)

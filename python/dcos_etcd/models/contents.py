@@ -6,7 +6,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from dcos_etcd._base import compat
 from dcos_etcd._base.output import charts
 from dcos_etcd._base.output.formats import (
     escape_bytes,
@@ -378,6 +377,3 @@ def _plot_revisions(stats: SnapshotStats, ax: Axes | None) -> Axes:
     axes.set_ylabel("size of the values in the file")
     axes.set_title(f"Written data by revision, up to revision {stats.revision}")
     return axes
-
-
-compat.add_old_names(__name__)

@@ -20,7 +20,6 @@ from dcos_etcd._base.output.printable import (
     ShellLine,
 )
 from dcos_etcd._base.output.report import TabularReport
-from dcos_etcd.models._convert import rebuild_fields
 from dcos_etcd.models.advice import AdviceStep, add_ask, format_advice, from_text, list_lines
 from dcos_etcd.models.cluster import EndpointFacts, EndpointHealth, Member, MemberListHeader
 
@@ -78,7 +77,6 @@ class Finding:
 
     def __post_init__(self) -> None:
         """Keep both forms equal if only `advice` was given or replaced."""
-        rebuild_fields(self, steps=AdviceStep)
         if format_advice(self.steps) != self.advice:
             object.__setattr__(self, "steps", from_text(self.advice))
 

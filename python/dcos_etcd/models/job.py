@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from dcos_etcd._base.output.formats import format_count, format_size
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
-from dcos_etcd.models._convert import rebuild_fields
 from dcos_etcd.models._warnings import list_warnings
 from dcos_etcd.models.needs import needs_fields
 from dcos_etcd.models.problem import Problem
@@ -55,9 +54,6 @@ class JobReport(TabularReport):
     strict: bool = False
     earlier_events: tuple[Problem, ...] = ()
     own_warnings: tuple[Problem, ...] = ()
-
-    def __post_init__(self) -> None:
-        rebuild_fields(self, earlier_events=Problem, own_warnings=Problem)
 
     @property
     def ok(self) -> bool:

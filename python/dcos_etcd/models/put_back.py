@@ -3,7 +3,6 @@
 from dataclasses import dataclass
 from typing import Literal
 
-from dcos_etcd._base import compat
 from dcos_etcd._base.output.formats import (
     escape_bytes,
 )
@@ -173,6 +172,3 @@ def unanswered_warning(unanswered: UnansweredWrites) -> str:
         f"a request to {unanswered.endpoint} got no answer and may still be executed. It creates {unanswered.creates} "
         "keys: if you delete one of them now, it can come back"
     )
-
-
-compat.add_old_names(__name__)

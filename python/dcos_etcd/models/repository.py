@@ -15,7 +15,6 @@ from dcos_etcd._base.output.formats import (
 from dcos_etcd._base.output.options import either, option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportBlock, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay, TabularReport
-from dcos_etcd.models._convert import rebuild_fields
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.snapshot import DatabaseCheck, describe_holds
@@ -135,9 +134,6 @@ class StoredBackup:
     holds: tuple[str, ...] = field(default=(), compare=False)
     released: tuple[str, ...] = field(default=(), compare=False)
 
-    def __post_init__(self) -> None:
-        rebuild_fields(self, check=DatabaseCheck)
-
     def __fspath__(self) -> str:
         """Return the path or URL of the backup, so that `open`, `verify` and `restore` accept this object."""
         return str(self.path)
@@ -180,9 +176,6 @@ class DrillResult(ReportDisplay):
     decrypted: int = field(default=0, compare=False)
     decrypted_with: tuple[str, ...] = field(default=(), compare=False)
     unproven: str | None = field(default=None, compare=False)
-
-    def __post_init__(self) -> None:
-        rebuild_fields(self, needs=RestoreNeeds)
 
     @property
     def ok(self) -> bool:
@@ -354,9 +347,6 @@ class BackupList(TabularReport):
     named_warnings: tuple[Problem, ...] = field(default=(), compare=False)
     locked_files: int = 0
 
-    def __post_init__(self) -> None:
-        rebuild_fields(self, named_warnings=Problem)
-
     @property
     def backups(self) -> tuple[StoredBackup, ...]:
         """The same as `snapshots`. `backups[-1]` is the newest backup."""
@@ -485,7 +475,6 @@ class RepositoryCheck(TabularReport):
     strict: bool = False
 
     def __post_init__(self) -> None:
-        rebuild_fields(self, named_warnings=Problem, notes=Problem)
         if any(warning.fails for warning in self.named_warnings):
             object.__setattr__(self, "healthy", False)
 
@@ -569,9 +558,6 @@ class PruneReport(TabularReport):
     named_warnings: tuple[Problem, ...] = field(default=(), compare=False)
     notes: tuple[Problem, ...] = field(default=(), compare=False)
     _change_names: tuple[str, ...] = field(default=(), repr=False, compare=False, metadata={"json": False})
-
-    def __post_init__(self) -> None:
-        rebuild_fields(self, named_warnings=Problem, notes=Problem)
 
     def _awaits_reset(self) -> bool:
         """Return whether an open reset keeps a backup that the rules would delete."""

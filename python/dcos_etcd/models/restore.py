@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
-from dcos_etcd._base import compat
 from dcos_etcd._base.output.formats import (
     format_bytes,
     format_count,
@@ -15,7 +14,6 @@ from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.exceptions import DataDefect
 from dcos_etcd.models._caches import RESTART_CACHES
-from dcos_etcd.models._convert import rebuild_fields
 from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.salvage import Salvage
@@ -124,9 +122,6 @@ class RestoreReport(TabularReport):
     leased_keys: tuple[LeasedKeys, ...] = ()
     data_time: datetime | None = None
     needs: RestoreNeeds | None = None
-
-    def __post_init__(self) -> None:
-        rebuild_fields(self, needs=RestoreNeeds)
 
     @property
     def ok(self) -> bool:
@@ -285,6 +280,3 @@ def _member_fields(label: str, members: Iterable[Member]) -> list[tuple[str, obj
         (label, f"{one.name or '-'} ({one.id}) {','.join(one.peer_urls)}")
         for one in sorted(members, key=lambda member: member.name)
     ]
-
-
-compat.add_old_names(__name__)

@@ -1,7 +1,7 @@
 """The results of `backup`, `verify` and `status`, and the manifest of an archive."""
 
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Literal
@@ -14,7 +14,6 @@ from dcos_etcd._base.output.formats import (
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay, TabularReport
-from dcos_etcd.models._convert import rebuild_fields
 from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.problem import Problem
@@ -83,21 +82,6 @@ class DatabaseCheck:
     verdict: Literal["valid", "needs-compact", "corrupt", "unchecked"]
     revision: int | None
     key_count: int | None
-
-    # In release 0.5.0, a report that was built from its JSON had a dictionary here.
-    def keys(self) -> Iterable[str]:
-        """Return the names of the attributes, which can also be read as in a dictionary."""
-        return asdict(self).keys()
-
-    def get(self, name: str, default: Any = None) -> Any:  # noqa: ANN401 - any attribute
-        """Return an attribute, or `default` if there is none with this name."""
-        return asdict(self).get(name, default)
-
-    def __getitem__(self, name: str) -> Any:  # noqa: ANN401 - any attribute
-        return asdict(self)[name]
-
-    def __contains__(self, name: object) -> bool:
-        return name in asdict(self)
 
     def __str__(self) -> str:
         if self.key_count is None:
@@ -170,9 +154,6 @@ class BackupManifest:
     check: DatabaseCheck | None = None
     included: IncludedSummary | None = None
 
-    def __post_init__(self) -> None:
-        rebuild_fields(self, check=DatabaseCheck, included=IncludedSummary)
-
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SkippedEndpoint:
@@ -237,9 +218,6 @@ class BackupReport(TabularReport):
     needs: RestoreNeeds | None = None
     include_error: str | None = None
     notes: tuple[Problem, ...] = field(default=(), compare=False)
-
-    def __post_init__(self) -> None:
-        rebuild_fields(self, named_warnings=Problem, notes=Problem, needs=RestoreNeeds)
 
     @property
     def revision(self) -> int:
@@ -317,9 +295,6 @@ class VerifyReport(ReportDisplay):
     entry: str | None = None
     incr_revision: int | None = None
     needs: RestoreNeeds | None = None
-
-    def __post_init__(self) -> None:
-        rebuild_fields(self, needs=RestoreNeeds)
 
     def __fspath__(self) -> str:
         """Return the path or URL of the backup, so that `open`, `verify` and `restore` accept this object."""

@@ -30,7 +30,6 @@ process that started them ends, even if it is killed. Only `Certificates.create`
 `EtcdBinaries.find` describes where the etcd binaries are searched.
 """
 
-from dcos_etcd._base import compat
 from dcos_etcd._servers.binaries import BinariesNotFoundError, CommandFailedError, EtcdBinaries
 from dcos_etcd._servers.certificates import Certificates
 from dcos_etcd._servers.cluster import Cluster
@@ -55,6 +54,3 @@ __all__ = [
     "SnapshotFactory",
     "make_snapshot",
 ]
-
-
-compat.add_old_names(__name__)

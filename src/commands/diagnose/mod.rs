@@ -34,8 +34,6 @@ pub struct DiagnoseOptions {
     pub expect: Vec<String>,
     /// The flag from which `expect` came, for messages: `--expect`, or `--masters` on DC/OS.
     pub expect_flag: String,
-    /// True if it is an error, and not a finding, that no member matches `expect`.
-    pub refuse_unknown_members: bool,
     /// The quota in the settings of the first endpoint. It counts if the server reports none.
     pub quota: Option<i64>,
     /// False spares the members the hash of their keys, which can delay the writes to a large database for seconds.
@@ -356,8 +354,8 @@ pub struct Diagnosis {
 /// If no member answers, the function returns a diagnosis with a critical finding, and no error.
 ///
 /// # Errors
-/// `InvalidArgument` and `Io` for options and files that can't be used. `InvalidArgument` also for
-/// [`DiagnoseOptions::refuse_unknown_members`].
+/// `InvalidArgument` and `Io` for options and files that can't be used. `InvalidArgument` also if no member
+/// matches [`DiagnoseOptions::expect`].
 pub async fn diagnose(options: &DiagnoseOptions) -> Result<Diagnosis> {
     let connector = EndpointConnector::new(&options.access)?;
     let started = std::time::Instant::now();
@@ -367,9 +365,7 @@ pub async fn diagnose(options: &DiagnoseOptions) -> Result<Diagnosis> {
     }
     log_time!("asking {} endpoints took {:.3} s", endpoints.len(), started.elapsed().as_secs_f64());
     let expected = rules::Expected { members: &options.expect, flag: &options.expect_flag };
-    if options.refuse_unknown_members {
-        rules::require_expected(&endpoints, expected)?;
-    }
+    rules::require_expected(&endpoints, expected)?;
     let findings = rules::apply_rules(&endpoints, expected);
     let list = endpoints.iter().find_map(|entry| entry.member_list.clone());
     let (header, members) = list.map_or((None, Vec::new()), |list| (Some(list.header), list.members));

@@ -29,7 +29,7 @@ const MAX_QUEUED_TASKS: usize = 4;
 /// Each version uploads all earlier changes again, and a bucket with Object Lock keeps every version, so there are only
 /// a few. The distance between two is the number of small files that a restore may have to read.
 ///
-/// Merged files can't be merged in turn: while their small files exist, released readers would take them for the files
+/// Merged files can't be merged in turn: while their small files exist, readers would take them for the files
 /// of a second recorder.
 const MERGE_POINTS: [usize; 4] = [100, 500, 1000, MAX_MERGED_FILES];
 

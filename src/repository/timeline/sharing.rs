@@ -16,11 +16,6 @@ const MAX_SEARCHED: usize = 128;
 const TAKEOVER: &str = "a cluster with other members has begun to write to this repository: either a replacement, or a \
                         copy such as a rehearsal";
 
-/// Returns whether a warning is the one that also follows each correct rebuild on other hosts.
-pub fn is_takeover_warning(warning: &str) -> bool {
-    warning.starts_with(TAKEOVER)
-}
-
 impl Timeline {
     /// Returns a warning if the backup `chosen` may be of the wrong cluster. It names the newest backup of each cluster.
     pub fn warn_about_sharing(&self, chosen: usize) -> Option<String> {

@@ -325,7 +325,6 @@ fn sends_the_first_requests_at_the_same_time() {
             access,
             expect: Vec::new(),
             expect_flag: String::new(),
-            refuse_unknown_members: true,
             quota: None,
             compares_keys: true,
         })
@@ -351,7 +350,6 @@ fn sends_no_more_requests_to_an_endpoint_after_a_timeout() {
             access: access.clone(),
             expect: Vec::new(),
             expect_flag: String::new(),
-            refuse_unknown_members: true,
             quota: None,
             compares_keys: true,
         })

@@ -96,7 +96,6 @@ impl Cluster {
             access,
             expect: Vec::new(),
             expect_flag: String::new(),
-            refuse_unknown_members: true,
             quota: None,
             compares_keys: true,
         };

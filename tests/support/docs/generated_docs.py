@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import dcos_etcd
-from dcos_etcd import aio, dcos, kubernetes, recovering, testing
+from dcos_etcd import aio, dcos, kubernetes, testing
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.cli._parsing.groups import _GROUPS
 from dcos_etcd.cli._parsing.help import COMMANDS
@@ -34,17 +34,19 @@ NOTICE = "<!-- Generated from the docstrings: DCOS_ETCD_UPDATE_DOCS=1 pytest tes
 
 SECTIONS = {
     "functions": {
-        "api": "Backup, restore and diagnosis",
-        "repository": "Repositories",
-        "drilling": "Testing a restore",
-        "change_log": "Listing changes",
-        "comparing": "Comparing",
-        "reverting": "Undoing a mistake",
-        "putting_back": "Putting keys back",
-        "recovering": "Recovering a cluster",
-        "discovery": "Discovery",
+        "_commands.(backup|export|files|restore|verify)|_cluster.(defrag.api|diagnose.endpoints)": (
+            "Backup, restore and diagnosis"
+        ),
+        "_commands.(ping|repository)": "Repositories",
+        "_commands.(drill.api|install_etcd)": "Testing a restore",
+        "_commands.log.api": "Listing changes",
+        "_commands.compare": "Comparing",
+        "_commands.revert.api": "Undoing a mistake",
+        "_commands.put_back": "Putting keys back",
+        "_cluster.(diagnose.all_members|fleet.tunnel|recover.api|replace.api)": "Recovering a cluster",
+        "_cluster.diagnose.member|_machine.discovery.api": "Discovery",
     },
-    "snapshots": {"reader": "Snapshots"},
+    "snapshots": {"_commands.read": "Snapshots"},
     "models": {
         "models.arguments": "Arguments",
         "models.snapshot": "Backups and snapshots",
@@ -72,11 +74,13 @@ SECTIONS = {
     },
     "exceptions": {"exceptions": "Classes"},
 }
-"""The sections of each page about `dcos_etcd`, by the module that defines their names."""
+"""The sections of each page about `dcos_etcd`, by a pattern for the modules that define their names."""
+
+SHARED_ARGUMENTS = re.search(r"(?s)Each function blocks.*(?=PYTEST_DONT_REWRITE)", dcos_etcd.__doc__)[0]
 
 INTRODUCTIONS = {
-    "functions": ("Functions", "api"),
-    "snapshots": ("Reading snapshots", "reader"),
+    "functions": ("Functions", None),
+    "snapshots": ("Reading snapshots", "_commands.read"),
     "models": ("Data classes", "models"),
     "exceptions": ("Exceptions", "exceptions"),
     "aio": ("Async functions: `dcos_etcd.aio`", "aio"),
@@ -332,10 +336,9 @@ def format_entries(items: dict[str, Any]) -> Iterator[str]:
             yield from (format_signature(name, item), format_docstring(item.__doc__))
 
 
-def is_in(module: str, name: str, item: Any) -> bool:
-    """Returns whether a released module exports a name, or a part of `models` defines it."""
-    exported = getattr(import_module(f"dcos_etcd.{module}"), "__all__", ())
-    return name in exported or item.__module__ == f"dcos_etcd.{module}"
+def is_in(pattern: str, item: Any) -> bool:
+    """Returns whether a module with this pattern defines a function or class."""
+    return re.fullmatch(pattern, item.__module__.removeprefix("dcos_etcd.")) is not None
 
 
 def group_public_names() -> dict[str, dict[str, dict[str, Any]]]:
@@ -344,8 +347,8 @@ def group_public_names() -> dict[str, dict[str, dict[str, Any]]]:
     items = {name: getattr(dcos_etcd, name) for name in dcos_etcd.__all__ if name not in hidden}
     pages = {
         page: {
-            title: {name: item for name, item in items.items() if is_in(module, name, item)}
-            for module, title in sections.items()
+            title: {name: item for name, item in items.items() if is_in(pattern, item)}
+            for pattern, title in sections.items()
         }
         for page, sections in SECTIONS.items()
     }
@@ -361,8 +364,7 @@ def link_classes(text: str, page: str, homes: dict[str, str]) -> str:
         home = homes.get(found[1] or "")
         return f"[{found[0]}]({'' if home == page else f'{home}.md'}#{found[1].lower()})" if home else found[0]
 
-    text = text.replace("`dcos_etcd.api`", "[Functions](functions.md#functions)")
-    text = text.replace("`dcos_etcd.recovering`", "[Recovering a cluster](functions.md#recovering-a-cluster)")
+    text = text.replace("`help(dcos_etcd)`", "[Functions](functions.md#functions)")
     return re.sub(r"(?ms)^```.*?^```|^#[^\n]*|`([A-Z]\w+)`", link, text)
 
 
@@ -372,12 +374,11 @@ def generate_pages() -> dict[Path, str]:
     groups = group_public_names()
     names = {page: [name for items in sections.values() for name in items] for page, sections in groups.items()}
     for page, (title, module) in INTRODUCTIONS.items():
-        parts = [f"# {title}", NOTICE, format_docstring(import_module(f"dcos_etcd.{module}").__doc__)]
+        introduction = SHARED_ARGUMENTS if module is None else import_module(f"dcos_etcd.{module}").__doc__
+        parts = [f"# {title}", NOTICE, format_docstring(introduction)]
         for section, items in groups.get(page, {}).items():
             functions_first = dict(sorted(items.items(), key=lambda item: inspect.isclass(item[1])))
-            # The functions of this section refer to their module for the arguments that they share.
-            shared = format_docstring(recovering.__doc__) if section == SECTIONS["functions"]["recovering"] else ""
-            parts += [f"## {section}", shared, *format_entries(functions_first)]
+            parts += [f"## {section}", *format_entries(functions_first)]
         if page == "aio":
             methods = [f"Repository.{name}" for name in list_members(aio.Repository)]
             parts += ["## Coroutines", "\n".join(f"- `{one}`" for one in aio.__all__[1:] + methods)]

@@ -25,7 +25,8 @@ from pathlib import Path
 
 from tracer import AT_FDCWD, RENAME_EXCHANGE, StoppedCall, start_traced_process, trace_process
 
-import dcos_etcd.api
+import dcos_etcd._commands.backup
+import dcos_etcd._commands.restore
 import dcos_etcd.dcos
 
 RANDOM = re.compile("[0-9a-f]{16}")

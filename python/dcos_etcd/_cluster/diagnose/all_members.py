@@ -85,17 +85,17 @@ def diagnose_all_members(
         hosts: The machines. By default, they are the masters of DC/OS, or else this machine and those that it lists.
         without: Members that are gone for good.
         unit: As in `plan_recovery`.
-        ssh: See `dcos_etcd.recovering`.
-        remote_command: See `dcos_etcd.recovering`.
-        containers: See `dcos_etcd.recovering`.
-        statefulset: See `dcos_etcd.recovering`.
-        context: See `dcos_etcd.recovering`.
-        image: See `dcos_etcd.recovering`.
-        client_tls: See `dcos_etcd.recovering`.
-        user: See `dcos_etcd.recovering`.
+        ssh: See `help(dcos_etcd)`.
+        remote_command: See `help(dcos_etcd)`.
+        containers: See `help(dcos_etcd)`.
+        statefulset: See `help(dcos_etcd)`.
+        context: See `help(dcos_etcd)`.
+        image: See `help(dcos_etcd)`.
+        client_tls: See `help(dcos_etcd)`.
+        user: See `help(dcos_etcd)`.
         dial_timeout: As in `diagnose`.
         command_timeout: As in `diagnose`.
-        progress: See `dcos_etcd.recovering`.
+        progress: See `help(dcos_etcd)`.
 
     Raises:
         RecoveryError: No machine could be examined, or the named members are in different clusters.

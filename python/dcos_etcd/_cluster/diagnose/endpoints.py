@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base import compat
 from dcos_etcd._base.output.commands import using
 from dcos_etcd._base.output.options import either
 from dcos_etcd._calls.arguments import (
@@ -45,7 +44,7 @@ def diagnose(
     True
 
     One endpoint is enough: the others are found through its member list. `expected_members` lists the names, IP
-    addresses or peer URLs of the members that the cluster should have. `dcos_etcd.api` describes the other arguments.
+    addresses or peer URLs of the members that the cluster should have. `help(dcos_etcd)` describes the other arguments.
 
     An unreachable member does not raise an exception. It is one of the findings in the result. So is a recovery that is
     unfinished on this machine. `diagnose_member` also examines the member of this machine.
@@ -55,7 +54,6 @@ def diagnose(
         access=access,
         expected_members=to_list(expected_members),
         expect_flag=either("--expect", "`expected_members`"),
-        refuse_unknown_members=not isinstance(expected_members, compat.LenientMembers),
     )
 
     def build(result: DiagnosisResult) -> Diagnosis:
@@ -89,7 +87,7 @@ def member_list(
     >>> [member.client_urls for member in members]
     [('http://127.0.0.1:2379',)]
 
-    `dcos_etcd.api` describes the arguments.
+    `help(dcos_etcd)` describes the arguments.
     """
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     return model_task(MemberList, _core.request_member_list(access=access))

@@ -67,7 +67,6 @@ def ask_cluster(
         access=access,
         expected_members=list(expected),
         expect_flag=expect_flag,
-        refuse_unknown_members=True,
         quota=quota,
         compares_keys=compares_keys,
     )

@@ -32,7 +32,7 @@ _KEPT: ContextVar[dict[str, Host] | None] = ContextVar("KEPT", default=None)
 
 
 class Choice(NamedTuple):
-    """The arguments that choose the members. `dcos_etcd.recovering` describes them."""
+    """The arguments that choose the members. `help(dcos_etcd)` describes them."""
 
     hosts: str | Iterable[str] | None = None
     unit: str | None = None

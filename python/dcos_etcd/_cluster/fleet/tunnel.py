@@ -53,7 +53,7 @@ def open_tunnel(
     1
 
     The block gets the arguments `endpoints`, `tls` and `user`, as in `dcos_etcd.member_list(**access)`. The
-    sockets and a copy of the certificates are in a private directory. `dcos_etcd.recovering` describes the arguments.
+    sockets and a copy of the certificates are in a private directory. `help(dcos_etcd)` describes the arguments.
 
     Raises:
         NoEndpointAvailableError: No member answers.

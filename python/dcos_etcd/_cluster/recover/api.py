@@ -1,4 +1,4 @@
-"""The functions of `dcos_etcd.recovering`, which describes their shared arguments."""
+"""The functions that recover a cluster. `help(dcos_etcd)` describes their shared arguments."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd._calls.arguments import as_local_path, check_salvage, to_list
 from dcos_etcd._calls.job import Job
-from dcos_etcd._calls.rewrite import Rewrite, choose_prefixes
+from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.risks import check_risks, read_accepted
 from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
@@ -129,7 +129,7 @@ class RecoveryPlan(TabularReport):
 
         Args:
             accept: The code of each of the `risks`.
-            progress: See `dcos_etcd.recovering`.
+            progress: See `help(dcos_etcd)`.
 
         Raises:
             RiskError: A risk is not in `accept`. Nothing was changed.
@@ -200,8 +200,6 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
     user: tuple[str, str] | None = None,
     timeout: Duration = TIMEOUT,
     progress: ProgressArgument = None,
-    prefixes: Key | Iterable[Key] = (),
-    exclude_prefixes: Key | Iterable[Key] = (),
 ) -> Job[RecoveryPlan]:
     """Choose the data for a whole cluster, and check all its members. Nothing is changed before `RecoveryPlan.apply`.
 
@@ -229,18 +227,16 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
         unit: The systemd unit of etcd, if the machines have several.
         skip_peer_check: Do not check that the members can listen, and can reach each other with their certificates.
         dry_run: Make a plan that is only read, and can't be applied. That saves the time to pack and fetch the data.
-        ssh: See `dcos_etcd.recovering`.
-        remote_command: See `dcos_etcd.recovering`.
-        containers: See `dcos_etcd.recovering`.
-        statefulset: See `dcos_etcd.recovering`.
-        context: See `dcos_etcd.recovering`.
-        image: See `dcos_etcd.recovering`.
-        client_tls: See `dcos_etcd.recovering`.
-        user: See `dcos_etcd.recovering`.
-        timeout: See `dcos_etcd.recovering`.
-        progress: See `dcos_etcd.recovering`.
-        prefixes: As in `restore`.
-        exclude_prefixes: As in `restore`.
+        ssh: See `help(dcos_etcd)`.
+        remote_command: See `help(dcos_etcd)`.
+        containers: See `help(dcos_etcd)`.
+        statefulset: See `help(dcos_etcd)`.
+        context: See `help(dcos_etcd)`.
+        image: See `help(dcos_etcd)`.
+        client_tls: See `help(dcos_etcd)`.
+        user: See `help(dcos_etcd)`.
+        timeout: See `help(dcos_etcd)`.
+        progress: See `help(dcos_etcd)`.
 
     Raises:
         RecoveryError: A host can't be reached or is not ready, or a member of the old cluster is on none of the hosts.
@@ -253,7 +249,6 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
         raise InvalidArgumentError(f"{option(given[0])} needs a backup, and not {option('from_member')}")
     if salvage and from_member is None:
         raise InvalidArgumentError(f"{switch('salvage')} needs {option('from_member')}, the corrupt member")
-    kept, excluded = choose_prefixes(prefix, exclude_prefix, prefixes, exclude_prefixes)
     request = Request(
         path=path,
         survivor=from_member,
@@ -261,7 +256,7 @@ def plan_recovery(  # noqa: PLR0913 - those of `restore`, and those that reach t
         without=to_list(without),
         unit=unit,
         choice=choice,
-        changes=Rewrite.check(kept, excluded, compact, disable_auth, drop_leases),
+        changes=Rewrite.check(prefix, exclude_prefix, compact, disable_auth, drop_leases),
         skip_peer_check=skip_peer_check,
         salvage=check_salvage(salvage),
         dry_run=dry_run,
@@ -298,7 +293,7 @@ def resume_recovery(
 
     It is enough to name one of the `hosts`. On the host of a member, you can omit `hosts`. `without` names members that
     are down at the moment. `recovery_id` is needed after a day. `accept` is as in `RecoveryPlan.apply`, and `unit` as
-    in `plan_recovery`. `dcos_etcd.recovering` describes the other arguments.
+    in `plan_recovery`. `help(dcos_etcd)` describes the other arguments.
 
     Raises:
         RecoveryError: A step has failed, or the recovery can only end with the old data, for example because the new

@@ -1,4 +1,4 @@
-"""`plan_replacement` and `replace_member` of `dcos_etcd.recovering`, which describes their shared arguments."""
+"""`plan_replacement` and `replace_member`. `help(dcos_etcd)` describes their shared arguments."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ class ReplacementPlan(TabularReport):
 
         Args:
             accept: The codes of the `risks` that are intended.
-            progress: See `dcos_etcd.recovering`.
+            progress: See `help(dcos_etcd)`.
 
         Raises:
             RiskError: The plan has a risk whose code is not in `accept`.
@@ -137,16 +137,16 @@ def plan_replacement(
             the member still takes writes, those until its stop are given up too.
         unit: As in `plan_recovery`.
         skip_peer_check: As in `plan_recovery`.
-        ssh: See `dcos_etcd.recovering`.
-        remote_command: See `dcos_etcd.recovering`.
-        containers: See `dcos_etcd.recovering`.
-        statefulset: See `dcos_etcd.recovering`.
-        context: See `dcos_etcd.recovering`.
-        image: See `dcos_etcd.recovering`.
-        client_tls: See `dcos_etcd.recovering`.
-        user: See `dcos_etcd.recovering`.
+        ssh: See `help(dcos_etcd)`.
+        remote_command: See `help(dcos_etcd)`.
+        containers: See `help(dcos_etcd)`.
+        statefulset: See `help(dcos_etcd)`.
+        context: See `help(dcos_etcd)`.
+        image: See `help(dcos_etcd)`.
+        client_tls: See `help(dcos_etcd)`.
+        user: See `help(dcos_etcd)`.
         timeout: The timeout for each step.
-        progress: See `dcos_etcd.recovering`.
+        progress: See `help(dcos_etcd)`.
 
     Raises:
         RecoveryError: The others have no quorum or differ, the new member could not join, or the old one is

@@ -68,7 +68,7 @@ def drill(
         identity: The file with the private key, if the backup is encrypted.
         skip_hash_check: Accept a snapshot without a SHA-256, such as a data directory or an archive of one.
         encryption_config: The API server's `--encryption-provider-config`, to use instead of the included ones.
-        progress: See `dcos_etcd.api`.
+        progress: See `help(dcos_etcd)`.
 
     Raises:
         EtcdError: There is no etcd program, the servers were not ready in time, etcd does not even start without data,

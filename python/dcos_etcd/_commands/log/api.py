@@ -81,7 +81,7 @@ def log(
         on_change: A function that is called with each single change, in order.
         encryption_config: The `EncryptionConfiguration` of Kubernetes. The commands in the result use it too.
         identity: The file with the private key, if the files are encrypted.
-        progress: See `dcos_etcd.api`.
+        progress: See `help(dcos_etcd)`.
 
     Raises:
         InvalidArgumentError: `since` or `until` is given for a single snapshot.

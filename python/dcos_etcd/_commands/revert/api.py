@@ -104,7 +104,7 @@ class RevertPlan(ReportDisplay):
         If the report is not complete, or the work is interrupted, a new plan for the same revisions does the rest.
 
         Args:
-            progress: See `dcos_etcd.api`.
+            progress: See `help(dcos_etcd)`.
 
         Raises:
             KubectlError: The API server can't be reached. No object was written.
@@ -227,7 +227,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         user: Name and password for etcd.
         dial_timeout: The timeout for a connection to etcd.
         command_timeout: The timeout for a request to etcd.
-        progress: See `dcos_etcd.api`.
+        progress: See `help(dcos_etcd)`.
 
     Raises:
         InvalidArgumentError: Changes of the span were not recorded, or the cluster is another one.

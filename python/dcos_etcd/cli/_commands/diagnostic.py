@@ -5,8 +5,7 @@ import os
 from dataclasses import replace
 from typing import Any
 
-from dcos_etcd import api
-from dcos_etcd._base.compat import add_old_keys
+import dcos_etcd
 from dcos_etcd._base.output.commands import using
 from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd._calls.arguments import to_list
@@ -81,7 +80,7 @@ def _run(flags: argparse.Namespace) -> int:
         diagnosis, report = found.diagnosis, found._printable()
         dcos_fields = {"masters": found.masters, "masters_source": found.masters_source, "local": found.local}
     if flags.write_out == "json":
-        print_json(add_old_keys("diagnostic", diagnosis_json(diagnosis) | to_json_value(dcos_fields)))
+        print_json(diagnosis_json(diagnosis) | to_json_value(dcos_fields))
     else:
         print_report(report)
     if not diagnosis.healthy:
@@ -109,7 +108,7 @@ def _diagnose_here(flags: argparse.Namespace, connection: dict[str, Any]) -> Dia
             access = {name: completed[name] for name in ("user", "dial_timeout", "command_timeout")}
             endpoints, expected = connection.get("endpoints", ()), to_list(",".join(flags.expect))
             return examine(found, access, endpoints, expected, is_named=is_named)
-        diagnosis = api.diagnose(expected_members=",".join(flags.expect), **completed)
+        diagnosis = dcos_etcd.diagnose(expected_members=",".join(flags.expect), **completed)
     if found is None:
         return diagnosis
     if any(facts.reachable for facts in diagnosis.endpoints):

@@ -3,7 +3,7 @@
 import argparse
 from contextlib import nullcontext
 
-from dcos_etcd import api
+import dcos_etcd
 from dcos_etcd.cli._output import DONE, UsageError, failure_note
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.rewrite import DATA_FLAGS, PREFIX_FLAGS, add_data_flags
@@ -35,7 +35,7 @@ def _run(flags: argparse.Namespace) -> int:
     data = {name: getattr(flags, name) for name in names}
     data["recipients"] = tuple(flags.recipients)
     prefixes = {"prefix": data.pop("prefixes") or None, "exclude_prefix": data.pop("exclude_prefixes")}
-    report = api.export(
+    report = dcos_etcd.export(
         flags.path, flags.file, identity=identity, salvage=shared.read_salvage(flags), **prefixes, **data
     )
     with nullcontext() if flags.dry_run else failure_note(f"the file {report.path} is complete"):

@@ -2,7 +2,7 @@
 
 import argparse
 
-from dcos_etcd import api
+import dcos_etcd
 from dcos_etcd.cli._output import DONE, FAILED
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
@@ -24,7 +24,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 def _run(flags: argparse.Namespace) -> int:
     names = ("extract", "at", "revision", "identity", "dry_run", "progress")
-    report = api.files(flags.path, **{name: getattr(flags, name) for name in names})
+    report = dcos_etcd.files(flags.path, **{name: getattr(flags, name) for name in names})
     print_result(report, flags.write_out)
     return DONE if report.ok else FAILED
 

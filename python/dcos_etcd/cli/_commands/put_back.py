@@ -4,7 +4,6 @@ import argparse
 import os
 from collections.abc import Iterable, Sequence
 
-from dcos_etcd._base.compat import add_old_keys
 from dcos_etcd._base.output.formats import dump_json, escape_bytes, format_count, to_json_value
 from dcos_etcd._commands.put_back import PutBackPlan, plan_put_back
 from dcos_etcd.cli._local_member import complete_connection
@@ -108,7 +107,7 @@ def _run(flags: argparse.Namespace) -> int:
     except PutBackRefusedError as error:
         return _refuse(error.refusals)
     if as_json:
-        print_json(add_old_keys("put-back", {"summary": to_json_value(report)}))
+        print_json({"summary": to_json_value(report)})
     elif not flags.quiet:
         print()
         print_report(report._printable())

@@ -42,7 +42,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         "--backup-every",
         "time between two backups (default 6h)",
         default=6 * 3600.0,
-        aliases=("--every", "--snapshot-every"),
+        aliases=("--every",),
     )
     add_backup_flags(parser)
     parser.add_argument(

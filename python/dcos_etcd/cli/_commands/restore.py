@@ -9,7 +9,7 @@ from contextlib import nullcontext
 from pathlib import Path
 from typing import Any, cast
 
-from dcos_etcd import api
+import dcos_etcd
 from dcos_etcd._base.output.commands import (
     flag,
     path_word,
@@ -120,7 +120,7 @@ def _run(flags: argparse.Namespace) -> int:
         if not member.get("data_dir"):
             member["data_dir"] = f"{member.get('name', 'default')}.etcd"
         member["existing"] = "discard" if flags.discard_old else "keep" if flags.replace else "refuse"
-        report = api.restore(flags.path, owner=flags.owner, progress=flags.progress, **member, **data)
+        report = dcos_etcd.restore(flags.path, owner=flags.owner, progress=flags.progress, **member, **data)
     else:
         from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master
 

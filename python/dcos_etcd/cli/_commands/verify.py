@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING
 
-from dcos_etcd._base.compat import add_old_keys
 from dcos_etcd._base.output.formats import escape_text, format_count, to_json_value
 from dcos_etcd._calls.arguments import is_repository, read_identities
 from dcos_etcd._calls.urls import is_bare_url, locate_url
@@ -105,7 +104,7 @@ def _print_backups(path: str, report: RepositoryVerification, flags: argparse.Na
     # `valid` is never false here, because scripts delete the path of such a report, which is the whole repository.
     is_valid = report.ok and all(result.checked == "content" for result in report.backups)
     document = {"path": path, "valid": is_valid or None, "defects": defects, **to_json_value(report)}
-    print_result(report, flags.write_out, add_old_keys("verify", document))
+    print_result(report, flags.write_out, document)
     for result in failed:
         if flags.dry_run and result.corrupt and not (result.backup.problem or result.backup.tool):
             would(f"mark {result.backup.path} as bad")
@@ -121,7 +120,7 @@ def _verify(path: str, flags: argparse.Namespace) -> int:
     except CorruptSnapshotError as error:
         # The defects are printed to stdout, because they are the result of the command `verify`.
         if flags.write_out == "json":
-            print_json(add_old_keys("verify", {"path": error.path, "valid": False, "defects": error.defects}))
+            print_json({"path": error.path, "valid": False, "defects": error.defects})
         else:
             for defect in error.defects:
                 print(escape_text(f"{defect.code}: {defect}"))
@@ -142,7 +141,7 @@ def _verify(path: str, flags: argparse.Namespace) -> int:
         return status
     if not isinstance(report, VerifyReport):
         return _print_backups(path, report, flags)
-    print_result(report, flags.write_out, add_old_keys("verify", {"valid": True, **to_json_value(report)}))
+    print_result(report, flags.write_out, {"valid": True, **to_json_value(report)})
     return DONE
 
 
@@ -170,7 +169,7 @@ def _mark_bad(error: SnapshotError, flags: argparse.Namespace) -> None:
 def _failed_report(error_id: str, message: str) -> dict[str, object]:
     """A file that could not be read may be whole, and scripts delete those whose `valid` is false."""
     valid = False if error_id == "not-a-snapshot" else None
-    return add_old_keys("verify", {"valid": valid, "defects": [DataDefect(code=error_id, message=message)]})
+    return {"valid": valid, "defects": [DataDefect(code=error_id, message=message)]}
 
 
 SPEC = Spec(

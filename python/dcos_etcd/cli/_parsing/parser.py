@@ -11,7 +11,6 @@ from itertools import takewhile
 from typing import Any, NoReturn
 
 from dcos_etcd import _core
-from dcos_etcd._base import compat
 from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._calls.arguments import check_text
 from dcos_etcd.cli._output import DONE, UsageError
@@ -20,7 +19,7 @@ from dcos_etcd.cli._parsing.env_file import add_env_flag
 from dcos_etcd.cli._parsing.etcdctl import command_hint, flag_hint, run_like_etcdctl, translate_command
 from dcos_etcd.cli._parsing.groups import group_flags
 from dcos_etcd.cli._parsing.help import COMMANDS, ENV_FILE_HELP, EXAMPLES, HIDDEN_COMMANDS, PROGRAM_HELP
-from dcos_etcd.cli._parsing.ignored import ALWAYS_ON, accept_always_on, accept_ignored, describe_ignored
+from dcos_etcd.cli._parsing.ignored import ALWAYS_ON, accept_ignored, describe_ignored
 from dcos_etcd.cli._parsing.paths import LOCAL_METAVARS, clean_paths, review_paths
 from dcos_etcd.cli._parsing.shared import (
     GivenFlags,
@@ -155,8 +154,6 @@ def build_command_parser(command: str) -> CommandLineParser:
     parser.ignored_flags = accept_ignored(parser, spec.ignored_flags)
     add_log_flags(parser)
     add_env_flag(parser)
-    for flag in compat.SWITCHES.get(command, ()):
-        accept_always_on(parser, flag)
     group_flags(parser)
     required = [
         " ".join([*action.option_strings, str(action.metavar)]) for action in parser._actions if action.required
@@ -185,7 +182,7 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
         raise UsageError("the following arguments are required: COMMAND", hint)
     parser_before_command = build_global_parser()
     parser_before_command.add_argument("command", metavar="COMMAND", nargs=argparse.PARSER, help=argparse.SUPPRESS)
-    leading = list(takewhile(lambda word: word not in (*COMMANDS, *compat.COMMANDS, "snapshot"), arguments))
+    leading = list(takewhile(lambda word: word not in (*COMMANDS, "snapshot"), arguments))
     given = GivenFlags()
     normalized = [*normalize_bools(leading, parser_before_command, given), *arguments[len(leading) :]]
     flags, unknown = parser_before_command.parse_known_args(normalized, argparse.Namespace(given=given))
@@ -194,7 +191,6 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
         return parse_command_line([*flags.command[1:], f"--{flags.command[0]}"])
     flags.is_etcdctl_command = flags.command[0] == "snapshot"
     command, *rest = translate_command(flags.command)
-    command = compat.COMMANDS.get(command, command)
     if command not in COMMANDS | HIDDEN_COMMANDS:
         raise UsageError(f"unknown command: {command}", command_hint([command, *rest], COMMANDS))
     parser = build_command_parser(command)
