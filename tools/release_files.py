@@ -252,7 +252,6 @@ def write_files(release: Release, repository: str) -> None:
     include = [f"--include={INCLUDED / name}" for name in ("pki", "settings.env")]
     release.cluster.put("/app/key", "value")
     with included_files():
-        # Without compression, the files come before the manifest.
         for target in ("files.tar.age", "files.tar.zst.age", repository):
             release.run(*backup, target, *include)
         (INCLUDED / "settings.env").unlink()

@@ -4,7 +4,7 @@
 //! the backups before and after it still show the same reset. Every other mark describes only its own backup.
 //!
 //! Two kinds also name a second backup: `AFTER.lost.BEFORE`, and `RESTORED.repaired.AFTER`.
-//! `NAME.keys-deleted.COUNT` ranks a hold. It stands beside `NAME.keys-deleted`, the only form that release 0.5.0 reads.
+//! `NAME.keys-deleted.COUNT` is a hold with its rank. Older repositories also have it without the count.
 //! The marks of events and acceptances end with what they are about, and can outlast their backup.
 
 use std::collections::BTreeMap;
@@ -270,7 +270,7 @@ impl Repository {
         self.link_mark(&new_backup_name(now, 1), MarkKind::Acceptance, sighting)
     }
 
-    /// Stores how many long-lived keys were lost after a held backup.
+    /// Holds a backup, and stores how many long-lived keys were lost after it.
     pub(super) fn rank_hold(&self, backup_name: &str, lost_keys: u64) -> Result<()> {
         self.link_mark(backup_name, MarkKind::Held(HoldReason::KeysDeleted), &lost_keys.to_string())
     }

@@ -108,6 +108,19 @@ def test_a_retry_does_not_hide_an_event_that_fails_the_job(site):
     assert site.back_up().returncode == 0, "a backup by hand after the repair"
 
 
+def test_one_mark_holds_the_backup_before_a_deletion_until_it_is_released(site):
+    delete_keys(site.cluster)
+    for _ in range(2):
+        site.back_up("--keep-last=1", "--keep-within=0")
+    held, _ = site.repository.list()
+    assert [mark.suffix for mark in site.path.glob(f"snapshots/{held.name}.keys-deleted*")] == [".60"]
+
+    site.repository.unpin(held.name)
+    site.repository.prune(keep_last=1, keep_within=0)
+
+    assert not held.path.exists()
+
+
 def test_an_event_whose_hold_was_released_fails_no_strict_job(site):
     delete_keys(site.cluster)
     assert list_ids(site.back_up("--keep-last=9")) == ["keys-deleted"]

@@ -203,7 +203,9 @@ impl Review {
             .iter()
             .try_for_each(|(sighting, now)| repository.add_acceptance(&sighting.to_string(), *now))?;
         self.ranks.iter().try_for_each(|(held, lost)| repository.rank_hold(held, *lost))?;
-        self.holds.iter().try_for_each(|(held, reason)| repository.add_mark(held, MarkKind::Held(*reason)))
+        // The mark with the rank is the hold for deleted keys.
+        let mut unranked = self.holds.iter().filter(|(_, reason)| *reason != HoldReason::KeysDeleted);
+        unranked.try_for_each(|(held, reason)| repository.add_mark(held, MarkKind::Held(*reason)))
     }
 
     /// Ends the losses that the backup `name` repairs. It must be listed first, because it replaces the old data.

@@ -16,7 +16,6 @@ use super::tar_header;
 /// After an error the archive is incomplete and must be deleted. All later writes return an error.
 pub struct ArchiveWriter<W: Write> {
     encoder: BlockEncoder<W>,
-    codec: Codec,
     /// Number of bytes of the snapshot that were not written to the archive yet.
     remaining_len: u64,
     snapshot_len: u64,
@@ -42,14 +41,14 @@ impl<W: Write> ArchiveWriter<W> {
         let mut encoder = BlockEncoder::new(out, codec, pool, snapshot_len)?;
         encoder.append(&tar_header::render_header(SNAPSHOT_ENTRY, snapshot_len, mtime)?)?;
         encoder.end_block()?;
-        Ok(Self { encoder, codec, remaining_len: snapshot_len, snapshot_len, key_revision_table_bytes: 0, mtime })
+        Ok(Self { encoder, remaining_len: snapshot_len, snapshot_len, key_revision_table_bytes: 0, mtime })
     }
 
     /// Continues an archive whose blocks `out` has already, so that only [`Self::finish`] is left.
     pub(super) fn resume(out: W, codec: Codec, table: BlockTable) -> io::Result<Self> {
         let (snapshot_len, key_revision_table_bytes) = (table.snapshot_size, table.key_revisions_size);
         let encoder = BlockEncoder::resume(out, codec, CompressionPool::new(codec)?, table);
-        Ok(Self { encoder, codec, remaining_len: 0, snapshot_len, key_revision_table_bytes, mtime: 0 })
+        Ok(Self { encoder, remaining_len: 0, snapshot_len, key_revision_table_bytes, mtime: 0 })
     }
 
     /// Writes the next bytes of the snapshot to the archive.
@@ -114,9 +113,7 @@ impl<W: Write> ArchiveWriter<W> {
         let manifest = Manifest { included: included.summary(), ..manifest.clone() };
         let mut entries = vec![(MANIFEST_ENTRY, manifest::render_manifest(&manifest, &table, included)?)];
         if manifest.included.is_some() {
-            // Release 0.5.0 accepts an unknown entry only directly after the snapshot of an uncompressed archive, and only
-            // after the manifest of a compressed one.
-            entries.insert(usize::from(self.codec != Codec::None), (INCLUDED_ENTRY, included.to_tar(self.mtime)?));
+            entries.push((INCLUDED_ENTRY, included.to_tar(self.mtime)?));
         }
         for (name, content) in entries {
             let len = content.len() as u64;
