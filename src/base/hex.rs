@@ -4,9 +4,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// Formats bytes as lower-case hex text, with two digits for each byte.
 pub fn hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let digit = |nibble: u8| DIGITS.get(usize::from(nibble)).map_or('?', |&digit| char::from(digit));
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 0xf)]).collect()
+    format!("{:x}", base16ct::HexDisplay(bytes))
 }
 
 /// Formats the id of a member, a cluster or a lease as etcd prints it: hex without leading zeros.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use reqwest::StatusCode;
 
 use crate::base::error::root_cause;
-use crate::storage::cloud::{download_builder, explain_distrust};
+use crate::storage::cloud::{client_builder, explain_distrust};
 
 const RETRY: &str = "try again, or download from another mirror";
 
@@ -14,7 +14,7 @@ const RETRY: &str = "try again, or download from another mirror";
 /// # Errors
 /// The reason and the next step, also if the server is silent for `stall_timeout`.
 pub async fn download(url: &str, max_len: usize, stall_timeout: Duration) -> Result<Vec<u8>, String> {
-    let builder = download_builder().map_err(|error| error.to_string())?;
+    let builder = client_builder().map_err(|error| error.to_string())?;
     let client = builder.connect_timeout(stall_timeout).read_timeout(stall_timeout).build().map_err(explain)?;
     let mut response = client.get(url).send().await.map_err(explain)?;
     match response.status() {

@@ -140,7 +140,7 @@ def test_names_passphrases(snapshot, tmp_path):
 SAVED_FORMS = (
     lambda text: text.encode("utf-8-sig"),
     lambda text: text.replace("\n", "\r\n").encode("utf-16"),
-    lambda text: text.encode("utf-16-be"),
+    lambda text: f"\ufeff{text}".encode("utf-16-be"),
     lambda text: f"# Schlüssel\n{text}\x1a".encode("latin-1"),
     lambda text: "".join(f"\t  {line} \u00a0\n\n" for line in text.splitlines()).encode(),
     lambda text: "".join(f'"{line}"  # from the vault\r' for line in text.splitlines()).encode(),

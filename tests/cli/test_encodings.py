@@ -51,7 +51,7 @@ def test_lists_all_keys_with_any_stdout_charset(
     assert [row.get("key") for row in rows] == ["plain", "\u00e9", "\u65e5", "\U0001f600", None]
     assert rows[-1]["key_base64"] == "/w=="
     assert (entry["key"], entry["value"]) == ("\u00e9", "\u65e5\u672c")
-    assert ("\\ud83d\\ude00" in table) is (charset != "utf-8")
+    assert "\U0001f600" in table
 
 
 def test_get_ignores_closed_stdout(snapshot: Path) -> None:

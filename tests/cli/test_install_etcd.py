@@ -188,15 +188,15 @@ def test_names_a_missing_file_of_a_local_mirror(cache, tmp_path):
     assert "SHA256SUMS: No such file or directory" in failure(cache, f"--mirror={tmp_path.as_uri()}")
 
 
-def test_a_socks_proxy_for_all_programs_does_not_stop_the_download(mirror, cache, monkeypatch):
+def test_a_socks_proxy_for_all_programs_is_named(mirror, cache, monkeypatch):
     mirror.publish(VERSION)
     for name in ("no_proxy", "NO_PROXY", "http_proxy", "HTTP_PROXY", "all_proxy"):
         monkeypatch.delenv(name, raising=False)
 
     done = call_main("install-etcd", VERSION, ALL_PROXY="socks5://127.0.0.1:1")
 
-    assert (done.returncode, (cache / VERSION / "etcd").exists()) == (0, True), done.stderr
-    assert "ALL_PROXY is not used" in done.stderr
+    assert (done.returncode, (cache / VERSION / "etcd").exists()) == (1, False)
+    assert "ALL_PROXY" in done.stderr
 
 
 def test_follows_redirects(mirror):

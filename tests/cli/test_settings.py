@@ -101,7 +101,7 @@ def test_key_in_a_file_replaces_the_whole_key_until_the_command_ends(tmp_path, m
     assert os.environ == before
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "latin-1"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("line", ["REPOSITORY={}", 'export REPOSITORY="{}"', "  DCOS_ETCD_REPOSITORY = '{}' "])
 def test_file_can_be_saved_in_any_way(tmp_path, encoding, line):
     text = "# don't edit\r\n\r\n; für etcd\r\n" + line.format(tmp_path / "für etcd") + "\r\n"
@@ -111,6 +111,14 @@ def test_file_can_be_saved_in_any_way(tmp_path, encoding, line):
 
     assert f"{tmp_path}/für etcd/" in done.stderr
     assert "warning" not in done.stderr
+
+
+def test_another_encoding_is_refused_only_in_a_value(tmp_path):
+    (tmp_path / "env").write_bytes("# für etcd\nREPOSITORY=für-etcd\n".encode("latin-1"))
+
+    done = call_main("list", "--env-file", tmp_path / "env")
+
+    assert (done.returncode, f"line 2 of {tmp_path}/env is not UTF-8" in done.stderr) == (2, True)
 
 
 @pytest.mark.parametrize(

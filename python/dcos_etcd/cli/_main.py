@@ -1,7 +1,6 @@
 """Runs one command of `dcos-etcdctl`, and turns errors and signals into an exit status."""
 
 import argparse
-import codecs
 import os
 import signal
 import sys
@@ -50,11 +49,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         arguments: The command line without the program name; `None` for `sys.argv`.
     """
     arguments = sys.argv[1:] if arguments is None else arguments
-    codecs.register_error("dcos-etcdctl", _escape_char)
     reconfigure: Callable[..., object] | None = getattr(sys.stdout, "reconfigure", None)
     if reconfigure is not None:
         with suppress(OSError):  # if stdout has text that can't be written, a later flush reports it
-            reconfigure(errors="dcos-etcdctl")
+            reconfigure(encoding="utf-8", errors="surrogateescape")
     # The command runs in a copy of the context, so that its variables do not affect later calls of `main`.
     return copy_context().run(_run_to_end, arguments)
 
@@ -93,24 +91,6 @@ def _drain_stdout(status: int) -> None:
         raise
     except OSError:
         silence(sys.stdout)
-
-
-def _escape_char(error: UnicodeError) -> tuple[str | bytes, int]:
-    r"""Return the text or byte for a character that the charset of stdout does not have, and the position after it.
-
-    Python calls this function as an error handler.
-
-    Bytes of paths that are not valid UTF-8 are written unchanged. Other characters that can't be encoded are written as
-    `\uXXXX`, which is also valid in JSON.
-    """
-    if not isinstance(error, UnicodeEncodeError):
-        raise error
-    character = error.object[error.start]
-    if "\udc80" <= character <= "\udcff":
-        return bytes((ord(character) - 0xDC00,)), error.start + 1
-    units = character.encode("utf-16-be", "surrogatepass")
-    text = "".join(f"\\u{units[index]:02x}{units[index + 1]:02x}" for index in range(0, len(units), 2))
-    return text, error.start + 1
 
 
 def _run(arguments: Sequence[str], stack: ExitStack) -> int:

@@ -164,15 +164,7 @@ fn open(seed: &Seed, info: &[u8], nonce: [u8; 12], sealed: &mut [u8], etcd_key: 
 
 /// Parses a duration of Go, such as `500ms` or `1m30s`.
 fn parse_duration(text: &str) -> Option<Duration> {
-    let is_number = |one: char| one.is_ascii_digit() || one == '.';
-    let (mut rest, mut seconds) = (text, 0.0);
-    while !rest.is_empty() {
-        let (number, after) = rest.split_at_checked(rest.find(|one| !is_number(one))?)?;
-        let (unit, after) = after.split_at_checked(after.find(is_number).unwrap_or(after.len()))?;
-        let factor = [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("h", 3600.0)].iter().find(|one| one.0 == unit)?.1;
-        (rest, seconds) = (after, seconds + number.parse::<f64>().ok()? * factor);
-    }
-    Duration::try_from_secs_f64(seconds).ok().filter(|duration| !duration.is_zero())
+    humantime::parse_duration(text).ok().filter(|duration| !duration.is_zero())
 }
 
 /// The answers of one plugin, each with its time.

@@ -13,22 +13,11 @@ use crate::storage::disk::read_key_file;
 const USER_AGENT: &str = concat!("dcos-etcd/", env!("CARGO_PKG_VERSION"));
 
 /// What stands before `_PROXY` in the names of the variables.
-pub(super) const PROXY_SCHEMES: [&str; 3] = ["http", "https", "all"];
+const PROXY_SCHEMES: [&str; 3] = ["http", "https", "all"];
 
 /// Returns a builder for a client that trusts the certificates of the system, and uses the proxies in the environment.
 pub fn client_builder() -> Result<ClientBuilder> {
-    with_proxies(trusting(None)?, &PROXY_SCHEMES)
-}
-
-/// Does the same as [`client_builder`] for a public file, which needs no proxy for privacy. So an `ALL_PROXY` with
-/// SOCKS, which is not supported, does not stop the download.
-pub fn download_builder() -> Result<ClientBuilder> {
-    let Some(socks) = find_proxy_setting("all_proxy").filter(|all| all.text.to_ascii_lowercase().starts_with("socks"))
-    else {
-        return client_builder();
-    };
-    socks.warn("is not used, because SOCKS is not supported; if the download needs a proxy, set HTTPS_PROXY");
-    with_proxies(trusting(None)?, &["http", "https"])
+    with_proxies(trusting(None)?)
 }
 
 /// Returns a builder for a client without a proxy. The certificates in `ca_file` replace those of the system.
@@ -67,9 +56,9 @@ fn read_roots(file: &Setting) -> Result<Vec<CertificateDer<'static>>> {
 
 /// Adds the proxies, by the rules of Python, in which the tools of the stores are written. The crate `reqwest` would also
 /// silently skip a variable that ends with a line break.
-pub(super) fn with_proxies(mut builder: ClientBuilder, schemes: &[&'static str]) -> Result<ClientBuilder> {
+pub(super) fn with_proxies(mut builder: ClientBuilder) -> Result<ClientBuilder> {
     let exceptions = find_proxy_setting("no_proxy").map(|list| list.text).unwrap_or_default();
-    for &scheme in schemes {
+    for scheme in PROXY_SCHEMES {
         let Some(setting) = find_proxy_setting(&format!("{scheme}_proxy")) else { continue };
         let (address, exceptions) = (setting.with_scheme("http").line()?, exceptions.clone());
         Proxy::all(&address).map_err(|error| {

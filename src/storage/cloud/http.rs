@@ -24,7 +24,7 @@ use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
 use super::answer::{Secrets, WebPage};
 use super::condition;
-use super::connection::{PROXY_SCHEMES, explain_distrust, trusting, with_proxies};
+use super::connection::{explain_distrust, trusting, with_proxies};
 use super::listing::{mask_odd_names, name_element};
 use super::outage::{OutageWait, is_transient};
 use super::redirect::{MAX_REDIRECTS, redirected};
@@ -63,7 +63,7 @@ impl HttpsClient {
     /// `ca_file` is a PEM file whose certificates replace those of the system. `AWS_CA_BUNDLE` does so for all stores.
     pub(super) fn new(ca_file: Option<Setting>) -> Result<Self> {
         let ca_file = ca_file.or_else(|| Setting::var("AWS_CA_BUNDLE"));
-        Self::build(with_proxies(trusting(ca_file.as_ref())?, &PROXY_SCHEMES)?.connect_timeout(CONNECT_TIMEOUT))
+        Self::build(with_proxies(trusting(ca_file.as_ref())?)?.connect_timeout(CONNECT_TIMEOUT))
     }
 
     /// Creates a client for a service on this machine.

@@ -24,8 +24,8 @@ mod tags;
 mod upload;
 mod url;
 
+pub use connection::client_builder;
 pub(crate) use connection::explain_distrust;
-pub use connection::{client_builder, download_builder};
 pub use failure::has_expired_credentials;
 pub use object::ObjectSource;
 pub use remote::Remote;

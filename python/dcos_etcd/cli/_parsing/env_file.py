@@ -81,7 +81,9 @@ def _read(path: str) -> dict[str, str]:
         place = f"--env-file: line {line.number} of {path}"
         name = re.sub(r"^export\s+", "", line.name.lstrip())
         if line.value is None or "\0" in line.value or not re.fullmatch(quoting.NAME, name):
-            raise UsageError(f"{place} is not NAME=value", "correct the line, or put # before it")
+            raise UsageError(f"{place} is not NAME=value", "correct the line, or put # before it; the file must be UTF-8")
+        if "\ufffd" in line.value:
+            raise UsageError(f"{place} is not UTF-8", "save the file as UTF-8")
         if line.is_open:
             raise UsageError(f"{place} opens a quote that is never closed", "close it at the end of the value")
         if line.has_remark:
