@@ -35,6 +35,7 @@ from dcos_etcd._calls.callbacks import wrap_callbacks
 from dcos_etcd._calls.results import log_warnings
 from dcos_etcd._calls.signatures import blame_argument
 from dcos_etcd._calls.tasks import task_factory
+from dcos_etcd._cluster.defrag import api as defragmenting
 from dcos_etcd._commands import ping as pinging
 from dcos_etcd._commands import repository
 from dcos_etcd._commands.check import check_backups
@@ -125,7 +126,7 @@ restore: Final = _make_async(dcos_etcd.restore)
 export: Final = _make_async(dcos_etcd.export)
 files: Final = _make_async(dcos_etcd.files)
 install_etcd: Final = _make_async(dcos_etcd.install_etcd)
-defrag: Final = _make_async(dcos_etcd.defrag)
+defrag: Final = _make_async(defragmenting.defrag)
 diagnose: Final = _make_async(dcos_etcd.diagnose)
 diagnose_all_members: Final = _make_async(dcos_etcd.diagnose_all_members)
 diagnose_member: Final = _make_async(dcos_etcd.diagnose_member)

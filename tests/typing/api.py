@@ -105,7 +105,7 @@ def back_up_and_restore_master() -> list[str]:
     dcos.backup("/root/etcd.tar.gz")
     report = dcos.restore("/root/etcd.tar.gz", masters=["10.0.0.1", "10.0.0.2"], discard_old=True, root="/mnt")
     dcos.backup("/root/etcd.tar.gz", max_rat="1MiB")  # type: ignore[call-arg]
-    dcos.restore(dcos_etcd.Repository("/var/backups/etcd"), prefixes=["/a/"], at="2h")
+    dcos.restore(dcos_etcd.Repository("/var/backups/etcd"), prefix=["/a/"], at="2h")
     found = dcos.diagnostic()
     if found.local is not None:
         print(found.local.cluster_id, found.masters, report.initial_cluster_token)
