@@ -31,7 +31,7 @@ CASES = {
         "--bump-revision",
     ),
     "prefix": (
-        lambda: dcos_etcd.restore("a.db", data_dir="new", prefixes=["/none"]),
+        lambda: dcos_etcd.restore("a.db", data_dir="new", prefix=["/none"]),
         "`prefix` ",
         "restore a.db --data-dir new --prefix /none",
         "--prefix ",

@@ -248,16 +248,14 @@ def test_a_plan_that_would_miss_a_file_is_not_ok(cluster, call):
 
 def test_released_names_work_without_a_warning(cluster):
     make_snapshot("a.db", {"/a": "1", "/b": "2", "/c": "3"})
-    old = dcos_etcd.restore(
-        "a.db", data_dir="old", prefixes=["/a", "/b"], exclude_prefixes="/b", accept="prefix-unmatched"
-    )
+    old = dcos_etcd.restore("a.db", data_dir="old", prefix=["/a", "/b"], exclude_prefix="/b", accept="prefix-unmatched")
     new = dcos_etcd.restore("a.db", data_dir="new", prefix=["/a", "/b"], exclude_prefix="/b", accept="prefix-unmatched")
 
     assert (old.cluster_id, old.rewritten.keys) == (new.cluster_id, 1)
     for name in ("snapshot", "path"):
         assert len(dcos_etcd.plan_put_back(**{name: "a.db"}, prefix="/b", **cluster.access)) == 1
     with pytest.raises(InvalidArgumentError, match="pass only prefix"):
-        dcos_etcd.restore("a.db", data_dir="both", prefix="/a", prefixes="/b")
+        dcos_etcd.restore("a.db", data_dir="both", prefix="/a", prefix="/b")
     with pytest.raises(InvalidArgumentError, match="existing"):
         dcos.restore("a.db", existing="refuse", root="nowhere")
 

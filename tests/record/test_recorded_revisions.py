@@ -159,7 +159,7 @@ def test_restore_options_work_with_recorded_changes(scratch: Path) -> None:
     report = dcos_etcd.restore(repository, revision=last, data_dir=scratch / "all")
     simulated = dcos_etcd.restore(repository, revision=last, data_dir=scratch / "simulated", dry_run=True)
     older = dcos_etcd.restore(repository, revision=first, data_dir=scratch / "older")
-    part = dcos_etcd.restore(repository, revision=last, data_dir=scratch / "part", prefixes=["/1"])
+    part = dcos_etcd.restore(repository, revision=last, data_dir=scratch / "part", prefix=["/1"])
 
     assert (report.path, report.sha256) == (repository, dcos_etcd.verify(repository).sha256)
     assert re.fullmatch(rf".*-{report.sha256}-[0-9a-f]{{16}}-r{last}-[0-9a-f]{{8}}", report.initial_cluster_token)

@@ -35,7 +35,7 @@ def test_records_a_cluster_with_holes_in_its_revisions(excluded: str, scratch: P
             gateway.put(b"key", b"old")
         dcos_etcd.Repository(repository).backup(**cluster.access)
         cluster.remove_data()
-        dcos_etcd.restore(repository, exclude_prefixes=[excluded], **cluster.members[0].restore_arguments)
+        dcos_etcd.restore(repository, exclude_prefix=[excluded], **cluster.members[0].restore_arguments)
         cluster.start()
         with record(repository, cluster.endpoints) as recorder:
             end = connect(cluster).put(b"key", b"new")
@@ -51,7 +51,7 @@ def test_stops_without_an_error_if_the_last_revision_is_a_hole(scratch: Path) ->
     with Cluster.restored({"key": "", "dropped": ""}, extra_args=QUICK_START) as cluster:
         dcos_etcd.backup(scratch / "all.db", **cluster.access)
         cluster.remove_data()
-        dcos_etcd.restore(scratch / "all.db", prefixes=["key"], **cluster.members[0].restore_arguments)
+        dcos_etcd.restore(scratch / "all.db", prefix=["key"], **cluster.members[0].restore_arguments)
         cluster.start()
         with record(scratch / "backups", cluster.endpoints) as recorder:
             recorder.stop()

@@ -63,7 +63,7 @@ def test_a_restore_of_the_last_revision_with_the_old_token_begins_a_recording(is
             recording.close()
         cluster.remove_data()
         wait_for_next_second()
-        repository.restore(revision=last, exclude_prefixes=["/junk/"], **cluster.members[0].restore_arguments)
+        repository.restore(revision=last, exclude_prefix=["/junk/"], **cluster.members[0].restore_arguments)
         cluster.start()
         if is_restarted:
             recording.enter_context(repository.record_in_background(**cluster.access))

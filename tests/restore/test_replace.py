@@ -303,7 +303,7 @@ def test_discard_rejects_a_snapshot_in_the_old_directory(
     for dry_run in (True, False):
         with pytest.raises(dcos_etcd.InvalidArgumentError, match=r'is in .*, which existing="discard" would delete'):
             dcos_etcd.restore(
-                source, data_dir=destination, existing="discard", skip_hash_check=True, prefixes="zzz", dry_run=dry_run
+                source, data_dir=destination, existing="discard", skip_hash_check=True, prefix="zzz", dry_run=dry_run
             )
 
     assert read_tree(data_dir) == before

@@ -204,7 +204,7 @@ def test_restores_a_prefix_at_an_unfinished_compaction(
     release_line: str, source: Callable[[str], SampleSnapshot], restore_cluster: RestoreCluster
 ) -> None:
     snapshot = source("3.5")
-    options = {"revision": snapshot.compacted, "prefixes": "leased/", "disable_auth": True}
+    options = {"revision": snapshot.compacted, "prefix": "leased/", "disable_auth": True}
     cluster, _ = restore_cluster(release_line, snapshot.db, **options)
 
     leased = {key: value for key, value in snapshot.state.keys.items() if key.startswith(b"leased/")}
@@ -218,7 +218,7 @@ def test_bump_starts_at_the_restored_revision(
     history_of_etcd_3_5: ClusterHistory, restore_cluster: RestoreCluster
 ) -> None:
     old = history_of_etcd_3_5
-    cluster, report = restore_cluster("3.5", old.archive, revision=old.deleted_at, bump_revision=BUMP, prefixes="/app/")
+    cluster, report = restore_cluster("3.5", old.archive, revision=old.deleted_at, bump_revision=BUMP, prefix="/app/")
 
     assert report.bumped_revision == connect(cluster).read_revision() == old.deleted_at + BUMP
     expected = {key: value for key, value in old.keys[old.deleted_at].items() if key.startswith(b"/app/")}
@@ -237,7 +237,7 @@ def test_restores_only_selected_prefixes_with_their_history(
     old = history_of_line(release_line)
     members = 3 if release_line == LINES[-1] else 1
     cluster, report = restore_cluster(
-        release_line, old.archive, members, start=False, prefixes=["/app/", b"\xff"], exclude_prefixes=[b"/app/leased"]
+        release_line, old.archive, members, start=False, prefix=["/app/", b"\xff"], exclude_prefix=[b"/app/leased"]
     )
     assert b"/other/" not in b"".join(bbolt.read_buckets(cluster.members[0].db)[b"key"].values())
     cluster.start()
@@ -268,7 +268,7 @@ def test_restores_a_revision_without_changes(
     history_of_etcd_3_5: ClusterHistory, scratch: Path, restore_cluster: RestoreCluster
 ) -> None:
     old = history_of_etcd_3_5
-    cluster, _ = restore_cluster("3.5", old.archive, prefixes="/app/")
+    cluster, _ = restore_cluster("3.5", old.archive, prefix="/app/")
     dcos_etcd.backup(scratch / "part.tar.gz", **cluster.access)
     gap = old.deleted_at
     assert connect(cluster).read_keys(gap) == connect(cluster).read_keys(gap - 1)
@@ -284,8 +284,8 @@ def test_restores_a_revision_without_changes(
     [
         {"revision": 0},
         {"revision": 1 << 63},
-        {"prefixes": [""]},
-        {"exclude_prefixes": b""},
+        {"prefix": [""]},
+        {"exclude_prefix": b""},
         {"bump_revision": -1},
         {"bump_revision": (1 << 63) - 1},
     ],
@@ -386,7 +386,7 @@ def test_dry_run_reports_the_same_as_the_restore(history_of_etcd_3_5: ClusterHis
     options: dict[str, Any] = {
         "data_dir": scratch / "m",
         "revision": history_of_etcd_3_5.deleted_at,
-        "prefixes": "/app/",
+        "prefix": "/app/",
         "drop_leases": True,
     }
     planned = dcos_etcd.restore(history_of_etcd_3_5.archive, **options, dry_run=True)

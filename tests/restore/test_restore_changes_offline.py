@@ -35,10 +35,10 @@ def test_prefixes_are_bytes_or_strings_or_lists_of_them(
     plan_restore: Callable[..., dcos_etcd.RestoreReport],
 ) -> None:
     for options, keys in (
-        ({"prefixes": "/a/"}, 2),
-        ({"prefixes": [b"/a/", "/c"]}, 3),
-        ({"prefixes": iter([memoryview(b"/a/")])}, 2),
-        ({"exclude_prefixes": bytearray(b"/a/")}, 1),
+        ({"prefix": "/a/"}, 2),
+        ({"prefix": [b"/a/", "/c"]}, 3),
+        ({"prefix": iter([memoryview(b"/a/")])}, 2),
+        ({"exclude_prefix": bytearray(b"/a/")}, 1),
     ):
         rewritten = plan_restore(**options).rewritten
         assert rewritten is not None
@@ -74,7 +74,7 @@ def test_all_report_formats_list_the_changes(snapshot: Path, tmp_path: Path) -> 
         "raise the revision to 15, and mark everything up to it as compacted",
     ]
     report = dcos_etcd.restore(
-        snapshot, data_dir=tmp_path / "n", revision=6, prefixes=["/a/", "/c"], disable_auth=True, bump_revision=0
+        snapshot, data_dir=tmp_path / "n", revision=6, prefix=["/a/", "/c"], disable_auth=True, bump_revision=0
     )
     assert report.changes == (*changes[:2], "disable authentication (it was not enabled)")
     assert set(report.changes) < set(report.steps)
@@ -97,16 +97,16 @@ def test_rejects_a_bump_that_is_too_small(plan_restore: Callable[..., dcos_etcd.
 
 def test_a_prefix_with_only_deleted_keys_is_a_risk(plan_restore: Callable[..., dcos_etcd.RestoreReport]) -> None:
     with pytest.raises(dcos_etcd.RiskError) as caught:
-        plan_restore(revision=5, prefixes=["/a/", "/b/", "/none"], bump_revision=0)
+        plan_restore(revision=5, prefix=["/a/", "/b/", "/none"], bump_revision=0)
 
     deleted, unknown = caught.value.risks
     assert deleted.message.startswith('`prefix` "/b/" matches only deleted keys of ')
     assert unknown.message.startswith('`prefix` "/none" matches no live key of ')
-    assert plan_restore(revision=4, prefixes=["/a/", "/b/"]).warnings == ()
+    assert plan_restore(revision=4, prefix=["/a/", "/b/"]).warnings == ()
 
 
 def test_warns_if_no_live_key_is_restored(plan_restore: Callable[..., dcos_etcd.RestoreReport]) -> None:
-    report = plan_restore(revision=5, exclude_prefixes="/a/", bump_revision=0)
+    report = plan_restore(revision=5, exclude_prefix="/a/", bump_revision=0)
 
     assert report.rewritten is not None
     assert (report.rewritten.keys, report.rewritten.versions) == (0, 2)
@@ -117,11 +117,11 @@ def test_warns_if_no_live_key_is_restored(plan_restore: Callable[..., dcos_etcd.
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        ({"prefixes": "zzz"}, r'`prefix` "zzz" matches no live key of .*made\.db at revision 7'),
-        ({"prefixes": ["/b/", "/x"]}, r'(?s)`prefix` "/b/" matches .*`prefix` "/x" matches no live key'),
-        ({"prefixes": "/c", "revision": 5}, r'`prefix` "/c" matches no live key of .* at revision 5'),
-        ({"prefixes": "/c", "exclude_prefixes": "/c"}, r'`prefix` "/c" matches no live key'),
-        ({"prefixes": "z", "bump_revision": 0}, r'`prefix` "z" matches no live key'),
+        ({"prefix": "zzz"}, r'`prefix` "zzz" matches no live key of .*made\.db at revision 7'),
+        ({"prefix": ["/b/", "/x"]}, r'(?s)`prefix` "/b/" matches .*`prefix` "/x" matches no live key'),
+        ({"prefix": "/c", "revision": 5}, r'`prefix` "/c" matches no live key of .* at revision 5'),
+        ({"prefix": "/c", "exclude_prefix": "/c"}, r'`prefix` "/c" matches no live key'),
+        ({"prefix": "z", "bump_revision": 0}, r'`prefix` "z" matches no live key'),
     ],
     ids=lambda value: str(value) if isinstance(value, dict) else "",
 )
@@ -143,7 +143,7 @@ def test_rejects_prefixes_without_live_keys(
 def test_a_prefix_of_an_empty_snapshot_can_be_accepted(tmp_path: Path, keys: dict[str, Any]) -> None:
     make_snapshot(tmp_path / "empty.db", keys)
 
-    report = dcos_etcd.restore(tmp_path / "empty.db", data_dir=tmp_path / "m", prefixes="/b", accept="prefix-unmatched")
+    report = dcos_etcd.restore(tmp_path / "empty.db", data_dir=tmp_path / "m", prefix="/b", accept="prefix-unmatched")
 
     assert report.rewritten is not None
     assert report.rewritten.keys == 0

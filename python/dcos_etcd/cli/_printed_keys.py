@@ -54,7 +54,8 @@ def resolve_prefixes(flags: argparse.Namespace, *names: str, sources: Sequence[t
             for path, suffix in ([(flags.path, "")] if sources is None else sources)
         ]
         for name in names:
-            setattr(flags, name, choose_prefixes(getattr(flags, name), *snapshots))
+            if typed := getattr(flags, name):
+                setattr(flags, name, choose_prefixes(typed, *snapshots))
     return identity
 
 

@@ -28,16 +28,11 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 def _run(flags: argparse.Namespace) -> int:
     if flags.file == "-":
         raise UsageError("argument NEW_FILE: an export can't go to standard output", "name a file, such as etcd.db")
-    if b"" in flags.prefixes:
-        raise UsageError("--prefix must not be empty", "omit it to export all keys")
     identity = resolve_prefixes(flags, *PREFIX_FLAGS)
     names = (*DATA_FLAGS, "recipients_file", "no_encryption", "progress")
     data = {name: getattr(flags, name) for name in names}
     data["recipients"] = tuple(flags.recipients)
-    prefixes = {"prefix": data.pop("prefixes") or None, "exclude_prefix": data.pop("exclude_prefixes")}
-    report = dcos_etcd.export(
-        flags.path, flags.file, identity=identity, salvage=shared.read_salvage(flags), **prefixes, **data
-    )
+    report = dcos_etcd.export(flags.path, flags.file, identity=identity, salvage=shared.read_salvage(flags), **data)
     with nullcontext() if flags.dry_run else failure_note(f"the file {report.path} is complete"):
         print_result(report, flags.write_out)
     return DONE

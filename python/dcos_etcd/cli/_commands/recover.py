@@ -93,7 +93,7 @@ def _make_plan(flags: argparse.Namespace, progress: Callable[[RecoveryProgress],
         with guard_target(flags, access["user"]):
             return plan_recovery(flags.path, without=without, dry_run=flags.dry_run, progress=progress, **new, **access)
     if unused := [name for name, value in new.items() if value and name not in ("unit", "skip_peer_check")]:
-        flag = f"--{unused[0].replace('_', '-').replace('prefixes', 'prefix')}"
+        flag = f"--{unused[0].replace('_', '-')}"
         raise UsageError(f"{flag} cannot be used with {given[0]}", "the members already have the data; omit the flag")
     plan = plan_undo if flags.undo else plan_resume
     with guard_target(flags, access["user"]):

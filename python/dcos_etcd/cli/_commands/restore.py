@@ -183,8 +183,8 @@ def _data_arguments(report: RestoreReport, flags: argparse.Namespace) -> list[st
         # After a restore of the cluster, a repository can have one revision twice. The time selects the history.
         "--at": to_json_value(at) if report.has_recorded_changes else None,
         "--revision": revision if report.has_recorded_changes or revision != report.revision else None,
-        "--prefix": flags.prefixes,
-        "--exclude-prefix": flags.exclude_prefixes,
+        "--prefix": flags.prefix,
+        "--exclude-prefix": flags.exclude_prefix,
         "--masters": getattr(flags, "masters", None),
     }
     values |= {f"--{name.replace('_', '-')}": getattr(flags, name) for name in _REPEATED_FLAGS}

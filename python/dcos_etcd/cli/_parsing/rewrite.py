@@ -4,13 +4,12 @@ import argparse
 import os
 from functools import partial
 
-from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.ignored import accept_always_on
 from dcos_etcd.cli._risks import add_accept_flag
 
-PREFIX_FLAGS = ("prefixes", "exclude_prefixes")
-CHANGE_FLAGS = Rewrite._fields
+PREFIX_FLAGS = ("prefix", "exclude_prefix")
+CHANGE_FLAGS = (*PREFIX_FLAGS, "compact", "disable_auth", "drop_leases")
 """Flags that change the restored data, also in `recover`."""
 
 DATA_FLAGS = ("at", "revision", "bump_revision", *CHANGE_FLAGS, "skip_hash_check", "accept", "dry_run")
@@ -39,13 +38,16 @@ def add_data_flags(parser: argparse.ArgumentParser) -> None:
 def add_change_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags of `CHANGE_FLAGS`."""
     add = parser.add_argument
-    add_prefix = partial(add, metavar="P", type=os.fsencode, action="append", default=[])
-    add_prefix(
-        "--prefix", dest="prefixes", help="restore only keys that start with P, with their history; can be repeated"
-    )
-    add_prefix(
-        "--exclude-prefix", dest="exclude_prefixes", help="do not restore keys that start with P; can be repeated"
-    )
+    add_prefix = partial(add, metavar="P", type=_parse_prefix, action="append")
+    add_prefix("--prefix", help="restore only keys that start with P, with their history; can be repeated")
+    add_prefix("--exclude-prefix", help="do not restore keys that start with P; can be repeated")
     add("--compact", action="store_true", help="write a database without free pages and old versions")
     add("--disable-auth", action="store_true", help="disable authentication; users and roles are kept")
     add("--drop-leases", action="store_true", help="do not restore leases; their keys are kept and never expire")
+
+
+def _parse_prefix(text: str) -> bytes:
+    # An unset variable must not stand for all keys.
+    if not text:
+        raise argparse.ArgumentTypeError("it must not be empty; omit it for all keys")
+    return os.fsencode(text)
