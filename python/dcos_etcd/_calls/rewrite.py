@@ -38,6 +38,16 @@ class Rewrite(NamedTuple):
         }
         return cls(**values)
 
+    def to_arguments(self) -> dict[str, Any]:
+        """Return the keyword arguments of `restore`."""
+        return {
+            "prefix": self.prefixes or None,
+            "exclude_prefix": self.exclude_prefixes or None,
+            "compact": self.compact,
+            "disable_auth": self.disable_auth,
+            "drop_leases": self.drop_leases,
+        }
+
     def to_core(self, revision: int | None) -> RewriteOptions:
         return {
             "revision": revision,

@@ -415,7 +415,7 @@ class Agent:
             raise RecoveryError(f"the new data can't be written to {self._file_dir}: {error.strerror}") from None
 
     def on_stage(self, revision: int | None, changes: Rewrite) -> Staged:
-        snapshot, options = self._current_path(), {"revision": revision, **changes._asdict()}
+        snapshot, options = self._current_path(), {"revision": revision, **changes.to_arguments()}
         try:
             return self._own_member().stage(snapshot, options, self._report)
         finally:
