@@ -24,7 +24,7 @@ def serve(tmp_path, monkeypatch):
     `serve.problems` then has the ids of each run.
     """
 
-    def run(*texts):
+    def run(*texts, flags=()):
         settings, finish, backups = tmp_path / "env", Upkeep.finish, []
         run.problems = []
 
@@ -41,7 +41,8 @@ def serve(tmp_path, monkeypatch):
 
         edit()
         monkeypatch.setattr(Upkeep, "finish", finish_round)
-        done = call_main("backup", "--every=10ms", "--keep-daily=1", "--env-file", settings, **LONG_TIMEOUT_VARIABLES)
+        words = ("backup", "--every=10ms", "--keep-daily=1", "--env-file", settings, *flags)
+        done = call_main(*words, **LONG_TIMEOUT_VARIABLES)
         assert done.returncode == 0, done.stderr
         return backups, done.stderr
 
@@ -62,6 +63,29 @@ def test_a_half_written_file_neither_ends_a_service_nor_its_encryption(serve, si
     backups, log = serve(DOWN + RECIPIENT, f"ETCDCTL_ENDPOINTS={single.cluster.endpoints[0]}\n{rest}")
 
     assert (backups, "keeps its old settings" in log) == ([None, None], True)
+
+
+@pytest.mark.parametrize("variable", ["DCOS_ETCD_RECIPIENTS", "DCOS_ETCD_RECIPIENTS_FILE"])
+def test_a_move_to_an_empty_repository_does_not_end_encryption(serve, single, tmp_path, variable):
+    """A repository with encrypted backups refuses plaintext by itself. An empty one would accept it."""
+    (keys := tmp_path / "recipients").write_text(KEYS[0].public)
+    recipient = f"{variable}={keys if variable.endswith('FILE') else KEYS[0].public}\n"
+    moved = f"ETCDCTL_ENDPOINTS={single.cluster.endpoints[0]}\nREPOSITORY={tmp_path}/new/\n"
+
+    (_, refused, saved), log = serve(DOWN + recipient, moved, moved + recipient)
+
+    assert (refused, "it no longer has a recipient" in log) == (None, True)
+    assert (saved.encrypted, list(tmp_path.glob("*/snapshots/*.tar*"))) == (True, [saved.path])
+
+
+def test_a_recipients_file_on_the_command_line_still_counts_after_a_reload(serve, single, tmp_path):
+    (keys := tmp_path / "recipients").write_text(KEYS[0].public)
+    up = f"ETCDCTL_ENDPOINTS={single.cluster.endpoints[0]}\n"
+
+    (_, saved), log = serve(DOWN, up, flags=[f"--recipients-file={keys}", f"--include={keys}"])
+
+    assert "keeps its old settings" not in log
+    assert saved.encrypted
 
 
 @pytest.mark.parametrize(
