@@ -11,6 +11,7 @@ from uuid import uuid4
 
 import pytest
 
+import dcos_etcd
 from dcos_etcd.testing import Cluster
 from safeguards.jobs import Site
 from support.command_line import call_main, cluster_flags
@@ -62,6 +63,32 @@ def test_a_job_that_is_cut_off_after_its_manifest_leaves_its_event(site, object_
 
     assert len(manifests) == 1
     assert list_ids(call_main("backup", *flags)) == ["keys-deleted"]
+
+
+@pytest.mark.parametrize("is_denied", [False, True], ids=["stored", "denied"])
+def test_a_hold_is_written_before_the_manifest(site, object_store, is_denied):
+    """Once the manifest is there, `prune` may delete an older backup that has no hold."""
+    url, writes = f"{object_store.url}/{uuid4()}/", []
+    flags = [url, "--strict", "--json", *cluster_flags(site.cluster.access)]
+
+    def note_write(request):
+        if re.match(r"PUT \S+/snapshots/[^.]+\.json$", request):
+            writes.append("manifest")
+        elif re.match(r"PUT \S+/snapshots/[^.]+\.keys-deleted", request):
+            writes.append("hold")
+            return "403 AccessDenied" if is_denied else None
+        return None
+
+    assert call_main("backup", *flags).returncode == 0
+    wait_for_next_second()
+    delete_keys(site.cluster)
+    with FaultyHttpProxy(object_store.endpoint, note_write) as proxy:
+        done = call_main("backup", *flags, AWS_ENDPOINT_URL=proxy.url)
+
+    assert writes == ["hold", "manifest"]
+    assert list_ids(done) == ["hold-not-stored" if is_denied else "keys-deleted"]
+    dcos_etcd.Repository(url).prune(keep_last=1, keep_within=0)
+    assert len(dcos_etcd.Repository(url).list().snapshots) == 2
 
 
 def test_a_job_that_ends_during_its_report_leaves_its_event(site):
