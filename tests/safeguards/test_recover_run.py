@@ -9,7 +9,7 @@ import pytest
 
 from dcos_etcd import RecoveryError
 from dcos_etcd._cluster.fleet.hosts import Host
-from safeguards.sites import fails, find_side
+from safeguards.sites import fails, find_side, put_at
 from support.faults.agent_calls import answering, before, failing, intercept, kill_at
 
 
@@ -227,3 +227,20 @@ def test_a_stop_that_docker_refuses_is_undone(single):
         single.plan().apply()
 
     assert single.read() == ["live"]
+
+
+def test_a_late_write_is_not_hidden_by_the_higher_revision_of_another_cluster(site):
+    *others, stray = site.members
+    site.cluster.stop()
+    shutil.rmtree(stray.data_dir / "member")
+    site.restart_alone(stray, f"--initial-cluster={stray.name}={stray.peer_url}")
+    stray.stop()
+    site.start(*others)
+    plan = site.plan()
+
+    stray.start()
+    put_at(site, stray, "not shown")
+    stray.stop()
+
+    with site.refuses("c: its cluster has accepted writes since the plan was made"):
+        plan.apply()
