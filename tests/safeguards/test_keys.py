@@ -251,6 +251,26 @@ def test_masters_with_files_of_their_own_are_quiet_until_one_drops_a_file(site):
     assert list_holds(site) == ["files-differ", None]
 
 
+def test_a_spare_key_of_the_same_name_does_not_replace_a_proven_one(site):
+    """Only the first backup opens the value. Its hold for a file ends with the third backup, which has that file."""
+    first, second = "--include=node1.pem", "--include=node2.pem"
+    for master in "12":
+        Path(f"node{master}.pem").touch()
+    write_config(CONFIG, key=OLD)
+    put(site, "a", seal("key"))
+    site.assert_quiet(*JOB, first)
+    change_host(site)
+    connect(site.cluster).transact([delete_op(f"{KEY}a".encode())])
+    write_config(CONFIG, key=NEW)
+    site.assert_quiet(*JOB, second)
+    assert list_holds(site) == ["files-differ", None]
+
+    put(site, "a", seal("key"))
+
+    assert site.run_job(*JOB, first, second) == ["key-missing"]
+    assert list_holds(site) == ["files-dropped", "files-dropped", None]
+
+
 def test_a_backup_that_ran_at_the_same_time_is_compared_too(site):
     Path("own").touch()
     site.back_up(*FOLDER, "--include=own")
