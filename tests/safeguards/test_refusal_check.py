@@ -1,6 +1,7 @@
 """The check of CI that each refusal has a test. It runs on a small package in a copy of the tools."""
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -35,6 +36,7 @@ class Checkout:
     def __init__(self, root):
         self.root, self.log = root, root / "log"
         shutil.copytree(ROOT / "tools/refusals", root / "tools/refusals")
+        self.guard("_cluster/")
         self.write("python/dcos_etcd/__init__.py", "")
         self.write("python/dcos_etcd/_cluster/quorum.py", SOURCE)
         self.write("python/dcos_etcd/_cluster/diagnose/quorum.py", SOURCE)
@@ -44,6 +46,10 @@ class Checkout:
     def write(self, path, text):
         (self.root / path).parent.mkdir(parents=True, exist_ok=True)
         (self.root / path).write_text(text)
+
+    def guard(self, *folders):
+        path = self.root / "tools/refusals/refusal_log.py"
+        path.write_text(re.sub(r"(?m)^GUARDED = .*", f"GUARDED = {folders}", path.read_text()))
 
     def excuse(self, text):
         self.write("tests/unreached_refusals.txt", f"# A comment\n\n{text}")
@@ -57,8 +63,9 @@ class Checkout:
         assert done.returncode == -signal.SIGKILL, done.stderr
         return done.stdout
 
-    def check(self, *flags):
+    def check(self, *flags, minimum=1):
         command = [sys.executable, "-S", self.root / "tools/refusals/check_refusals.py", self.log, *flags]
+        command += [f"--minimum={minimum}"] if minimum is not None else []
         done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
         return done.returncode, done.stdout
 
@@ -132,3 +139,21 @@ def test_a_run_without_the_measurement_fails(tmp_path):
     status, printed = Checkout(tmp_path).check()
 
     assert (status, printed.startswith("no refusal was logged")) == (1, True)
+
+
+def test_each_guarded_folder_needs_a_refusal(checkout):
+    checkout.reach(9)
+    checkout.guard("_cluster/", "_renamed/")
+
+    status, printed = checkout.check()
+
+    assert (status, re.findall(r"error: the guarded folder (\S+) has no refusal", printed)) == (1, ["_renamed/"])
+
+
+@pytest.mark.parametrize(("minimum", "status"), [(2, 0), (3, 1), (None, 1)])
+def test_too_few_refusals_fail(checkout, minimum, status):
+    checkout.reach(9)
+
+    result = checkout.check(minimum=minimum)
+
+    assert (result[0], "have 2 refusals, and the minimum is" in result[1]) == (status, bool(status)), result[1]

@@ -15,12 +15,14 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from refusal_log import LOG, PACKAGE, VARIABLE, find_error, is_guarded, name_place
+from refusal_log import GUARDED, LOG, PACKAGE, VARIABLE, find_error, is_guarded, name_place
 
 ROOT = PACKAGE.parents[1]
 EXCEPTIONS = "tests/unreached_refusals.txt"
 WORDS = 9
 """The length of the message's beginning by which an exception names its refusal."""
+MINIMUM = 270
+"""A little less than the number of refusals. With fewer, code has probably moved out of the guarded folders."""
 
 
 class Refusal(NamedTuple):
@@ -109,6 +111,20 @@ def read_exceptions() -> Counter[str]:
     return names
 
 
+def check_scope(refusals: list[Refusal], minimum: int) -> bool:
+    """Returns whether the guarded folders still hold the refusals. After a rename, "0 of 0" would pass otherwise."""
+    files = {(ROOT / refusal.file).relative_to(PACKAGE).as_posix() for refusal in refusals}
+    empty = [folder for folder in GUARDED if not any(file.startswith(folder) for file in files)]
+    for folder in empty:
+        print(f"error: the guarded folder {folder} has no refusal; if it has moved, correct GUARDED in refusal_log.py")
+    if is_too_few := len(refusals) < minimum:
+        print(
+            f"error: the guarded folders have {len(refusals)} refusals, and the minimum is {minimum}; if code has "
+            "moved, extend GUARDED in refusal_log.py, and if it was deleted, lower MINIMUM in check_refusals.py"
+        )
+    return not (empty or is_too_few)
+
+
 def check(refusals: list[Refusal], unreached: list[Refusal]) -> bool:
     """Prints how the exceptions differ from the unreached refusals, and returns whether CI passes.
 
@@ -134,10 +150,13 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("directory", type=Path, help=f"the value that {VARIABLE} had during the tests")
     parser.add_argument("--show", metavar="PATH", help="only list the refusals of the files whose path contains this")
+    parser.add_argument("--minimum", type=int, default=MINIMUM, help="fail with fewer refusals (default: %(default)s)")
     flags = parser.parse_args()
     refusals, tests = list(list_refusals()), read_log(flags.directory)
     if flags.show is None:
-        return 0 if check(refusals, [refusal for refusal in refusals if refusal.place not in tests]) else 1
+        has_scope = check_scope(refusals, flags.minimum)
+        is_tested = check(refusals, [refusal for refusal in refusals if refusal.place not in tests])
+        return 0 if has_scope and is_tested else 1
     if not (shown := [refusal for refusal in refusals if flags.show in refusal.file]):
         parser.error(f"no guarded file with a refusal has {flags.show} in its path")
     for refusal in shown:
