@@ -39,7 +39,7 @@ fn explain(error: reqwest::Error) -> String {
     // The URL of a redirect can contain a token.
     let cause = root_cause(&error.without_url());
     if is_transport {
-        format!("{cause}; check the network and the proxy in HTTPS_PROXY or HTTP_PROXY, then {RETRY}")
+        format!("{cause}; check the network and the proxy in HTTPS_PROXY, HTTP_PROXY or ALL_PROXY, then {RETRY}")
     } else {
         format!("the address or the server's answer is not valid ({cause}); {RETRY}")
     }

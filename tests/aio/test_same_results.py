@@ -43,4 +43,4 @@ def test_repositories_have_the_same_methods() -> None:
         for repository in (dcos_etcd.Repository, aio.Repository)
     )
 
-    assert blocking - coroutines == {"open", "record_in_background", "archive_in_background"}
+    assert blocking - coroutines == {"open", "record_in_background"}

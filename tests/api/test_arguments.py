@@ -78,8 +78,3 @@ def test_owner_needs_two_ids(owner: Any, tmp_path: Path) -> None:
 def test_rejects_a_dictionary_as_tls() -> None:
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="dict is not a dcos_etcd"):
         dcos_etcd.member_list(ENDPOINT, tls={"cacert": "ca.crt"})
-
-
-def test_rejects_an_argument_under_both_of_its_names() -> None:
-    with pytest.warns(DeprecationWarning, match="use expected_members"), pytest.raises(TypeError, match="expect and"):
-        dcos_etcd.diagnose(ENDPOINT, expect="a", expected_members="b")

@@ -246,16 +246,7 @@ def test_a_plan_that_would_miss_a_file_is_not_ok(cluster, call):
     assert "absent" in plan.include_error
 
 
-def test_released_names_work_without_a_warning(cluster):
-    make_snapshot("a.db", {"/a": "1", "/b": "2", "/c": "3"})
-    old = dcos_etcd.restore("a.db", data_dir="old", prefix=["/a", "/b"], exclude_prefix="/b", accept="prefix-unmatched")
-    new = dcos_etcd.restore("a.db", data_dir="new", prefix=["/a", "/b"], exclude_prefix="/b", accept="prefix-unmatched")
-
-    assert (old.cluster_id, old.rewritten.keys) == (new.cluster_id, 1)
-    for name in ("snapshot", "path"):
-        assert len(dcos_etcd.plan_put_back(**{name: "a.db"}, prefix="/b", **cluster.access)) == 1
-    with pytest.raises(InvalidArgumentError, match="pass only prefix"):
-        dcos_etcd.restore("a.db", data_dir="both", prefix="/a", prefix="/b")
+def test_a_restore_on_a_master_cannot_refuse_the_old_data():
     with pytest.raises(InvalidArgumentError, match="existing"):
         dcos.restore("a.db", existing="refuse", root="nowhere")
 

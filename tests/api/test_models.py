@@ -18,7 +18,6 @@ from dcos_etcd.cli._commands.diagnostic import diagnosis_json
 from dcos_etcd.models import (
     BackupManifest,
     BackupReport,
-    DatabaseCheck,
     Diagnosis,
     RestoreReport,
     SnapshotStatus,
@@ -160,12 +159,3 @@ def test_any_number_can_be_formatted_as_a_size() -> None:
 
 def test_json_has_the_same_escapes_as_go() -> None:
     assert dump_json({"name": "a<b>&\u2028é"}) == '{"name":"a\\u003cb\\u003e\\u0026\\u2028é"}'
-
-
-def test_a_stored_check_can_be_read_like_a_dictionary():
-    data = {"verdict": "valid", "revision": 2, "key_count": 1}
-    check = DatabaseCheck(**data)
-
-    assert (check["key_count"], check.get("verdict"), check.get("other")) == (1, "valid", None)
-    assert "revision" in check
-    assert (dict(check), DatabaseCheck(**check)) == (data, check)

@@ -46,7 +46,6 @@ def list_takers(parameter):
 
 # The only names whose type differs between functions, apart from `None`.
 SEVERAL_TYPES = {
-    "default": "`get` returns it in place of an entry, or of any attribute",
     "deleted": "`put_back` also takes the revisions here, as released",
     "existing": "a DC/OS master always has a directory",
     "kind": "of a file, or of a Kubernetes object, as released",

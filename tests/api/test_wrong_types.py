@@ -54,7 +54,7 @@ def test_every_switch_refuses_text(tmp_path):
             call(function, unknown=None, **{parameter.name: text})
 
 
-@pytest.mark.parametrize("value", [0, 1, None, "", "true"])
+@pytest.mark.parametrize("value", [0, 1, None])
 def test_a_switch_takes_the_values_that_mean_what_they_say(archive, tmp_path, value):
     given = dcos_etcd.export(archive, tmp_path / "given.db", compact=value)
     plain = dcos_etcd.export(archive, tmp_path / "plain.db", compact=bool(value))

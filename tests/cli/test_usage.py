@@ -75,7 +75,7 @@ def endpoints() -> Iterator[dict[str, str]]:
         ("backup a.db --endpoints http://{tls}", "no endpoint answered: http://", "try https://"),
         ("backup a.db --endpoints https://{plain}", "no endpoint answered: https://", "try http://"),
         ("restore a.db --name m2 --initial-cluster m1=http://a:1", "--name m2 is not in --init", "use m1"),
-        ("archive a.tar.zst", "argument REPO: a.tar.zst is the name", "run 'dcos-etcdctl backup a.tar.zst'"),
+        ("record a.tar.zst", "argument REPO: a.tar.zst is the name", "run 'dcos-etcdctl backup a.tar.zst'"),
         ("restore a.db --name m1", "--name needs --initial-cluster", "give the names and peer URLs of all members: "),
         ("restore a.db m1.etcd", "unexpected argument: m1.etcd", "usage: dcos-etcdctl restore PATH [flags]"),
         ("backup a.db http://a:1", "unexpected argument: http://a:1", "did you mean --endpoints http://a:1?"),

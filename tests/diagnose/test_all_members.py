@@ -59,7 +59,7 @@ def merge(monkeypatch):
         found = {examination.own.host: examination for examination in examinations}
         transport = SimpleNamespace(place=lambda finding, *_: finding)
         access = SimpleNamespace(runtime=True, user=None, transport=transport)
-        fleet = SimpleNamespace(access=access, report=lambda *_: None, attempt=lambda *_: (found, {}))
+        fleet = SimpleNamespace(access=access, report=lambda *_: None, attempt=lambda *_, **__: (found, {}))
         request = all_members._Request(hosts=list(found), without=[], unit=None, timeouts={})
         return all_members._Cluster(fleet, request).diagnose()
 

@@ -142,6 +142,7 @@ def test_a_damaged_older_backup_is_reported(recorded: Path, tmp_path: Path) -> N
     assert summarize(history) == [(None, 2, "created"), (2, 10, "changed", (0, 5, "helm"))]
 
 
+@pytest.mark.filterwarnings("ignore:a cluster with other members:dcos_etcd.SnapshotWarning")
 def test_the_history_ends_at_a_restore(recorded: Path, tmp_path: Path) -> None:
     repository = dcos_etcd.Repository(shutil.copytree(recorded, tmp_path / "repository"))
     cluster = Cluster(members=1)

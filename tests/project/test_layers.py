@@ -266,13 +266,6 @@ def test_compared_ids_of_findings_are_in_the_table() -> None:
     assert set(re.findall("[a-z-]+", found)) - FINDINGS.keys() == {"replacement"}
 
 
-def test_released_modules_only_import() -> None:
-    trees = {name: ast.parse((PACKAGE / f"{name}.py").read_text(encoding="utf-8")) for name in PYTHON_LAYERS[5]}
-
-    definitions = ast.FunctionDef | ast.ClassDef
-    assert [name for name, tree in trees.items() if any(isinstance(node, definitions) for node in tree.body)] == []
-
-
 TEXT_FIELDS = {
     "advice",
     "changes",

@@ -6,7 +6,6 @@ import random
 import re
 import subprocess
 import sys
-import warnings
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from threading import Event
@@ -16,7 +15,7 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster, Member
 from support.command_line import call_main
-from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
+from support.etcd.diagnosing import LONG_TIMEOUTS
 from support.etcd.flags import QUICK_START, STABLE_LEADER
 from support.etcd.gateway import Gateway, connect, hash_kv, open_connection
 from support.etcd.recording import (
@@ -299,24 +298,3 @@ def test_program_ends_while_recording(scratch: Path) -> None:
             "recording.__enter__()"
         )
         subprocess.run([sys.executable, "-c", program], check=True, timeout=TIMEOUT)
-
-
-def test_archive_is_another_name_of_record(etcd_state: Cluster, scratch: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("PYTHONWARNINGS", "error")
-    repository = dcos_etcd.Repository(scratch / "backups")
-    for name in ("archive", "record"):
-        recorder = Recorder(scratch / name, etcd_state.endpoints, *LONG_TIMEOUT_FLAGS, name=name)
-        try:
-            wait_until(lambda path=recorder.repository: any(path.glob("snapshots/*.json")))
-        finally:
-            recorder.stop()
-        assert {line.split(": ")[1] for line in recorder.log.read_text().splitlines()} == {name}
-    with warnings.catch_warnings():
-        warnings.simplefilter("error")
-        with repository.archive_in_background(**etcd_state.access):
-            etcd_state.put("/a", "1")
-
-    assert repository.restore(revision="latest", data_dir=scratch / "m", dry_run=True).revision > 1
-    assert dcos_etcd.Repository.archive is dcos_etcd.Repository.record
-    assert dcos_etcd.aio.Repository.archive is dcos_etcd.aio.Repository.record
-    assert "  archive " not in call_main("--help").stdout

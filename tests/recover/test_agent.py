@@ -11,9 +11,9 @@ import dcos_etcd
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._cluster.agent import Agent
-from dcos_etcd._cluster.fleet import calls, examination, hosts, session
+from dcos_etcd._cluster.fleet import calls, hosts, session
 from dcos_etcd._cluster.fleet.access import check_access
-from dcos_etcd._cluster.fleet.signatures import Call, Signature
+from dcos_etcd._cluster.fleet.signatures import Call
 from dcos_etcd._cluster.recover import calls as recover_calls
 from dcos_etcd._cluster.recover.export import Holder
 from dcos_etcd._cluster.replace import calls as replace_calls
@@ -33,13 +33,6 @@ assert agent.lock.STATE_DIR == journal.STATE_DIR
 os.geteuid = lambda: 0
 agent.serve()
 """
-
-SIGNATURES = [
-    value
-    for module in (session, calls, examination, recover_calls, replace_calls)
-    for value in vars(module).values()
-    if isinstance(value, Signature)
-]
 
 
 @pytest.fixture

@@ -63,7 +63,7 @@ def test_a_peer_url_that_would_stay_closed_is_refused(survey, monkeypatch):
         members = {"m1": survey, "m2": replace(survey, setup=setup, evidence=replace(survey.evidence, process=process))}
         urls = {"m1": ("http://192.0.2.1:2380",), "m2": (f"http://{advertised}:2380",)}
         try:
-            surveys.check_peers(Mock(run=lambda *_: {}), members, urls, "the new cluster")
+            surveys.check_peers(Mock(run=lambda hosts, _: dict.fromkeys(hosts, "")), members, urls, "the new cluster")
         except RecoveryError as error:
             return "m2: nothing listens at its peer URL" in str(error)
         return False

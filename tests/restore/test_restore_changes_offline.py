@@ -43,8 +43,8 @@ def test_prefixes_are_bytes_or_strings_or_lists_of_them(
         rewritten = plan_restore(**options).rewritten
         assert rewritten is not None
         assert rewritten.keys == keys
-    for argument in ("prefixes", "exclude_prefixes"):
-        for wrong in (3, [b"/a", 3], None, [b"/a", [b"/b"]]):
+    for argument in ("prefix", "exclude_prefix"):
+        for wrong in (3, [b"/a", 3], [b"/a", [b"/b"]]):
             with pytest.raises(dcos_etcd.InvalidArgumentError, match=f"^{argument}: .* is neither bytes nor str"):
                 plan_restore(**{argument: wrong})
 

@@ -7,8 +7,8 @@ from typing import get_args, get_origin, get_type_hints
 
 import dcos_etcd
 from dcos_etcd._cluster.fleet.wire import PROTOCOL
-from recover.test_agent import SIGNATURES
 from support.faults.agent_calls import answering, kill_at
+from support.signatures import SIGNATURES
 
 FINGERPRINTS = {2: "b74a47a8d169551d"}
 """The calls and their types in each protocol. Never change the fingerprint of a released one."""
