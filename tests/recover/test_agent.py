@@ -21,6 +21,7 @@ from dcos_etcd._cluster.replace.run import take_step
 from dcos_etcd._cluster.replace.steps import Steps
 from dcos_etcd.models import MemberSetup
 from dcos_etcd.models._convert import _converter
+from support.signatures import SIGNATURES
 
 AGENT = """
 import os, pathlib, sys

@@ -24,11 +24,11 @@ Hashes = dict[int, tuple[int, int]]
 class Recorder:
     """A running `dcos-etcdctl record`."""
 
-    def __init__(self, repository: Path, endpoints: list[str], *flags: str, name: str = "record") -> None:
+    def __init__(self, repository: Path, endpoints: list[str], *flags: str) -> None:
         self.repository = repository
         self.log = repository.with_suffix(".log")
         delay = [] if any(flag.startswith("--max-delay") for flag in flags) else ["--max-delay=50ms"]
-        command = [name, str(repository), *delay, *flags]
+        command = ["record", str(repository), *delay, *flags]
         with self.log.open("a") as output:
             self._log_start = output.tell()
             self.process = Fork([*command, f"--endpoints={','.join(endpoints)}"], stderr=output)

@@ -81,7 +81,7 @@ def _read(path: str) -> dict[str, str]:
         place = f"--env-file: line {line.number} of {path}"
         name = re.sub(r"^export\s+", "", line.name.lstrip())
         if line.value is None or "\0" in line.value or not re.fullmatch(quoting.NAME, name):
-            raise UsageError(f"{place} is not NAME=value", "correct the line, or put # before it; the file must be UTF-8")
+            raise UsageError(f"{place} is not NAME=value", "correct the line, put # before it, or save it as UTF-8")
         if "\ufffd" in line.value:
             raise UsageError(f"{place} is not UTF-8", "save the file as UTF-8")
         if line.is_open:
