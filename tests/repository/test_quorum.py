@@ -147,3 +147,16 @@ def test_a_member_that_a_restore_has_left_behind_is_no_second_cluster(tmp_path):
     assert (check.alarms, check.newest.revision) == ((), 51)
     decisions = dcos_etcd.Repository(tmp_path).prune(keep_last=1, keep_within=0).decisions
     assert decisions[0].keep == ("second-cluster",)
+
+
+@pytest.mark.parametrize(("checked", "is_stale"), [(31, False), (32, True)])
+def test_it_is_compared_with_the_data_of_the_backup_before_and_not_with_its_name(tmp_path, checked, is_stale):
+    check = {"verdict": "valid", "revision": checked, "key_count": 1}
+    add_fake_backup(tmp_path, timedelta(hours=2), 31, cluster_id="a1", check=check)
+    name = add_fake_backup(tmp_path, timedelta(hours=1), 31, cluster_id="a1")
+    (tmp_path / "snapshots" / f"{name}.no-quorum").write_text("{}")
+
+    with pytest.raises(dcos_etcd.SnapshotError) as chosen:  # the archives are no real ones
+        dcos_etcd.status(tmp_path)
+
+    assert (name in str(chosen.value.path)) != is_stale

@@ -66,7 +66,13 @@ impl Timeline {
                 && !self.are_apart(recording, previous)
                 && self.arrival_second(recording, stored.revision + 1) <= stored.created_at
         };
-        self.stored(previous).revision > stored.revision || self.recordings.iter().any(had_newer_change)
+        self.checked_revision(previous) > self.checked_revision(backup) || self.recordings.iter().any(had_newer_change)
+    }
+
+    /// Returns the revision of a backup's data. On a busy cluster, it is higher than the one in the backup's name.
+    fn checked_revision(&self, backup: usize) -> i64 {
+        let checked = self.manifest_file(backup).and_then(|manifest| manifest.check?.revision);
+        checked.unwrap_or(self.stored(backup).revision)
     }
 
     /// Moves backups from the timeline to [`Self::stale`]. `backups` must be sorted. The positions of the other backups

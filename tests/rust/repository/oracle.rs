@@ -156,7 +156,7 @@ impl World {
                 && it.revision == revision
                 && self.history(it.file.history).has(revision, data)
         };
-        was_live || self.scene.files.backups.iter().any(is_backup)
+        was_live || self.scene.files.backups.iter().chain(&self.scene.files.cut_off).any(is_backup)
     }
 
     /// Returns the last backup before each start without data after which the first backup has far fewer revisions.
