@@ -71,6 +71,8 @@ pub struct Admission {
     pub has_fall: bool,
     /// The earlier backups. `None` if they can't be listed.
     pub past: Option<Past>,
+    /// Why they can't be listed, unless the key may only write.
+    pub outage: Option<Error>,
     allow_other_cluster: bool,
 }
 
@@ -162,14 +164,14 @@ impl Repository {
     pub fn admission(&self, allow_other_cluster: bool) -> Admission {
         let past = match Past::read(self, now_seconds()) {
             Ok(past) => past,
-            Err(_) if allow_other_cluster => return Admission::default(),
             Err(error) => {
                 // A key that may only write has this warning at each backup.
                 let is_denied =
                     matches!(&error, Error::Io { source, .. } if source.kind() == ErrorKind::PermissionDenied);
                 let id = if is_denied { WarningId::ListingDenied } else { WarningId::ClusterNotChecked };
-                let warnings = Warnings::from_iter([Warning::new(id, skipped_warning(&error).message)]);
-                return Admission { warnings, ..Admission::default() };
+                let warning = (!allow_other_cluster).then(|| Warning::new(id, skipped_warning(&error).message));
+                let outage = (!is_denied).then_some(error);
+                return Admission { warnings: Warnings::from_iter(warning), outage, ..Admission::default() };
             }
         };
         let backups = &past.backups;
@@ -187,6 +189,7 @@ impl Repository {
             last_revision: last.map_or(0, |last| last.revision),
             has_fall: !backups.is_sorted_by_key(|backup| backup.revision),
             past: Some(past),
+            outage: None,
             allow_other_cluster,
         }
     }

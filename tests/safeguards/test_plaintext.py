@@ -10,6 +10,7 @@ from dcos_etcd import InvalidArgumentError, aio
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags
 from support.etcd.flags import QUICK_START
+from support.faults.faulty_servers import FaultyHttpProxy
 from support.stores.age import KEYS, back_up_by_mistake
 from support.waiting import wait_until
 
@@ -190,6 +191,20 @@ def test_an_export_decrypts_into_a_bucket_only_on_purpose(repository, archive, o
     assert dcos_etcd.verify(dcos_etcd.export(repository, tmp_path / "local.db", identity=identity).path).ok
 
 
-def test_an_empty_list_of_recipients_is_refused(member, tmp_path):
-    with pytest.raises(InvalidArgumentError, match="`recipients` is empty"):
-        dcos_etcd.backup(tmp_path / "etcd.tar.zst", recipients=[], **member.access)
+@pytest.mark.parametrize("name", ["recipients", "recipients_file"])
+def test_an_empty_list_of_recipients_is_refused(member, tmp_path, name):
+    with pytest.raises(InvalidArgumentError, match=f"`{name}` is empty"):
+        dcos_etcd.backup(tmp_path / "etcd.tar.zst", **{name: []}, **member.access)
+
+
+def test_a_failed_listing_lets_no_plaintext_through(member, object_store):
+    repository = dcos_etcd.Repository(f"{object_store.url}/{uuid4()}/")
+    repository.backup(recipients=KEY, **member.access)
+
+    def fail_listing(request):
+        return "400 BadRequest" if "list-type" in request else None
+
+    with FaultyHttpProxy(object_store.endpoint, fail_listing) as proxy:
+        done = call_main("backup", repository.path, *cluster_flags(member.access), AWS_ENDPOINT_URL=proxy.url)
+
+    assert (done.returncode, [backup.encrypted for backup in repository.list()]) == (1, [True])

@@ -71,6 +71,8 @@ def read_recipients(
         # The default is an empty tuple. An empty list is what is left of a missing secret.
         if recipients != ():
             raise _refusal(f"{name} is empty", "pass a public key")
+        if files is not None:
+            raise _refusal(f"{option('recipients_file')} is empty", "pass a file with public keys")
         if uses_variables:
             keys, paths, warnings = _read_variables()
     for found, skipped in map(_core.read_recipients, paths):

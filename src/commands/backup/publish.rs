@@ -52,10 +52,14 @@ impl Publisher {
         let started_at_millis = now_millis();
         let admission = repository.admission(options.allow_other_cluster);
         admission.check_cluster(&ClusterIdentity::from(manifest), || admission.can_compare_keys())?;
-        match admission.past.as_ref().filter(|_| options.lacks_recipient()) {
-            Some(past) if past.is_encrypted => return Err(repository.plaintext_error()),
-            Some(past) if past.is_empty() => Repository::refuse_around(repository.location())?,
-            _ => {}
+        if options.lacks_recipient() {
+            match (&admission.past, &admission.outage) {
+                (Some(past), _) if past.is_encrypted => return Err(repository.plaintext_error()),
+                (Some(past), _) if past.is_empty() => Repository::refuse_around(repository.location())?,
+                // The repository may be encrypted.
+                (_, Some(error)) => return Err(error.duplicate()),
+                _ => {}
+            }
         }
         let fingerprints = Recipients::parse(&options.recipients)?.fingerprints();
         Ok(Self {

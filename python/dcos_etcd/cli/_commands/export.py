@@ -29,9 +29,9 @@ def _run(flags: argparse.Namespace) -> int:
     if flags.file == "-":
         raise UsageError("argument NEW_FILE: an export can't go to standard output", "name a file, such as etcd.db")
     identity = resolve_prefixes(flags, *PREFIX_FLAGS)
-    names = (*DATA_FLAGS, "recipients_file", "no_encryption", "progress")
+    names = (*DATA_FLAGS, "no_encryption", "progress")
     data = {name: getattr(flags, name) for name in names}
-    data["recipients"] = tuple(flags.recipients)
+    data.update(recipients=tuple(flags.recipients), recipients_file=flags.recipients_file or None)
     report = dcos_etcd.export(flags.path, flags.file, identity=identity, salvage=shared.read_salvage(flags), **data)
     with nullcontext() if flags.dry_run else failure_note(f"the file {report.path} is complete"):
         print_result(report, flags.write_out)
