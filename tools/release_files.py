@@ -44,6 +44,14 @@ class Release:
         """Runs a command of the release, and returns its stdout."""
         return subprocess.run([self.program, *arguments], check=True, stdout=subprocess.PIPE, text=True).stdout
 
+    def run_in_danger(self, *arguments: str) -> str:
+        """Runs `backup` or `check` on a repository with an alert. Returns the JSON report."""
+        report = subprocess.run(
+            [self.program, *arguments, "--json"], check=False, stdout=subprocess.PIPE, text=True
+        ).stdout
+        assert json.loads(report).keys() & {"path", "acceptable"}, report
+        return report
+
     def etcdctl(self, *arguments: str | bytes, value: bytes = b"") -> bytes:
         """Runs etcdctl with a value on stdin, and returns its stdout."""
         command = [self.cluster.binaries.etcdctl, *self.flags, *arguments]
@@ -157,7 +165,7 @@ def write_marks(release: Release, repository: str) -> None:
 
     def back_up(*flags: str) -> Path:
         time.sleep(1)  # the names have whole seconds
-        report = release.run("backup", repository, "--json", f"--recipient={recipient}", *release.flags, *flags)
+        report = release.run_in_danger("backup", repository, f"--recipient={recipient}", *release.flags, *flags)
         return Path(json.loads(report)["path"])
 
     release.etcdctl("put", "/app/key", "pinned")
@@ -179,7 +187,7 @@ def write_holds(release: Release, repository: str) -> None:
 
     def back_up(*flags: str) -> str:
         time.sleep(2)  # the names have whole seconds
-        return str(json.loads(release.run("backup", repository, "--json", *release.flags, *flags))["path"])
+        return str(json.loads(release.run_in_danger("backup", repository, *release.flags, *flags))["path"])
 
     def put(prefix: str, count: int) -> None:
         for number in range(count):
@@ -256,7 +264,7 @@ def write_files(release: Release, repository: str) -> None:
             release.run(*backup, target, *include)
         (INCLUDED / "settings.env").unlink()
         assert subprocess.run([release.program, *backup, repository, *include], check=False).returncode == 1
-    release.run(*backup, repository)
+    release.run_in_danger(*backup, repository)
 
 
 def write_dangers(release: Release, repository: str) -> None:
@@ -277,7 +285,8 @@ def write_dangers(release: Release, repository: str) -> None:
 
     def back_up(*flags: str) -> None:
         time.sleep(2)  # the names have whole seconds
-        release.run("backup", repository, f"--recipient={recipient}", f"--include={INCLUDED}", *release.flags, *flags)
+        own = (f"--recipient={recipient}", f"--include={INCLUDED}")
+        release.run_in_danger("backup", repository, *own, *release.flags, *flags)
 
     for prefix, count in (("/app/", 30), ("/namespace/", 15)):
         for number in range(count):
@@ -292,8 +301,9 @@ def write_dangers(release: Release, repository: str) -> None:
         back_up()
     finally:
         shutil.rmtree(INCLUDED)
-    names = json.loads(release.run("check", repository, "--json"))["acceptable"]
-    release.run("check", repository, *(f"--accept={name}" for name in names if name.startswith("recipient-dropped")))
+    names = json.loads(release.run_in_danger("check", repository))["acceptable"]
+    accepted = [f"--accept={name}" for name in names if name.startswith("recipient-dropped")]
+    release.run_in_danger("check", repository, *accepted)
 
 
 def main(program: str, etcd_dir: str, directory: str) -> None:

@@ -3,6 +3,7 @@
 import dcos_etcd
 from support.kubernetes.control_plane import ControlPlane, fill
 from support.stores.age import KEYS
+from support.stores.backups import save
 from support.waiting import wait_for_next_second
 
 
@@ -13,7 +14,7 @@ def test_only_a_wipe_or_the_deletion_of_all_objects_raises_an_alert(tmp_path):
         wait_for_next_second()
         plane.etcd.etcdctl("put", "compact_rev_key", "1")
         plane.etcd.etcdctl("compact", "--physical", str(plane.read_revision()))
-        repository.backup(recipients=KEYS[0].public, **plane.etcd.access)
+        save(repository, recipients=KEYS[0].public, **plane.etcd.access)
         repository.prune(keep_last=1, keep_within=0)
         return [alarm.id for alarm in repository.check().alarms]
 

@@ -83,7 +83,7 @@ def test_a_misspelt_argument_is_blamed_on_a_public_function(module, tmp_path) ->
     functions += inspect.getmembers(module.Repository(tmp_path))
 
     for name, function in functions:
-        if inspect.isroutine(function) and not name.startswith(("_", "archive")):
+        if inspect.isroutine(function) and not name.startswith("_"):
             assert function.__name__ == name
             # `record_in_background` passes its arguments to `record`.
             blamed = name.removesuffix("_in_background")

@@ -120,8 +120,9 @@ def test_the_ping_says_whether_the_copy_can_be_restored(tmp_path, settings):
         steps.bring_keys(member)
 
         def back_up():
+            """Returns the path of the backup, which is saved even if it lacks a key."""
             flags = f"--env-file /root/rescue.env --recipient {steps.KEY.public} --include /root/config {CLUSTER}"
-            return json.loads(member.run(f"dcos-etcdctl backup {flags} --json"))["path"]
+            return json.loads(member.run(f"dcos-etcdctl backup {flags} --json || true"))["path"]
 
         write_config(member.host_path("/root/config"), key=OLD)
         member.connect().put(f"{KEY}a".encode(), seal("key"))

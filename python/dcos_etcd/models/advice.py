@@ -117,7 +117,7 @@ def format_inline(steps: Advice) -> str:
 
 
 def from_text(advice: str) -> Advice:
-    """Return the steps for a finding that has only text. Agents of 0.4.0 and older send their commands in that."""
+    """Return the steps for a finding that has only text."""
     return join(map(_from_line, advice.split("\n")))
 
 

@@ -15,6 +15,7 @@ from record.soak.audit import Audit
 from record.soak.history import History
 from support.etcd.gateway import Gateway, GatewayError, connect, delete_op, hash_kv, open_connection
 from support.etcd.recording import Recorder, set_directory_available, write_randomly
+from support.stores.backups import save
 from support.waiting import wait_until
 
 UNANSWERED = (
@@ -85,7 +86,7 @@ class FaultySystem:
         """Follows the advice of a recorder. Two cluster ids that take turns twice look like two clusters."""
         log = self.recorders[0].log.read_bytes()
         if b"contains backups of another cluster" in log[self.log_size :]:
-            dcos_etcd.Repository(self.repository).backup(allow_other_cluster=True, **self.cluster.access)
+            save(dcos_etcd.Repository(self.repository), allow_other_cluster=True, **self.cluster.access)
             self.close()
             self.events["allow_other_cluster"] += 1
         self.log_size = len(log)

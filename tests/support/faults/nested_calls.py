@@ -79,11 +79,9 @@ NOT_CALLED = {
     "ping",
     "install_etcd",  # it needs a mirror
     "Repository.record",
-    "Repository.archive",
-    "Repository.archive_in_background",
     *(() if os.geteuid() == 0 else ("dcos.restore",)),
 }
-"""Public functions that run no task, that end only with an exception, that are aliases, or that need root."""
+"""Public functions that run no task, that end only with an exception, or that need root."""
 
 Calls = dict[str, Callable[[], Any]]
 ProgressCallback = Callable[[dcos_etcd.Progress], object]
