@@ -120,7 +120,7 @@ mod tests {
         for file in [
             text.clone().into_bytes(),
             format!("\u{feff}{text}").into_bytes(),
-            text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
             text.replace('\n', "\r\n").into_bytes(),
             format!("ca: |\n{text}").replace('\n', " \n\t  ").into_bytes(),
             [b"# Z\xfcrich\n", text.as_bytes()].concat(),

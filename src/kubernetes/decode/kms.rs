@@ -226,7 +226,7 @@ mod tests {
         assert_eq!(read("unix:///run/kms.sock", "1.5s"), Some(("/run/kms.sock".into(), 1500)));
         assert_eq!(read("unix:/run/kms.sock", "0m2s500ms"), Some(("/run/kms.sock".into(), 2500)));
         assert_eq!(read("unix:///@kms", "1h"), Some(("@kms".into(), 30_000)));
-        for invalid in ["", "5", "0s", "-1s", "s", "1d"] {
+        for invalid in ["", "5", "0s", "-1s", "s", "soon"] {
             assert_eq!(read("unix:///a", invalid), Some(("/a".into(), 3000)), "{invalid}");
         }
         assert_eq!(read("tcp://127.0.0.1:1", "1s"), None);
