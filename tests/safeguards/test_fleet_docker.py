@@ -56,7 +56,7 @@ def test_the_image_must_exist_and_be_current(shared):
         shared.refuses(r"can't be pulled \(access denied\); load it"),
     ):
         shared.plan()
-    with answering("hello", hosted=None), shared.refuses("is too old; name version"):
+    with answering("hello", protocol=1), shared.refuses("Name an image of this version"):
         shared.plan()
 
 

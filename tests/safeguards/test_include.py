@@ -101,8 +101,7 @@ def test_the_files_come_back_with_and_without_this_tool(back_up, ca_key, kind):
     assert json.loads(done.stdout)["files"][0]["sha256"] == hashlib.sha256(SECRET).hexdigest()
     assert read_contents(name, Moment(), "key").run() == {str(ca_key): SECRET, str(long): b""}
     assert "2 files" in call_main("verify", name, "--identity=key").stdout
-    # Release 0.5.0 refuses the entry at any other position.
-    assert age.call("tar", "-tf", "plain").split()[1 if kind == "tar" else -1] == b"included_files.tar"
+    assert age.call("tar", "-tf", "plain").split()[-1] == b"included_files.tar"
 
 
 def test_extract_needs_a_new_directory_and_files(back_up):

@@ -148,7 +148,7 @@ def test_a_recorder_runs_its_job_beside_a_more_frequent_one(single, tmp_path):
         wait_until(lambda: repository.backup(**single.cluster.access) and len(reports) >= 2)
 
 
-@pytest.mark.parametrize("recipients", [[], [KEYS[0].public]], ids=["continued", "new-recording"])
+@pytest.mark.parametrize("recipients", [(), [KEYS[0].public]], ids=["continued", "new-recording"])
 def test_a_recorder_does_not_alert_about_its_own_return(single, tmp_path, monkeypatch, recipients):
     repository, status = dcos_etcd.Repository(tmp_path), tmp_path / "changes/recording-status.json"
     with repository.record_in_background(recipients=recipients, **single.cluster.access):
