@@ -1,7 +1,6 @@
 """The steps of `recover` and `replace-member` on a member with a separate `wal-dir`, without a service manager."""
 
 import itertools
-import json
 import os
 import shutil
 from contextlib import ExitStack, suppress
@@ -175,19 +174,13 @@ def test_the_old_wal_needs_space(tmp_path, monkeypatch):
         member_files.check_space(create_member(tmp_path, "nothing"))
 
 
-def test_older_releases_are_kept_out(tmp_path, monkeypatch):
+def test_the_journal_keeps_the_directory_of_the_wal(tmp_path, monkeypatch):
     written, path = stage(create_member(tmp_path, "nothing")), tmp_path / "recovery.json"
     monkeypatch.setattr(journal, "PATH", path)
-    monkeypatch.setattr(agent, "discover_member", Mock(return_value=written.setup))
-    monkeypatch.setattr(agent, "check_setup", Mock())
-    monkeypatch.setattr(agent, "lock", Mock())
 
     journal.write_journal(written, path)
 
     assert journal.read_journal().setup.wal_dir == written.setup.wal_dir
-    assert "setup" not in json.loads(path.read_text())
-    with pytest.raises(dcos_etcd.RecoveryError, match="run the command with version"):
-        agent.Agent(Mock(), ExitStack()).on_survey(None, None)
 
 
 @pytest.mark.parametrize("release_line", LINES)

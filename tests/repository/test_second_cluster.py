@@ -2,7 +2,6 @@
 
 import json
 import shutil
-import warnings
 from types import SimpleNamespace
 
 import pytest
@@ -139,9 +138,6 @@ def test_the_time_of_the_copy_has_a_warning_after_the_alert(site, tmp_path):
         assert "two clusters have written" in str(snapshot.warnings)
 
 
-def test_a_possible_replacement_is_logged_and_is_no_python_warning(site, caplog):
-    with warnings.catch_warnings():
-        warnings.simplefilter("error")
+def test_a_possible_replacement_is_a_warning(site):
+    with pytest.warns(dcos_etcd.SnapshotWarning, match="has begun to write"):
         dcos_etcd.open(site.stages[2]).close()
-
-    assert caplog.text.count("has begun to write") == 1
