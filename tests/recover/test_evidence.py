@@ -166,7 +166,7 @@ def test_terminal_asks_about_the_backup_of_an_emptied_cluster(new_site: Site) ->
     site.group.run_on_each(lose_data)
     site.group.run_on_each(lambda one: one.systemctl("start", "etcd"))
     first.connect().put(b"after the loss", b"value")
-    wait_until(lambda: first.machine.run("dcos-etcdctl", "backup", repository).returncode == 0)
+    wait_until(lambda: "[cluster-reset]" in first.machine.run("dcos-etcdctl", "backup", repository).stderr)
 
     assert list_risks(site.plan(repository, on=first)["plan"]) == ["emptied-cluster"]
     newest = max(first.host_path(repository).glob("snapshots/*.zst")).name
