@@ -32,9 +32,9 @@ def issue_warnings(messages: Iterable[str]) -> None:
     _ISSUED.set(frozenset(unique))
 
 
-def log_problem(topic: str, problem: Problem, *, is_error: bool = False) -> None:
-    """Log a problem. `is_error` is true if it fails the run of a job."""
-    log.warning(topic, f"{'error' if is_error else 'warning'}: {problem}")
+def log_problem(topic: str, problem: Problem, *, is_error: bool = False, is_shown: bool = False) -> None:
+    """Log a problem. `is_error` is true if it fails the run of a job. `is_shown` keeps it from stderr."""
+    log.warning(topic, f"{'error' if is_error else 'warning'}: {problem}", is_shown=is_shown)
 
 
 def log_warnings(result: object) -> None:
@@ -43,4 +43,4 @@ def log_warnings(result: object) -> None:
     _ISSUED.set(frozenset())
     for warning in list_warnings(result):
         # Python has already printed an issued warning, unless the program filters it.
-        log.warning("call", f"warning: {warning}", is_shown=warning.message in issued)
+        log_problem("call", warning, is_shown=warning.message in issued)

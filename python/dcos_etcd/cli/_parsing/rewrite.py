@@ -4,12 +4,13 @@ import argparse
 import os
 from functools import partial
 
+from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.ignored import accept_always_on
 from dcos_etcd.cli._risks import add_accept_flag
 
 PREFIX_FLAGS = ("prefix", "exclude_prefix")
-CHANGE_FLAGS = (*PREFIX_FLAGS, "compact", "disable_auth", "drop_leases")
+CHANGE_FLAGS = tuple(Rewrite().to_arguments())
 """Flags that change the restored data, also in `recover`."""
 
 DATA_FLAGS = ("at", "revision", "bump_revision", *CHANGE_FLAGS, "skip_hash_check", "accept", "dry_run")
