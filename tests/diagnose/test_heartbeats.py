@@ -108,8 +108,10 @@ def test_a_stale_gauge_is_a_warning_until_the_advised_restart(start, size, versi
     assert (found.healthy, finding_ids(found)) == (True, [("warning", "peer-gauge-stale")])
     assert f"restart etcd on m{size}," in get_finding(found, "peer-gauge-stale").advice
     port.refused = NOTHING
-    cluster.members[-1].restart()
+    # The connections end with the process. A cut after its start would be a new fault of the links.
+    cluster.members[-1].stop()
     port.disconnect()
+    cluster.members[-1].start()
     diagnose_until(cluster, lambda it: finding_ids(it) == [])
 
 
