@@ -58,8 +58,19 @@ impl Repository {
     }
 
     /// Returns whether plaintext must be refused. A key that may only write can't find that out, and gets false.
-    pub fn is_encrypted(&self) -> bool {
-        self.catalog().is_ok_and(|catalog| Encryption::new(&catalog.backups, &catalog.marks).is_on())
+    ///
+    /// # Errors
+    /// Any other failure of the listing, because the repository may be encrypted.
+    pub fn is_encrypted(&self) -> Result<bool> {
+        use std::io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
+
+        match self.catalog() {
+            Ok(catalog) => Ok(Encryption::new(&catalog.backups, &catalog.marks).is_on()),
+            Err(Error::Io { source, .. }) if matches!(source.kind(), PermissionDenied | NotFound | NotADirectory) => {
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns the refusal of plaintext.
@@ -78,8 +89,12 @@ impl Repository {
     pub fn refuse_around(new: &crate::storage::Location) -> Result<()> {
         // The parent of the working directory is that directory again.
         let dirs = std::iter::successors(new.parent(), |dir| dir.parent().filter(|up| up.to_path() != dir.to_path()));
-        let mut around =
-            Self::containing(new).map(|(found, _)| found).into_iter().chain(dirs.map(|dir| Self::open(&dir)));
-        around.find(Self::is_encrypted).map_or(Ok(()), |repository| Err(repository.plaintext_error()))
+        let around = Self::containing(new).map(|(found, _)| found).into_iter().chain(dirs.map(|dir| Self::open(&dir)));
+        for repository in around {
+            if repository.is_encrypted()? {
+                return Err(repository.plaintext_error());
+            }
+        }
+        Ok(())
     }
 }

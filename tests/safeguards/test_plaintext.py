@@ -197,14 +197,22 @@ def test_an_empty_list_of_recipients_is_refused(member, tmp_path, name):
         dcos_etcd.backup(tmp_path / "etcd.tar.zst", **{name: []}, **member.access)
 
 
-def test_a_failed_listing_lets_no_plaintext_through(member, object_store):
+@pytest.mark.parametrize(
+    "command", ["backup {repository}", "backup {file}", "export {archive} {file}", "record {repository}"]
+)
+def test_a_failed_listing_lets_no_plaintext_through(member, archive, object_store, command):
     repository = dcos_etcd.Repository(f"{object_store.url}/{uuid4()}/")
     repository.backup(recipients=KEY, **member.access)
+    file = f"{repository.path.rstrip('/')}/by-hand.tar.zst"
+    words = [word.format(repository=repository.path, file=file, archive=archive) for word in command.split()]
+    flags, writes = [] if "export" in words else cluster_flags(member.access), []
 
     def fail_listing(request):
+        writes.extend(filter(None, [request.startswith(("PUT", "POST"))]))
         return "400 BadRequest" if "list-type" in request else None
 
     with FaultyHttpProxy(object_store.endpoint, fail_listing) as proxy:
-        done = call_main("backup", repository.path, *cluster_flags(member.access), AWS_ENDPOINT_URL=proxy.url)
+        done = call_main(*words, *flags, AWS_ENDPOINT_URL=proxy.url)
 
-    assert (done.returncode, [backup.encrypted for backup in repository.list()]) == (1, [True])
+    assert (done.returncode, writes) == (1, []), done.stderr
+    assert "listing" in done.stderr

@@ -97,7 +97,7 @@ impl Recorder {
         let connector = EndpointConnector::new(&options.backup.access)?.require_leader();
         let is_encrypted = !recipients.is_empty();
         let repository = Repository::open(location);
-        if options.backup.lacks_recipient() && repository.is_encrypted() {
+        if options.backup.lacks_recipient() && repository.is_encrypted()? {
             return Err(repository.plaintext_error());
         }
         let mut backups = Backups::new(&repository, options, progress.clone(), Arc::clone(&on_event));
@@ -510,7 +510,8 @@ impl Recorder {
             Outcome::Backup(Err(error)) if !self.has_started => return Err(ConnectionEnd::Failed(error)),
             // Change files are plaintext too, and no look at the repository comes before an overdue backup.
             Outcome::Backup(Err(error @ Error::InvalidArgument { .. }))
-                if self.options.backup.lacks_recipient() && Repository::open(&self.location).is_encrypted() =>
+                if self.options.backup.lacks_recipient()
+                    && Repository::open(&self.location).is_encrypted().unwrap_or(true) =>
             {
                 return Err(ConnectionEnd::Failed(error));
             }
