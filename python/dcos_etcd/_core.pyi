@@ -456,7 +456,7 @@ def check_repository(
     running_age: int = 0,
 ) -> StartableTask[Data[models.RepositoryCheck]]: ...
 def accept_dangers(
-    path: str, names: list[str], *, reset: str | None, identities: Identities, read_all: bool, dry_run: bool
+    path: str, names: list[str], *, identities: Identities, read_all: bool, dry_run: bool
 ) -> StartableTask[list[str]]: ...
 def read_events(
     path: str | Store, own: str | None, *, is_monitored: bool, is_job: bool, is_strict: bool

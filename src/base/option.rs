@@ -106,7 +106,6 @@ macro_rules! options {
 
 options! {
     ACCEPT = "--accept", "accept";
-    ACCEPT_RESET = "--accept-reset", "accept_reset";
     ALLOW_OTHER_CLUSTER = "--allow-other-cluster", "allow_other_cluster=True";
     AT = "--at", "at";
     BACKUP_EVERY = "--backup-every", "backup_every";

@@ -3,7 +3,7 @@
 use super::check::{MaxAges, check};
 use super::list::ListOptions;
 use crate::base::error::{Error, Result};
-use crate::base::option::{ACCEPT, ACCEPT_RESET};
+use crate::base::option::ACCEPT;
 use crate::base::progress::Progress;
 use crate::repository::marks::MarkKind;
 use crate::repository::timeline::Timeline;
@@ -14,8 +14,6 @@ use crate::repository::{Repository, Sighting, Survey};
 pub struct Acceptances {
     /// The names that alerts and states give: a [`Sighting`], or the first backup after a reset.
     pub names: Vec<String>,
-    /// The name of the first backup after a reset. Its alert ends, and `prune` may delete the backups before it.
-    pub reset: Option<String>,
     /// True if nothing is written.
     pub dry_run: bool,
 }
@@ -31,7 +29,7 @@ pub fn accept(
     now: u64,
     progress: &dyn Progress,
 ) -> Result<Vec<String>> {
-    if acceptances.names.is_empty() && acceptances.reset.is_none() {
+    if acceptances.names.is_empty() {
         return Ok(Vec::new());
     }
     let mut survey = Survey::new(repository, &options.identities, now, progress)?;
@@ -40,9 +38,13 @@ pub fn accept(
     let resets: Vec<_> = resets.iter().map(|reset| timeline.reset_name(*reset)).collect();
     let is_reset = |name: &&String| resets.contains(&name.as_str()) || timeline.is_accepted(name);
     let (mut reset_names, mut other_names): (Vec<_>, Vec<_>) = acceptances.names.iter().partition(is_reset);
-    reset_names.extend(&acceptances.reset);
     reset_names.retain(|name| !timeline.is_accepted(name));
-    reset_names.iter().try_for_each(|name| check_reset(timeline, name, &resets, repository))?;
+    if let Some(name) = reset_names.first().filter(|_| timeline.is_foreign()) {
+        return Err(Error::invalid_argument(format!(
+            "{ACCEPT} {name}: nothing is written next to the backups of another tool. Move the backups before the reset \
+             to another directory"
+        )));
+    }
     other_names.retain(|name| !Sighting::parse(name).is_some_and(|sighting| timeline.has_accepted(&sighting)));
     if !other_names.is_empty() {
         let open = check(repository, options, MaxAges::default(), now, progress)?.acceptable;
@@ -53,20 +55,6 @@ pub fn accept(
         other_names.iter().try_for_each(|name| repository.add_acceptance(name, now))?;
     }
     Ok(reset_names.into_iter().chain(other_names).cloned().collect())
-}
-
-fn check_reset(timeline: &Timeline, name: &str, resets: &[&str], repository: &Repository) -> Result<()> {
-    let reason = if timeline.is_foreign() {
-        "nothing is written next to the backups of another tool. Move the backups before the reset to another directory"
-            .to_owned()
-    } else if resets.contains(&name) {
-        return Ok(());
-    } else if resets.is_empty() {
-        format!("{} has no reset. Omit the flag", repository.location())
-    } else {
-        format!("this is not the first backup after a reset. Pass {}", resets.join(" or "))
-    };
-    Err(Error::invalid_argument(format!("{ACCEPT_RESET} {name}: {reason}")))
 }
 
 /// A name with a later time than the danger would also accept its return. An earlier one is from an older message.

@@ -59,17 +59,15 @@ pub(super) fn check_repository(
 
 /// Creates a task that accepts alerts and states, and returns the names that were not accepted before.
 #[pyfunction]
-#[pyo3(signature = (path, names, *, reset, identities, read_all, dry_run))]
+#[pyo3(signature = (path, names, *, identities, read_all, dry_run))]
 pub(super) fn accept_dangers(
     path: PathBuf,
     names: Vec<String>,
-    reset: Option<String>,
     identities: PyIdentities,
     read_all: bool,
     dry_run: bool,
 ) -> PyStartableTask {
-    let (options, acceptances) =
-        (ListOptions { identities: identities.0, read_all }, Acceptances { names, reset, dry_run });
+    let (options, acceptances) = (ListOptions { identities: identities.0, read_all }, Acceptances { names, dry_run });
     PyStartableTask::blocking(move |progress| accept(&open(&path)?, &acceptances, &options, now_seconds(), progress))
 }
 

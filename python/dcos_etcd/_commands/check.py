@@ -57,14 +57,15 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
         identity: As in `list`. If it does not open the newest backup, that is an alert.
         read_all: As in `list`.
         accept: The name that an alert or a warning gives, or several. That danger is no longer reported, unless it
-            comes back. This stores a mark, and deletes nothing.
-        accept_reset: The name that the alert `cluster-reset` gives. This reset is stored as intended, so that its
-            alert ends, and `prune` can delete the backups before it.
+            comes back. This stores a mark, and deletes nothing. After an accepted `cluster-reset`, `prune` can delete
+            the backups before it.
+        accept_reset: One more name for `accept`.
         strict: Let each of `RepositoryCheck.named_warnings` fail the check, and not only those with `Problem.fails`.
         textfile: A file that is replaced with metrics for Prometheus, even if the repository can't be read.
     """
     identities = read_identities(identity)
-    accepting = accept_task(path, accept, accept_reset, identity=identities, read_all=read_all)
+    names = [*to_list(accept), *to_list(accept_reset or ())]
+    accepting = accept_task(path, names, identity=identities, read_all=read_all)
     max_age = MAX_AGE if max_age is None else max_age
     checking = check_task(path, max_age, max_drill_age, identity=identities, read_all=read_all)
 
@@ -83,7 +84,6 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
 def accept_task(
     path: StrPath,
     names: str | Iterable[str],
-    reset: str | None,
     *,
     identity: IdentityFiles | _core.Identities,
     read_all: bool,
@@ -92,7 +92,7 @@ def accept_task(
     """Return the task that accepts dangers. Its result has the names that were not accepted before."""
     identities = read_identities(identity)
     core_task = _core.accept_dangers(
-        core_path(path), to_list(names), reset=reset, identities=identities, read_all=read_all, dry_run=dry_run
+        core_path(path), to_list(names), identities=identities, read_all=read_all, dry_run=dry_run
     )
     return StartableTask(core_task, list)
 

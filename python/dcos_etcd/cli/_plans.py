@@ -70,15 +70,13 @@ def print_mark(error: SnapshotError) -> None:
 
 def skip_check_writes(flags: argparse.Namespace) -> None:
     """Remove the flags with which `check` writes, and say what they would do."""
-    textfile, names, reset = flags.textfile, flags.accept or (), flags.accept_reset
-    flags.textfile = flags.accept = flags.accept_reset = None
+    textfile, names = flags.textfile, flags.accept or ()
+    flags.textfile = flags.accept = None
     if textfile is not None:
         would(f"write the metrics to {textfile}")
     flags.identity = read_identities(flags.identity)
-    for name in accept_task(
-        flags.path, names, reset, identity=flags.identity, read_all=flags.read_all, dry_run=True
-    ).run():
-        would(f"accept the reset before {name}, which ends its alert" if name == reset else f"accept {name}")
+    for name in accept_task(flags.path, names, identity=flags.identity, read_all=flags.read_all, dry_run=True).run():
+        would(f"accept {name}")
 
 
 def _print_plan(flags: argparse.Namespace, plan: dict[str, Any], action: str) -> None:

@@ -182,8 +182,7 @@ impl Timeline {
         let end = if self.is_foreign() {
             "move the older backups to another directory".to_owned()
         } else {
-            let flag = if count > 1 { "--accept" } else { "--accept-reset" };
-            let flags: Vec<_> = all.iter().map(|one| format!("{flag} {}", self.reset_name(*one))).collect();
+            let flags: Vec<_> = all.iter().map(|one| format!("--accept {}", self.reset_name(*one))).collect();
             format!("run: {}", command(format_args!("check {} {}", self.repository.quoted(), flags.join(" "))))
         };
         let more = if count > 1 { format!(" This has happened {count} times.") } else { String::new() };

@@ -23,15 +23,10 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--accept",
+        "--accept-reset",
         metavar="NAME",
         action="append",
         help="end an alert or a lasting warning until its cause comes back; the message gives NAME; can be repeated",
-    )
-    parser.add_argument(
-        "--accept-reset",
-        metavar="NAME",
-        help="accept an intended reset, so that its alert ends and 'prune' may delete older backups; "
-        "the alert gives NAME",
     )
     shared.add_reading_flags(parser)
     add_ping_flag(parser)
@@ -52,7 +47,6 @@ def _run(flags: argparse.Namespace) -> str | None:
             identity=flags.identity,
             read_all=flags.read_all,
             accept=flags.accept or (),
-            accept_reset=flags.accept_reset,
             strict=flags.strict,
         )
     except Exception as error:
@@ -85,6 +79,6 @@ def _failed_report(error_id: str, message: str) -> dict[str, object]:
 SPEC = Spec(
     _add_args,
     _run,
-    dry_run="check, but leave out --accept, --accept-reset, --textfile and --ping-url",
+    dry_run="check, but leave out --accept, --textfile and --ping-url",
     failed_report=_failed_report,
 )

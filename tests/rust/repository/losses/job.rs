@@ -92,7 +92,7 @@ impl Job {
     }
 
     pub(super) fn accept(&self, name: &str) {
-        let acceptances = Acceptances { reset: Some(name.to_owned()), ..Acceptances::default() };
+        let acceptances = Acceptances { names: vec![name.to_owned()], ..Acceptances::default() };
         accept(&self.repository, &acceptances, &ListOptions::default(), self.now, &NoProgress).unwrap();
     }
 
