@@ -84,6 +84,7 @@ class Run:
     def take_over(self, unit: str | None = None) -> None:
         """Lock all members, and check that the plan still fits them."""
         planned = {**self.planned, **self.released}
+        self.fleet.report(planned, "checking")
         claim = self.fleet.lock(sorted(planned, key=lambda host: planned[host].setup.name), self.recovery.id)
         surveys, failures = survey_hosts(self.fleet, planned, unit, self.recovery.id)
         for host, now in surveys.items():

@@ -61,9 +61,6 @@ def _run(flags: argparse.Namespace) -> int:
     if not confirm(flags, risks=plan.risks):
         return DONE
     with show_progress(flags, is_listed=True) as progress:
-        # `apply` first locks and checks the members again. Its released sequence of events has none for that.
-        for member in plan.members:
-            progress(RecoveryProgress(host=member.host, step="checking"))
         report = plan.apply(accept=flags.accept, progress=progress)
     with failure_note(f"the cluster is {report.outcome}" if report.outcome == "recovered" else "the undo is complete"):
         print_warnings(report.warnings)

@@ -158,11 +158,11 @@ def _next_step(report: RestoreReport, flags: argparse.Namespace, *, has_warnings
     if not report.has_recorded_changes and os.path.isdir(report.path):  # noqa: PTH112 - it can be a URL
         opening += " a copy of this machine's"
     source = " ".join(map(quote, _data_arguments(report, flags)))
-    ending = "then start etcd on all members"
+    ending = "unless you already have, then start etcd on all members"
     if terminal_width(sys.stdout) is None:
         return escape_line(f"{opening} {source}, {ending}")
     # The arguments are not wrapped, because the user would copy the line breaks with them.
-    return f"{_wrap(opening)}\n    {escape_line(source)}\n{_wrap(f'unless you already have, {ending}')}"
+    return f"{_wrap(opening)}\n    {escape_line(source)}\n{_wrap(ending)}"
 
 
 def _wrap(text: str) -> str:
