@@ -135,6 +135,7 @@ class Mistake(_Revertible):
     taken_back_at: datetime | None = None
     made_after: datetime | None = None
     made_before: datetime | None = None
+    _is_suspect: bool = field(default=True, repr=False, metadata={"json": False})
     if TYPE_CHECKING:
         _arguments: dict[str, Any] | None = None
     else:
@@ -184,10 +185,7 @@ class ChangeLog(ReportDisplay):
         operations: What is not routine, and can be undone with one command each: first those with changes,
             then those that only delete, each oldest first.
         hidden_operations: The number of further ones, above the limit.
-        mistakes: The `operations` that are most likely accidents: deletions, changes of Kubernetes objects, and rare
-            overwrites among keys that clients rewrite all the time, such as heartbeats. To see every overwrite, use
-            `operations`.
-        hidden_mistakes: The number of further ones, above the limit.
+        hidden_mistakes: The number of `mistakes` among those.
         undo: A command as in `ChangeGroup` that undoes the last deletion, if there is one. If its operation has
             changed a key and then deleted it, the key gets its value from before both steps.
         step: The length of each item of `counts`, in seconds. Without times, it is in revisions.
@@ -209,13 +207,23 @@ class ChangeLog(ReportDisplay):
     gaps: tuple[str, ...]
     damaged: tuple[str, ...]
     warnings: tuple[str, ...]
-    mistakes: tuple[Mistake, ...] = ()
     hidden_mistakes: int = 0
     operations: tuple[Mistake, ...] = ()
     hidden_operations: int = 0
     ends_at: datetime | None = None
     _ending: tuple[str, str | None] | None = field(default=None, repr=False, compare=False, metadata={"json": False})
     _hints: tuple[str, ...] = field(default=(), repr=False, compare=False, metadata={"json": False})
+
+    _DERIVED = ("mistakes",)
+
+    @property
+    def mistakes(self) -> tuple[Mistake, ...]:
+        """The `operations` that are most likely accidents.
+
+        These are deletions, changes of Kubernetes objects, and rare overwrites among keys that clients rewrite all the
+        time, such as heartbeats. To see every overwrite, use `operations`.
+        """
+        return tuple(operation for operation in self.operations if operation._is_suspect)
 
     @property
     def ok(self) -> bool:

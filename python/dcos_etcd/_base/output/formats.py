@@ -134,11 +134,13 @@ def to_json_value(value: Any) -> Any:  # noqa: ANN401 - any model or JSON value
     """Convert a model, or a dict or list with models, to dicts, lists, numbers and strings.
 
     A field `key` with bytes is written as text, or as `key_base64` if the bytes are not valid UTF-8. A field with the
-    metadata `{"json": False}` is left out. Bytes in a list are written as by `escape_bytes`.
+    metadata `{"json": False}` is left out, and the properties that a model names in `_DERIVED` are added. Bytes in a
+    list are written as by `escape_bytes`.
     """
     if dataclasses.is_dataclass(value):
-        fields = [field for field in dataclasses.fields(value) if field.metadata.get("json", True)]
-        value = {_ETCD_JSON_KEYS.get(field.name, field.name): getattr(value, field.name) for field in fields}
+        names = [field.name for field in dataclasses.fields(value) if field.metadata.get("json", True)]
+        names += getattr(value, "_DERIVED", ())
+        value = {_ETCD_JSON_KEYS.get(name, name): getattr(value, name) for name in names}
     elif hasattr(value, "_asdict"):
         value = value._asdict()
     if isinstance(value, dict):

@@ -136,7 +136,6 @@ def _build_log(found: Log, request: Request, source: str) -> ChangeLog:
         groups=groups,
         operations=entries.operations,
         hidden_operations=entries.hidden_operations,
-        mistakes=entries.mistakes,
         hidden_mistakes=entries.hidden_mistakes,
         undo=undo_last_deletion(found, groups, request),
         step=step,

@@ -38,12 +38,11 @@ class Entries(NamedTuple):
 
     operations: tuple[Mistake, ...]
     hidden_operations: int
-    mistakes: tuple[Mistake, ...]
     hidden_mistakes: int
 
 
 def build_entries(log: Log, request: Request) -> Entries:
-    plain = [(found, _of_keys(found, request)) for found in log["operations"]]
+    plain = [_of_keys(found, request) for found in log["operations"]]
     # A revision that deletes several objects was not written by an API server, and counts as plain keys.
     bulk = {(found["first_revision"], found["last_revision"]) for found in log["operations"]}
     of_objects = [
@@ -51,14 +50,9 @@ def build_entries(log: Log, request: Request) -> Entries:
         for found in log["mistakes"]
         if (found["first_revision"], found["last_revision"]) not in bulk
     ]
-    operations = sorted([*(entry for _, entry in plain), *of_objects], key=_order)
-    # Programs undo each of `mistakes` without asking, and most overwrites of plain keys are meant.
-    suspects = [entry for found, entry in plain if found["deleted"] or found["is_among_heartbeats"]]
-    mistakes = sorted([*suspects, *of_objects], key=_order)
+    operations = sorted([*plain, *of_objects], key=_order)
     overwrites, deletions = log["hidden_operations"]
-    return Entries(
-        tuple(operations), log["hidden"] + deletions + overwrites, tuple(mistakes), log["hidden"] + deletions
-    )
+    return Entries(tuple(operations), log["hidden"] + deletions + overwrites, log["hidden"] + deletions)
 
 
 def _order(entry: Mistake) -> tuple[bool, float, int]:
@@ -138,7 +132,11 @@ def _of_keys(found: FoundOperation, request: Request) -> Mistake:
         notes.append("it also undoes the overwrites, so add --deleted if those were intended")
     summary = keys.summarize(members, counts, found["prefix"])
     note = found["obstacle"] or "; ".join(notes) or None
-    return _build(found, choose_keys(found, request), request, summary=summary, **counts, note=note)
+    # Programs undo each of `ChangeLog.mistakes` without asking, and most overwrites of plain keys are meant.
+    is_suspect = bool(found["deleted"] or found["is_among_heartbeats"])
+    return _build(
+        found, choose_keys(found, request), request, summary=summary, **counts, note=note, _is_suspect=is_suspect
+    )
 
 
 def _of_objects(found: FoundMistake, subjects: list[Subject], request: Request) -> Mistake:
