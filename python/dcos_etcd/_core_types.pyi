@@ -110,9 +110,7 @@ class BackupPlan(TypedDict):
     size: int
     included_files: int
     include_error: str | None
-    warnings: list[str]
-    named_warnings: list[Data[models.Problem]]
-    notes: list[Data[models.Problem]]
+    _problems: list[Data[models.Problem]]
 
 class ComparisonResult(TypedDict):
     """See `Comparison` in `python/results.rs`."""

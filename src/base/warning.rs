@@ -222,14 +222,11 @@ impl IntoIterator for Warnings {
     }
 }
 
-/// Writes three fields of a report: all messages, the events and states, and the notes.
+/// Writes the one field from which a report in Python derives its lists of warnings.
 impl Serialize for Warnings {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (notes, named): (Vec<_>, Vec<_>) = self.iter().partition(|warning| warning.is_note());
-        let mut fields = serializer.serialize_struct("Warnings", 3)?;
-        fields.serialize_field("warnings", &self.messages())?;
-        fields.serialize_field("named_warnings", &named)?;
-        fields.serialize_field("notes", &notes)?;
+        let mut fields = serializer.serialize_struct("Warnings", 1)?;
+        fields.serialize_field("_problems", &self.0)?;
         fields.end()
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::base::error::Result;
 use crate::base::progress::Progress;
-use crate::base::warning::Warning;
+use crate::base::warning::{WarningId, Warnings};
 use crate::repository::timeline::{DamagedFile, Gap, HistorySpan, Range, Span, Timeline};
 use crate::repository::{Budget, DrillResult, Repository, StoredBackup, Survey};
 use crate::storage::encryption::Identities;
@@ -47,9 +47,7 @@ pub struct Listing {
     /// The backups of other tools in a repository of ours.
     pub others: Vec<StoredBackup>,
     /// The states, files that are not listed, other clusters, and other paths with backups.
-    pub warnings: Vec<String>,
-    /// The states.
-    pub states: Vec<Warning>,
+    pub warnings: Warnings,
 }
 
 /// Lists a repository. `now` is a Unix time in seconds.
@@ -89,10 +87,12 @@ fn describe(timeline: &Timeline) -> Listing {
             backup.set_holds(reasons);
         }
     }
-    let states: Vec<_> = timeline.open_states().map(|state| state.warning).collect();
-    let mut warnings = timeline.remarks().to_vec();
-    warnings.extend(rivals.into_iter().chain(timeline.reset_alarm()).chain(hint));
-    warnings.extend(states.iter().map(|state| state.message.clone()));
+    let mut warnings = Warnings::default();
+    warnings.push_each(WarningId::FilesUnlisted, timeline.remarks().to_vec());
+    warnings.push_each(WarningId::SecondCluster, rivals);
+    warnings.push_each(WarningId::ClusterReset, timeline.reset_alarm());
+    warnings.push_each(WarningId::OtherBackups, hint);
+    warnings.extend(timeline.open_states().map(|state| state.warning));
     Listing {
         snapshots,
         drills: timeline.drills().to_vec(),
@@ -107,6 +107,5 @@ fn describe(timeline: &Timeline) -> Listing {
         changes_saved_until: timeline.saved_until(),
         others: Vec::new(),
         warnings,
-        states,
     }
 }

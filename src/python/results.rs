@@ -101,7 +101,7 @@ into_python!(MemberInspection, |py, found| {
 
 into_python!(DamagedFile, DrillResult, Gap, HistorySpan, Range, Span, Warning);
 into_python!(Listing, |py, listing| {
-    dict!(
+    let fields = dict!(
         py,
         snapshots: listing.snapshots,
         drills: listing.drills,
@@ -115,9 +115,8 @@ into_python!(Listing, |py, listing| {
         unchecked_files: listing.unchecked_files,
         locked_files: listing.locked_files,
         others: listing.others,
-        warnings: listing.warnings,
-        named_warnings: listing.states,
-    )
+    );
+    fill_dict(&listing.warnings, fields)?
 });
 into_python!(Check, |py, check| {
     let fields = dict!(

@@ -87,7 +87,7 @@ def test_every_id_is_in_all_five_outputs(cluster, run_job, monkeypatch):
             result = await run(task)
             return replace(result, alarms=alarms) if isinstance(result, dcos_etcd.RepositoryCheck) else result
 
-        backup = replace(report.backup, named_warnings=warnings)
+        backup = replace(report.backup, _problems=warnings)
         return check(self, add_alerts, replace(report, backup=backup, failed_steps=failures))
 
     def interrupt():
@@ -191,10 +191,16 @@ def test_a_warning_needs_an_id_of_the_table():
         make_warning("new-idea", "text")
 
 
-def test_a_report_that_a_program_has_built_keeps_its_warnings():
-    named = Problem(id="keys-deleted", severity="warning", message="deleted")
-    backup = replace(REPORTS["backup"], warnings=("advice", "deleted"), named_warnings=(named,), notes=())
+def test_all_lists_of_warnings_come_from_the_stored_problems():
+    note, named = make_warning("store", "advice"), make_warning("keys-deleted", "deleted")
+    backup = replace(REPORTS["backup"], _problems=(note, named))
+    document = backup.to_dict()
 
+    assert (backup.warnings, backup.named_warnings, backup.notes) == (("advice", "deleted"), (named,), (note,))
+    assert (document["warnings"], [one["id"] for one in document["named_warnings"] + document["notes"]]) == (
+        ["advice", "deleted"],
+        ["keys-deleted", "store"],
+    )
     report = dcos_etcd.JobReport(backup=backup)
 
     assert (report.warnings, report.all_problems, report.ok) == (("advice", "deleted"), (named,), True)

@@ -34,7 +34,7 @@ from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.retention import Retention
 from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import JobError
-from dcos_etcd.models import BackupReport, SkippedEndpoint
+from dcos_etcd.models import BackupReport, Problem, SkippedEndpoint
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._warnings import add_warnings, make_warning
 
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import Duration, ProgressArgument, Rate, StrPath
     from dcos_etcd._calls.steps import Runner
     from dcos_etcd._core_types import BackupPlan as CorePlan
-    from dcos_etcd.models import JobReport, Problem, Tls
+    from dcos_etcd.models import JobReport, Tls
 
 
 @make_blocking
@@ -336,7 +336,7 @@ class BackupTask(Task[BackupReport]):
                 include_error=found["include_error"],
                 is_job=is_job,
                 prunes=self.job.prunes,
-                warnings=tuple(found["warnings"]),
+                warnings=tuple(build_model(Problem, one).message for one in found["_problems"]),
                 _task=self,
             )
 

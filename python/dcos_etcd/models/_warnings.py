@@ -5,9 +5,33 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from dcos_etcd import _core
+from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.models.problem import Problem
 
 R = TypeVar("R")
+
+
+class WarningReport(TabularReport):
+    """A report that stores its warnings with their ids, in the field `_problems`."""
+
+    __slots__ = ()
+    _DERIVED = ("warnings", "named_warnings", "notes")
+    _problems: tuple[Problem, ...]
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The messages of all warnings."""
+        return tuple(problem.message for problem in self._problems)
+
+    @property
+    def named_warnings(self) -> tuple[Problem, ...]:
+        """The warnings that reach the monitors of a job, such as a missing key, with their ids."""
+        return tuple(problem for problem in self._problems if problem.severity != "note")
+
+    @property
+    def notes(self) -> tuple[Problem, ...]:
+        """The other warnings, with their ids."""
+        return tuple(problem for problem in self._problems if problem.severity == "note")
 
 
 def make_warning(warning_id: str, message: str) -> Problem:
@@ -18,27 +42,18 @@ def make_warning(warning_id: str, message: str) -> Problem:
 
 
 def add_warnings(report: R, warnings: Iterable[Problem]) -> R:
-    """Return a report with these warnings before its own. A report without fields for ids gets only the messages."""
-    added = list(warnings)
-    fields: dict[str, list[Any]] = {
-        "warnings": [warning.message for warning in added],
-        "named_warnings": [warning for warning in added if warning.severity != "note"],
-        "notes": [warning for warning in added if warning.severity == "note"],
-    }
+    """Return a report with these warnings before its own. A report without ids gets only the messages."""
     model: Any = report
-    extended: R = replace(
-        model, **{name: (*new, *getattr(model, name)) for name, new in fields.items() if hasattr(model, name)}
-    )
+    if isinstance(report, WarningReport):
+        model = replace(model, _problems=(*warnings, *report._problems))
+    elif hasattr(report, "warnings"):
+        model = replace(model, warnings=(*(warning.message for warning in warnings), *model.warnings))
+    extended: R = model
     return extended
 
 
-def list_warnings(report: object) -> list[Problem]:
-    """Return all warnings of a report.
-
-    The reports of other commands, and those that a program has built itself, have messages without an id. These count
-    as notes.
-    """
-    known = [*getattr(report, "named_warnings", ()), *getattr(report, "notes", ())]
-    messages = {warning.message for warning in known}
-    others = (message for message in getattr(report, "warnings", ()) if message not in messages)
-    return [*known, *(Problem(id="unnamed", severity="note", message=message) for message in others)]
+def list_warnings(report: object) -> tuple[Problem, ...]:
+    """Return all warnings of a report. Messages without an id count as notes."""
+    if isinstance(report, WarningReport):
+        return report._problems
+    return tuple(Problem(id="unnamed", severity="note", message=text) for text in getattr(report, "warnings", ()))

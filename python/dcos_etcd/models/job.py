@@ -84,9 +84,7 @@ class JobReport(TabularReport):
     @property
     def warnings(self) -> tuple[str, ...]:
         """The warnings of all steps, each once, without those that are alerts too."""
-        steps = [step for step in (self.backup, self.prune, self.check) if step is not None]
-        own = (*self.own_warnings, *self.earlier_events)
-        messages = [*(one.message for one in own), *(one for step in steps for one in step.warnings)]
+        messages = (warning.message for warning in self._list_warnings())
         return tuple(dict.fromkeys(message for message in messages if not self._is_alert(message)))
 
     def _is_alert(self, message: str) -> bool:

@@ -14,7 +14,8 @@ from dcos_etcd._base.output.formats import (
 )
 from dcos_etcd._base.output.options import either, option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportBlock, ReportTable
-from dcos_etcd._base.output.report import ReportDisplay, TabularReport
+from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd.models._warnings import WarningReport
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.snapshot import DatabaseCheck, describe_holds
@@ -309,7 +310,7 @@ class DamagedChangeFile:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class BackupList(TabularReport):
+class BackupList(WarningReport):
     """The backups, the results of test restores, and the recorded changes in a repository.
 
     Attributes:
@@ -327,8 +328,6 @@ class BackupList(TabularReport):
         locked_files: The number of encrypted change files that are whole, but that no private key has opened. They can
             hide gaps, so `restorable` may include times that a restore refuses.
         others: The backups of other tools, if the directory also has our own. Otherwise they are in `snapshots`.
-        warnings: Lasting dangers, files that don't count as backups, other clusters, and other paths with backups.
-        named_warnings: The lasting dangers, as in `RepositoryCheck`.
         histories: The timelines that `backup` and `record` have stored, oldest first. Can be empty for old backups.
     """
 
@@ -342,10 +341,9 @@ class BackupList(TabularReport):
     failed_drills: tuple[DrillResult, ...] = ()
     unchecked_files: int = 0
     others: tuple[StoredBackup, ...] = ()
-    warnings: tuple[str, ...] = ()
     histories: tuple[StoredHistory, ...] = ()
-    named_warnings: tuple[Problem, ...] = field(default=(), compare=False)
     locked_files: int = 0
+    _problems: tuple[Problem, ...] = field(default=(), metadata={"json": False})
 
     @property
     def backups(self) -> tuple[StoredBackup, ...]:
@@ -430,7 +428,7 @@ class RepositoryAlarm:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RepositoryCheck(TabularReport):
+class RepositoryCheck(WarningReport):
     """The result of checking a repository. The verdict is `ok`.
 
     Attributes:
@@ -453,9 +451,6 @@ class RepositoryCheck(TabularReport):
             modification time is known. `clusters`: whether all are of one cluster.
             `decryption`: values encrypted at rest, which the last test restore, or that of the newest backup, could
             not decrypt.
-        warnings: Lasting dangers, newer files that don't count as backups, and doubts about the newest backup.
-        named_warnings: The dangers that last until they are fixed or accepted, such as a missing key.
-        notes: The other warnings, with their ids.
         acceptable: The names with which `accept` ends these dangers and alerts, apart from `cluster-reset`.
         strict: True if each of `named_warnings` fails the check.
     """
@@ -468,11 +463,9 @@ class RepositoryCheck(TabularReport):
     last_drill: DrillResult | None
     changes_saved_until: datetime | None
     not_checked: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()
-    named_warnings: tuple[Problem, ...] = ()
-    notes: tuple[Problem, ...] = field(default=(), compare=False)
     acceptable: tuple[str, ...] = field(default=(), compare=False)
     strict: bool = False
+    _problems: tuple[Problem, ...] = field(default=(), metadata={"json": False})
 
     def __post_init__(self) -> None:
         if any(warning.fails for warning in self.named_warnings):
@@ -535,7 +528,7 @@ class PruneDecision:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class PruneReport(TabularReport):
+class PruneReport(WarningReport):
     """The backups that were kept and deleted, or the plan if `dry_run` was set.
 
     Attributes:
@@ -545,19 +538,14 @@ class PruneReport(TabularReport):
         change_files: The number of deleted files with recorded changes. The changes after a backup are deleted together
             with it. A small file is also deleted if a larger file contains its changes.
         dry_run: True if nothing was deleted.
-        warnings: Corruption that was found, and files that could not be checked.
-        named_warnings: The warnings that reach the monitors of a job, with their ids.
-        notes: The other warnings, with their ids.
     """
 
     decisions: tuple[PruneDecision, ...]
     incomplete: tuple[str, ...]
     change_files: int
     dry_run: bool
-    warnings: tuple[str, ...] = ()
-    named_warnings: tuple[Problem, ...] = field(default=(), compare=False)
-    notes: tuple[Problem, ...] = field(default=(), compare=False)
     _change_names: tuple[str, ...] = field(default=(), repr=False, compare=False, metadata={"json": False})
+    _problems: tuple[Problem, ...] = field(default=(), metadata={"json": False})
 
     def _awaits_reset(self) -> bool:
         """Return whether an open reset keeps a backup that the rules would delete."""

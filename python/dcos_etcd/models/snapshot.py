@@ -13,7 +13,8 @@ from dcos_etcd._base.output.formats import (
     to_json_value,
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
-from dcos_etcd._base.output.report import ReportDisplay, TabularReport
+from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd.models._warnings import WarningReport
 from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.problem import Problem
@@ -174,7 +175,7 @@ def describe_holds(reasons: Iterable[str]) -> str:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class BackupReport(TabularReport):
+class BackupReport(WarningReport):
     """The result of a backup.
 
     Attributes:
@@ -185,7 +186,6 @@ class BackupReport(TabularReport):
         skipped: The endpoints that were tried before and skipped.
         manifest: The manifest of the archive.
         duration_seconds: The duration of the backup.
-        warnings: The warnings. The backup is complete, and `manifest.check` has its verdict.
         kind: The format of the file, as in `VerifyReport`. `backup` always sets it.
         without_quorum: True if the member could not reach a quorum or has the alarm CORRUPT, so that the snapshot may
             lack the last writes of the cluster. A repository stores this with the backup.
@@ -194,8 +194,6 @@ class BackupReport(TabularReport):
         pin: The reason for which the backup is pinned in its repository, or `None`.
         held: The older backups that `Repository.prune` keeps from now on, because this one may not replace them. Each
             has its name, and a value of `StoredBackup.held`. A backup with several reasons appears several times.
-        named_warnings: The warnings that reach the monitors of a job, with their ids.
-        notes: The other warnings, with their ids.
         needs: What a restored cluster needs besides the data. `None` for a corrupt or unchecked database.
         include_error: Names the paths of `include` that were not saved. Only the report of a failed job has it.
     """
@@ -207,17 +205,15 @@ class BackupReport(TabularReport):
     skipped: tuple[SkippedEndpoint, ...]
     manifest: BackupManifest
     duration_seconds: float
-    warnings: tuple[str, ...]
     kind: Literal["tar.gz", "tar.zst", "tar", "db"] | None = None
     without_quorum: bool = False
     archive_blake3: str | None = None
     encrypted: bool = False
     pin: str | None = None
     held: tuple[tuple[str, str], ...] = ()
-    named_warnings: tuple[Problem, ...] = ()
     needs: RestoreNeeds | None = None
     include_error: str | None = None
-    notes: tuple[Problem, ...] = field(default=(), compare=False)
+    _problems: tuple[Problem, ...] = field(default=(), metadata={"json": False})
 
     @property
     def revision(self) -> int:

@@ -100,7 +100,7 @@ class Upkeep:
         report = await self.finish(run, saved)
         if failure := report._describe_failure():
             raise JobError(failure, report=report)
-        return replace(saved, warnings=report.warnings, named_warnings=report.all_problems, notes=report._notes())
+        return replace(saved, _problems=tuple(report._list_warnings()))
 
     async def finish(self, run: Runner, backup: BackupReport | FailedStep) -> JobReport:
         """Confirm a backup, prune and check, and report the result."""
@@ -163,7 +163,7 @@ class Upkeep:
         return [*(problem.id for problem in last._errors()), *states]
 
     def _log(self, report: JobReport) -> None:
-        logged = list_warnings(report.backup) if self._service == "record" else []
+        logged = list_warnings(report.backup) if self._service == "record" else ()
         _log_problems(report, [note for note in report._notes() if note not in logged])
         steps = "; ".join(f"{step}: {result}" for step, result in report._describe_steps())
         log.info("job", f"{'ok' if report.ok else 'failed'}: {steps}")
@@ -261,8 +261,8 @@ def _without_states(report: JobReport) -> JobReport:
     """Leave the states of the repository to the next check, so that one that was fixed or accepted ends at once."""
     if report.backup is None or report.check is None:
         return report
-    own = tuple(warning for warning in report.backup.named_warnings if warning not in report.check.named_warnings)
-    return replace(report, backup=replace(report.backup, named_warnings=own))
+    own = tuple(warning for warning in report.backup._problems if warning not in report.check.named_warnings)
+    return replace(report, backup=replace(report.backup, _problems=own))
 
 
 def _log_problems(report: JobReport, problems: Iterable[Problem]) -> None:
