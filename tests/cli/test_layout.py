@@ -12,6 +12,7 @@ from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd.cli._commands.objects import history
 from dcos_etcd.cli._output import format_message
 from dcos_etcd.models import Finding, RevertStep
+from dcos_etcd.models.advice import condition, in_shell, join
 from dcos_etcd.models.diagnosis import FOLLOW_FIRST
 from dcos_etcd.models.revert import steps_table
 from dcos_etcd.testing import Cluster, make_snapshot
@@ -23,7 +24,7 @@ from support.sample_models import REPORTS
 
 MAIN = "import sys; from dcos_etcd.cli import main; sys.exit(main())"
 COMMAND = str(Command("dcos-etcdctl", "revert", ".", "--prefix", 'it\'s  a "key"; or. Not', "--cacert", "/long" * 20))
-FINDING = Finding(id="cause", severity="critical", message="m2 is down", evidence="refused", advice="Start it.")
+FINDING = Finding(id="cause", severity="critical", message="m2 is down", evidence="refused", steps=join("Start it."))
 
 
 def show(*blocks) -> list[str]:
@@ -104,14 +105,16 @@ def test_the_changes_of_an_object_stand_below_their_revision() -> None:
 
 
 def test_a_diagnosis_ends_with_the_command_and_its_machine() -> None:
-    lines = show_findings(replace(FINDING, advice=f"Start it:\n  {COMMAND}", host="10.0.0.2"))
+    lines = show_findings(replace(FINDING, steps=join("Start it:", in_shell(COMMAND)), host="10.0.0.2"))
 
     assert lines[-6:-4] == [f"verdict: {lines[0]}", "  clients:  still served by m1"]
     assert lines[-2:] == ["  run on 10.0.0.2:", f"    {COMMAND}"]
 
 
 def test_a_last_resort_is_printed_once_after_its_condition() -> None:
-    lines = show_findings(replace(FINDING, advice=f"Start it.\nOnly if its data is lost:\n  {COMMAND}"))
+    lines = show_findings(
+        replace(FINDING, steps=join("Start it.", condition("Only if its data is lost"), in_shell(COMMAND)))
+    )
 
     assert (lines[-2], "".join(lines).count(COMMAND)) == ("  advice:   Only if its data is lost:", 1)
 
@@ -123,7 +126,7 @@ def test_merged_findings_keep_evidence_that_differs() -> None:
 
 
 def test_a_consequence_has_one_line() -> None:
-    lines = show_findings(FINDING, replace(FINDING, id="effect", advice=FOLLOW_FIRST))
+    lines = show_findings(FINDING, replace(FINDING, id="effect", steps=join(FOLLOW_FIRST)))
 
     assert lines[1:4] == ["", "critical: m2 is down [effect]", ""]
 

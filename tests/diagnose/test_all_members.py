@@ -13,6 +13,7 @@ from dcos_etcd._cluster.examine.sources import Answers
 from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Settings
 from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd.models import Diagnosis, Finding, Member
+from dcos_etcd.models.advice import join
 
 ABOUT_MEMBER = ("member-unreachable", "name-unresolved", "linearizable-read-failed", "access-denied", "alarm-corrupt")
 ABOUT_CLUSTER = ("quorum-lost", "no-leader", "requests-time-out", "peer-link-broken", "id-of-a-newer-agent")
@@ -24,7 +25,7 @@ def list_members(size):
 
 
 def make_finding(finding_id, evidence, advice=""):
-    return Finding(id=finding_id, severity="critical", message=finding_id, evidence=evidence, advice=advice)
+    return Finding(id=finding_id, severity="critical", message=finding_id, evidence=evidence, steps=join(advice))
 
 
 def examine(member, members, *, stopped=None, asked=(), local=(), unreached=()):

@@ -11,7 +11,7 @@ from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Settings
 from dcos_etcd._cluster.judge.steps import judge
 from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd.models import Diagnosis, Finding, Member
-from dcos_etcd.models.advice import format_advice
+from dcos_etcd.models.advice import format_advice, join
 from judge.cases import see
 from support.etcd.diagnosing import ALLOW_EARLY_RECONFIG, diagnose_until, finding_ids, get_finding, list_commands
 from support.etcd.flags import QUICK_START
@@ -38,7 +38,9 @@ def test_expired_certificates_are_no_partition():
         diagnosis = Diagnosis(header=None, members=(), endpoints=(), findings=(), healthy=False)
         return {finding.id for finding in Report(make_adviser(cut_off), Answers(diagnosis, (), ())).build([]).findings}
 
-    expired = Finding(id="certificate-expired", severity="critical", message="expired", evidence="", advice="Renew it.")
+    expired = Finding(
+        id="certificate-expired", severity="critical", message="expired", evidence="", steps=join("Renew it.")
+    )
 
     assert (list_ids(), list_ids(expired)) == ({"partition"}, {"certificate-expired"})
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from dcos_etcd._cluster.judge.evidence import Elsewhere, Evidence, Ids, Keys, Log, Run, Settings, Unknown
 from dcos_etcd.models import Finding, Member
 
-FULL_DISK = Finding(id="disk-full", severity="critical", message="", evidence="", advice="")
+FULL_DISK = Finding(id="disk-full", severity="critical", message="", evidence="", steps=())
 
 BOOTSTRAP = ((1, None),)
 """An entry is its term, and the name of its write."""

@@ -9,6 +9,7 @@ import pytest
 from dcos_etcd._cluster.diagnose.repairs import add_repairs
 from dcos_etcd._cluster.examine.sources import Answers, Details
 from dcos_etcd.models import Diagnosis, EndpointFacts, EndpointHealth, Finding, Member
+from dcos_etcd.models.advice import join
 from support.etcd.diagnosing import list_commands, list_manual_commands
 
 FINDINGS = (
@@ -48,7 +49,7 @@ def advise(
         for one in members[:answering]
     )
     findings = tuple(
-        Finding(id=one, severity="critical", message="", evidence="", advice="Check." if "expected" in one else "")
+        Finding(id=one, severity="critical", message="", evidence="", steps=join("Check." if "expected" in one else ""))
         for one in finding_ids
     )
     diagnosis = Diagnosis(header=None, members=members, endpoints=endpoints, findings=findings, healthy=False)

@@ -83,7 +83,7 @@ def test_a_server_without_a_quorum_is_offered_the_plain_reset(kind, facts):
         ({}, "The cause is unknown"),
         ({"newer_files": ("/etc/ca.crt",)}, "/etc/ca.crt on m3"),
         (
-            {"clues": (Finding(id="disk-slow", severity="warning", message="", evidence="7 s", advice=""),)},
+            {"clues": (Finding(id="disk-slow", severity="warning", message="", evidence="7 s", steps=()),)},
             "on m3, 7 s",
         ),
     ],

@@ -21,7 +21,6 @@ from dcos_etcd.exceptions import DiscoveryError
 from dcos_etcd.models import Finding
 from dcos_etcd.models.advice import (
     Advice,
-    advise,
     format_inline,
     join,
     on_files,
@@ -99,7 +98,7 @@ def _check_runtime(path: str) -> Finding | None:
         severity="critical",
         message="the container runtime of this machine does not run, so no pod can start",
         evidence=f"nothing listens at {path}{f'; {_describe(unit)}' if unit else ''}",
-        **advise(_restart(unit) if unit else "Start the container runtime."),
+        steps=join(_restart(unit) if unit else "Start the container runtime."),
     )
 
 
@@ -118,7 +117,7 @@ def _check_kubelet(config: dict[str, Any]) -> Finding | None:
         severity="critical",
         message="the kubelet of this machine does not run, so no pod can start",
         evidence=_describe(UNIT),
-        **advise(_restart("kubelet")),
+        steps=join(_restart("kubelet")),
     )
 
 

@@ -9,7 +9,6 @@ from dcos_etcd._machine.journal import PATH, Journal, read_journal
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Diagnosis, Finding
 from dcos_etcd.models.advice import (
-    advise,
     condition,
     join,
     with_plan,
@@ -42,7 +41,7 @@ def _add_replacement(diagnosis: Diagnosis) -> Diagnosis:
         severity="critical",
         message=f"the replacement of {journal.name} is unfinished",
         evidence=f"{locate(replacement.PATH)}: it is in the state {journal.state}",
-        **advise(
+        steps=join(
             WAIT_FOR_REPLACEMENT,
             "Otherwise repeat it, and confirm its plan:",
             with_plan(Command(PROGRAM, "replace-member", journal.name, "--host", journal.host, Need.MEMBERS)),
@@ -55,7 +54,7 @@ def put_first(finding: Finding, diagnosis: Diagnosis) -> Diagnosis:
     later = f"First end the {finding.id.partition('-')[0]}, and run this diagnosis again."
     healthy = diagnosis.healthy and finding.severity != "critical"
     others = (
-        replace(one, advice=later, host=None) if one.severity == "critical" else one for one in diagnosis.findings
+        replace(one, steps=join(later), host=None) if one.severity == "critical" else one for one in diagnosis.findings
     )
     return replace(diagnosis, findings=(finding, *others), healthy=healthy)
 
@@ -83,7 +82,7 @@ def _add_recovery(diagnosis: Diagnosis) -> Diagnosis:
         message=f"the recovery {journal.recovery.shown_id} is unfinished",
         evidence=f"{locate(PATH)}: {journal.setup.name} is in the state {journal.state}; the data is from "
         f"{journal.recovery.source}, and was chosen on {journal.recovery.planned_at:%Y-%m-%d}",
-        **advise(
+        steps=join(
             "Do not start, restore or replace a member by hand: some may have the old data, and others the new. If "
             "'dcos-etcdctl recover' still runs, wait for it. Each command below changes nothing until you confirm "
             "its plan.",
@@ -132,5 +131,7 @@ def _unknown(error: OSError | RecoveryError) -> Finding:
         severity="warning",
         message="it is unknown whether a recovery is unfinished on this machine",
         evidence=f"{locate(PATH)}: {error.strerror}" if isinstance(error, OSError) else str(error),
-        advice=f"Before you repair anything, run this diagnosis {'on another member' if is_damaged else 'as root'}.",
+        steps=join(
+            f"Before you repair anything, run this diagnosis {'on another member' if is_damaged else 'as root'}."
+        ),
     )

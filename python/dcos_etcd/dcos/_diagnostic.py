@@ -32,8 +32,8 @@ from dcos_etcd.exceptions import DcosError, InvalidArgumentError
 from dcos_etcd.models import Diagnosis, Finding, Member
 from dcos_etcd.models.advice import (
     AdviceStep,
-    advise,
     in_shell,
+    join,
 )
 from dcos_etcd.models.diagnosis import LATER
 
@@ -177,7 +177,7 @@ def _ask_masters(access: ClusterAccess, masters: tuple[str, ...], findings: list
                 severity="critical",
                 message="none of the listed masters is a member of this cluster",
                 evidence=error.message,
-                **advise(
+                steps=join(
                     "Do not remove any member before the list is right. If the members of this cluster are the "
                     "masters, run:",
                     _diagnose_command(_member_hosts(answers.diagnosis)),
@@ -223,7 +223,7 @@ def _find_masters(
             severity="critical",
             message="the list of masters is unknown",
             evidence=error.message,
-            **advise("Run this diagnosis with the addresses of all masters:", _diagnose_command(["IP", "..."])),
+            steps=join("Run this diagnosis with the addresses of all masters:", _diagnose_command(["IP", "..."])),
         )
         return master_lists.MasterList(addresses=(), source="no source"), [finding]
     findings = [
@@ -232,7 +232,7 @@ def _find_masters(
             severity="warning",
             message="the list of masters may be wrong",
             evidence=warning,
-            **advise(
+            steps=join(
                 "Check whether these are all masters. Run this diagnosis with the right list:",
                 _diagnose_command(master_list.addresses if given_masters is None else ["IP", "..."]),
             ),
@@ -246,7 +246,7 @@ def _find_masters(
                 severity="critical",
                 message=f"this machine, {master.address}, is not in the list of masters",
                 evidence=f"{master_list.source}: {', '.join(master_list.addresses)}",
-                **advise(
+                steps=join(
                     "If this machine is a master, find out why detect_ip and the list of masters differ. "
                     "Otherwise, run this diagnosis on a master:",
                     in_shell(Command(PROGRAM, "diagnostic")),
@@ -263,7 +263,7 @@ def _tls_finding(error: OSError) -> Finding:
         severity="critical",
         message="etcd cannot be queried, because a certificate of this master cannot be read",
         evidence=f"{error.filename}: {error.strerror}",
-        **advise(
+        steps=join(
             as_root if os.geteuid() else "Make this file readable.",
             "If the file is missing, check whether the DC/OS bootstrap has run on this master.",
         ),
@@ -280,7 +280,7 @@ def _find_outsiders(master: LocalMaster, members: Sequence[Evidence]) -> Iterato
     if number == runner_up:
         message = "the masters run different clusters, and none of these has a majority of the masters"
         evidence = "; ".join(f"{host}: cluster {cluster}" for host, cluster in clusters.items())
-        yield Finding(id="masters-split", severity="critical", message=message, evidence=evidence, advice=LATER)
+        yield Finding(id="masters-split", severity="critical", message=message, evidence=evidence, steps=join(LATER))
         return
     for host in (host for host, cluster in clusters.items() if cluster != main):
         yield Finding(
@@ -288,6 +288,6 @@ def _find_outsiders(master: LocalMaster, members: Sequence[Evidence]) -> Iterato
             severity="critical",
             message=f"master {host} belongs to a different cluster than most masters",
             evidence=f"{host} is in cluster {clusters[host]}; {number} masters are in cluster {main}",
-            advice=LATER,
+            steps=join(LATER),
             endpoint=master.client_url(host),
         )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
-from typing import Literal, TypeAlias, TypedDict
+from typing import Literal, TypeAlias
 
 from dcos_etcd._base.output.commands import Command
 
@@ -36,11 +36,6 @@ class AdviceStep:
 
 Advice: TypeAlias = tuple[AdviceStep, ...]
 Part: TypeAlias = str | AdviceStep | Iterable["Part"] | None
-
-
-class _Fields(TypedDict):
-    advice: str
-    steps: Advice
 
 
 def condition(text: str) -> AdviceStep:
@@ -79,12 +74,6 @@ def join(*parts: Part) -> Advice:
     return tuple(steps)
 
 
-def advise(*parts: Part) -> _Fields:
-    """Return the two fields of a `Finding` for this advice."""
-    steps = join(*parts)
-    return {"advice": format_advice(steps), "steps": steps}
-
-
 def add_ask(steps: Advice) -> Advice:
     """Return the steps for a person, who gets the plan and the question in one run."""
     return tuple(replace(step, text=f"{step.text} --ask") if step.can_ask else step for step in steps)
@@ -114,18 +103,3 @@ def format_advice(steps: Advice) -> str:
 def format_inline(steps: Advice) -> str:
     """Write advice for an error message, which is one line."""
     return " ".join(f'"{text}".' if is_command else text for text, is_command in list_lines(steps))
-
-
-def from_text(advice: str) -> Advice:
-    """Return the steps for a finding that has only text."""
-    return join(map(_from_line, advice.split("\n")))
-
-
-def _from_line(line: str) -> AdviceStep | str:
-    if line.startswith(_INDENT):
-        return AdviceStep(kind="command", text=line.strip())
-    return (
-        AdviceStep(kind="condition", text=line[:-1])
-        if line.startswith(("If ", "Only if ")) and line[-1] == ":"
-        else line
-    )

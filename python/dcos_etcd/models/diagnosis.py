@@ -20,7 +20,7 @@ from dcos_etcd._base.output.printable import (
     ShellLine,
 )
 from dcos_etcd._base.output.report import TabularReport
-from dcos_etcd.models.advice import AdviceStep, add_ask, format_advice, from_text, list_lines
+from dcos_etcd.models.advice import AdviceStep, add_ask, format_advice, list_lines
 from dcos_etcd.models.cluster import EndpointFacts, EndpointHealth, Member, MemberListHeader
 
 if TYPE_CHECKING:
@@ -59,9 +59,8 @@ class Finding:
         endpoint: The endpoint with the problem, or `None` if it is about the whole cluster.
         message: The description of the problem.
         evidence: The data that shows the problem.
-        advice: The next steps. A line that begins with two spaces is a command.
+        steps: The advice, as sentences, conditions and commands.
         host: The machine on which these commands must run, or `None` for the one that has run the diagnosis.
-        steps: The same advice for programs, as sentences, conditions and commands.
     """
 
     id: str
@@ -69,16 +68,17 @@ class Finding:
     endpoint: str | None = None
     message: str
     evidence: str
-    advice: str
+    steps: tuple[AdviceStep, ...] = ()
     host: str | None = None
-    steps: tuple[AdviceStep, ...] = field(default=(), compare=False, repr=False)
     # The loopback address of another machine would mislead the reader of the report.
     _hides_endpoint: bool = field(default=False, compare=False, repr=False, metadata={"json": False})
 
-    def __post_init__(self) -> None:
-        """Keep both forms equal if only `advice` was given or replaced."""
-        if format_advice(self.steps) != self.advice:
-            object.__setattr__(self, "steps", from_text(self.advice))
+    _DERIVED = ("advice",)
+
+    @property
+    def advice(self) -> str:
+        """The `steps` as text. A line that begins with two spaces is a command."""
+        return format_advice(self.steps)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -31,7 +31,7 @@ from dcos_etcd._machine.unfinished import WAIT_FOR_REPLACEMENT, put_first
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Finding, Tls
 from dcos_etcd.models.advice import (
-    advise,
+    join,
 )
 from dcos_etcd.models.diagnosis import LATER
 
@@ -334,8 +334,8 @@ def _add_unfinished(finding: Finding, own: Evidence, verdict: Verdict, diagnosis
     """
     if finding.id == "replacement-unfinished" and verdict.steps and not can_replace(verdict.members, own):
         first, *rest = diagnosis.findings
-        first = replace(first, **advise(WAIT_FOR_REPLACEMENT, first.steps))
-        return replace(diagnosis, findings=(first, replace(finding, advice=LATER), *rest), healthy=False)
+        first = replace(first, steps=join(WAIT_FOR_REPLACEMENT, first.steps))
+        return replace(diagnosis, findings=(first, replace(finding, steps=join(LATER)), *rest), healthy=False)
     return put_first(finding, diagnosis)
 
 
@@ -371,7 +371,7 @@ def _describe_absent(one: Evidence) -> Finding:
         endpoint=one.endpoint,
         message=f"member {one.name} serves, but its machine was not examined",
         evidence=one.database.reason if isinstance(one.database, Unknown) else "",
-        advice="Remove this cause, or run the diagnosis on that machine.",
+        steps=join("Remove this cause, or run the diagnosis on that machine."),
     )
 
 
@@ -381,7 +381,7 @@ def _describe_failure(host: str, text: str) -> Finding:
         severity="warning",
         message=f"{host} was not examined",
         evidence=text,
-        advice="Remove this cause, or leave it out.",
+        steps=join("Remove this cause, or leave it out."),
     )
 
 

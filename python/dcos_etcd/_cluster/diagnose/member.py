@@ -25,6 +25,7 @@ from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.unfinished import add_recovery_finding
 from dcos_etcd.exceptions import DiscoveryError, EtcdError, InvalidArgumentError
 from dcos_etcd.models import Finding, MemberSetup
+from dcos_etcd.models.advice import join
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -131,7 +132,7 @@ def describe_unexamined(reason: str, advice: str) -> Finding:
         severity="warning",
         message="etcd was queried, but its files were not examined",
         evidence=reason,
-        advice=advice,
+        steps=join(advice),
     )
 
 

@@ -19,7 +19,7 @@ from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models.advice import (
     Advice,
     Part,
-    advise,
+    join,
 )
 from dcos_etcd.models.diagnosis import LATER
 
@@ -52,7 +52,7 @@ def add_repairs(answers: Answers) -> Diagnosis:
         if repair := repairs.get(number):
             findings.append(_append(finding, repair))
         elif repairs and number > 0 and not finding.advice:
-            findings.append(replace(finding, advice=LATER))
+            findings.append(replace(finding, steps=join(LATER)))
         else:
             findings.append(complete(adviser, answers, finding, subject))
     return replace(answers.diagnosis, findings=tuple(put_outage_first(verdict, findings)))
@@ -87,7 +87,7 @@ def complete(adviser: Adviser, answers: Answers, finding: Finding, subject: str 
             f"is missing, name all of them with {either('--expect', '`expected_members`')}.",
         )
     if finding.id == "member-is-learner" and has_broken_link(answers):
-        return replace(finding, advice=LATER)
+        return replace(finding, steps=join(LATER))
     if finding.id in _MEMBER_WANTED:
         addition = resizing.plan_addition(adviser.verdict)
         wait = "A member can be added when the listed members work again, or were removed."
@@ -96,7 +96,7 @@ def complete(adviser: Adviser, answers: Answers, finding: Finding, subject: str 
         removal = _plan_removal(adviser, answers)
         if removal is not None and _find_id(adviser, removal.member) == subject:
             return _append(finding, adviser.advise(removal).steps)
-    return replace(finding, advice=finding.advice or _NO_STEP)
+    return replace(finding, steps=finding.steps or join(_NO_STEP))
 
 
 def _plan_removal(adviser: Adviser, answers: Answers) -> Step | None:
@@ -152,4 +152,4 @@ def _find_id(adviser: Adviser, member: Evidence | None) -> str | None:
 
 
 def _append(finding: Finding, repair: Part) -> Finding:
-    return replace(finding, **advise(finding.steps, repair))
+    return replace(finding, steps=join(finding.steps, repair))

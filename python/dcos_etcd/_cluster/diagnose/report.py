@@ -13,7 +13,7 @@ from dcos_etcd._cluster.judge.problems import Problem
 from dcos_etcd._machine.system import is_remote
 from dcos_etcd.models import Finding
 from dcos_etcd.models.advice import (
-    advise,
+    join,
 )
 from dcos_etcd.models.diagnosis import LATER
 
@@ -61,7 +61,7 @@ class Report:
             problems = [found for found in verdict.problems if found.member is member]
             for problem in (*problems, *_list_symptoms(member)):
                 if (problem.id, member) not in self._told and problem.id not in unsaid:
-                    findings.append(replace(self._describe(problem), advice=later))
+                    findings.append(replace(self._describe(problem), steps=join(later)))
             if member.empty_start and member.is_running and not member.elsewhere:
                 findings.append(self._describe_empty_start(member))
         findings += [*others, *(replace(finding, host=host) for finding in self._list_rest())]
@@ -87,8 +87,10 @@ class Report:
                     message=f"the machine of {member.name} has a second etcd, which was not examined",
                     evidence=f"this report is about {controls.unit or controls.data_dir}, and not about "
                     + " or ".join(controls.others),
-                    advice="To check the other etcd, name it with --unit or --endpoints. On such a machine, 'recover' "
-                    "and 'replace-member' work only for a systemd unit that you name with --unit.",
+                    steps=join(
+                        "To check the other etcd, name it with --unit or --endpoints. On such a machine, 'recover' "
+                        "and 'replace-member' work only for a systemd unit that you name with --unit."
+                    ),
                 )
 
     def _list_obstacles(self) -> Iterator[Finding]:
@@ -102,7 +104,7 @@ class Report:
                 severity="warning",
                 message="'recover' and 'replace-member' would refuse this set-up",
                 evidence=obstacle,
-                advice="Take a backup, and change this while etcd is healthy.",
+                steps=join("Take a backup, and change this while etcd is healthy."),
             )
 
     def _describe_empty_start(self, member: Evidence) -> Finding:
@@ -111,7 +113,7 @@ class Report:
             severity="warning",
             message="etcd has started without its data, although this member had run before",
             evidence=member.empty_start,
-            **advise(LATER if self._adviser.verdict.steps else self._adviser.advise_empty_start(member)),
+            steps=join(LATER if self._adviser.verdict.steps else self._adviser.advise_empty_start(member)),
         )
         return replace(self._place(finding, member), host=None)
 
@@ -127,12 +129,12 @@ class Report:
             step = replace(step, problem=self._choose_problem(step))
         if step.fault is not None:
             self._told.add((step.fault.id, step.member))
-            finding = replace(self._place(step.fault, step.member), severity="critical", advice="")
+            finding = replace(self._place(step.fault, step.member), severity="critical", steps=())
         else:
             finding = self._describe(step.problem)
         worded = adviser.advise(step)
         parts = (worded.steps, finding.steps) if step.action == "log-in" else (finding.steps, worded.steps)
-        return replace(finding, host=self._host(worded.place), **advise(parts))
+        return replace(finding, host=self._host(worded.place), steps=join(parts))
 
     def _choose_problem(self, step: Step) -> Problem:
         """The problem of this machine says more than that of the cluster."""
@@ -164,7 +166,7 @@ class Report:
             endpoint=(member and member.endpoint) or None,
             message=message,
             evidence=problem.evidence,
-            advice="",
+            steps=(),
             _hides_endpoint=member is not None and self._is_loopback_elsewhere(member),
         )
 
@@ -187,9 +189,9 @@ class Report:
             if traits_of(finding.id).is_silence and is_told:
                 continue
             if verdict.steps and (traits_of(finding.id).is_judged or not finding.advice):
-                yield replace(finding, advice=LATER)
+                yield replace(finding, steps=join(LATER))
             elif finding.id == "peer-url-unused" and self._is_examined(subject):
-                yield replace(finding, advice=describe_newer_files(self._adviser) + _CHECK_LISTENER)
+                yield replace(finding, steps=join(describe_newer_files(self._adviser) + _CHECK_LISTENER))
             else:
                 yield complete(self._adviser, self._answers, finding, subject)
 
@@ -212,7 +214,7 @@ def place_finding(finding: Finding, member: Evidence, here: Evidence | None) -> 
     """Return a finding of one machine as a part of the diagnosis of all."""
     if finding.id == "members-missing":  # its own advice is to diagnose all members
         advice = "If the cluster was made smaller, correct initial-cluster. Otherwise check the other machines in it."
-        finding = replace(finding, advice=advice)
+        finding = replace(finding, steps=join(advice))
     return replace(
         finding, message=f"on {member.name}, {finding.message}", host=None if member is here else member.host
     )

@@ -14,6 +14,7 @@ from dcos_etcd._cluster.diagnose.report import has_expired_certificate, place_fi
 from dcos_etcd._cluster.findings import SEVERITIES, traits_of
 from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd._machine.system import is_remote
+from dcos_etcd.models.advice import join
 from dcos_etcd.models.diagnosis import LATER
 
 if TYPE_CHECKING:
@@ -84,5 +85,5 @@ def _advise(adviser: Adviser, observer: Evidence, answers: Answers, finding: Fin
     target = next((member for member in serving if subject and _find_id(verdict, member) == subject), None)
     if finding.id == "member-unreachable" and target and not has_expired_certificate(verdict):
         is_cut_off = not set(target.peer_urls).isdisjoint(observer.unreached)
-        finding = replace(finding, id="partition" if is_cut_off else finding.id, advice=_CHECK_NETWORK)
-    return replace(finding, advice=LATER) if verdict.steps else complete(adviser, answers, finding, subject)
+        finding = replace(finding, id="partition" if is_cut_off else finding.id, steps=join(_CHECK_NETWORK))
+    return replace(finding, steps=join(LATER)) if verdict.steps else complete(adviser, answers, finding, subject)

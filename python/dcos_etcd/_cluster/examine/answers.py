@@ -11,7 +11,7 @@ from dcos_etcd._calls.tasks import BlockingTask, StartableTask, Task
 from dcos_etcd.models import Diagnosis, Finding
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models.advice import (
-    advise,
+    join,
     on_etcd,
 )
 
@@ -86,7 +86,7 @@ def _to_finding(fields: Mapping[str, Any]) -> Finding:
         else on_etcd(Command(part["program"], *part["arguments"], *map(Need, part["needs"])))
         for part in fields["advice"]
     )
-    return replace(build_model(Finding, _omit(fields, "member_id") | {"advice": ""}), **advise(parts))
+    return replace(build_model(Finding, fields), steps=join(parts))
 
 
 def _omit(values: Mapping[str, object], name: str) -> dict[str, Any]:

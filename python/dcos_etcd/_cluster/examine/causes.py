@@ -25,7 +25,7 @@ from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import Finding
 from dcos_etcd.models.advice import (
-    advise,
+    join,
     on_files,
 )
 
@@ -54,8 +54,10 @@ def check_cut_write(data: DataDirInspection) -> Finding | None:
         severity="info",
         message="a write of etcd is incomplete, for example because of a power loss",
         evidence="; ".join(f"{defect.code}: {defect}" for defect in data.repaired_at_start),
-        advice="Nothing to do: etcd repairs it when it starts, and keeps a copy of a cut file as *.broken. The "
-        "incomplete write was never acknowledged, unless the disk lost data that it had confirmed.",
+        steps=join(
+            "Nothing to do: etcd repairs it when it starts, and keeps a copy of a cut file as *.broken. The "
+            "incomplete write was never acknowledged, unless the disk lost data that it had confirmed."
+        ),
     )
 
 
@@ -73,8 +75,10 @@ def check_mount(setup: MemberSetup, own: Evidence) -> Finding | None:
                 severity="critical" if own.is_blank else "warning",
                 message="the volume for the data of etcd is not mounted",
                 evidence=f"/etc/fstab mounts {source} at {target}",
-                advice=f"Stop etcd first, and keep what it has written to {setup.data_dir} meanwhile. Then mount the "
-                f"volume. If it is gone for good, mount a new one at {target}, or remove its line.",
+                steps=join(
+                    f"Stop etcd first, and keep what it has written to {setup.data_dir} meanwhile. Then mount the "
+                    f"volume. If it is gone for good, mount a new one at {target}, or remove its line."
+                ),
             )
     return None
 
@@ -88,9 +92,11 @@ def check_stored_alarm(data: DataDirInspection, own: Evidence) -> Finding | None
         severity="critical",
         message="the data has the alarm NOSPACE, so etcd will reject writes after its start",
         evidence=f"the database in {data.data_dir} has {format_size(data.database_size or 0)}",
-        advice="When etcd runs, this diagnosis prints how to free space. If an application embeds etcd and exits on "
-        f'the alarm, "{compact}" plans a smaller copy of its data without the alarm. By hand, '
-        "'dcos-etcdctl restore --compact' does the same.",
+        steps=join(
+            "When etcd runs, this diagnosis prints how to free space. If an application embeds etcd and exits on "
+            f'the alarm, "{compact}" plans a smaller copy of its data without the alarm. By hand, '
+            "'dcos-etcdctl restore --compact' does the same."
+        ),
     )
 
 
@@ -127,7 +133,7 @@ def check_stored_members(setup: MemberSetup, own: Evidence) -> Finding | None:
         severity="warning",
         message="removed members would come back after an upgrade to etcd 3.6, and can cost the quorum",
         evidence=f"only the database lists {'; '.join(stale)}",
-        advice="Before that upgrade, run etcd 3.5.26 or newer on all members, which removes them.",
+        steps=join("Before that upgrade, run etcd 3.5.26 or newer on all members, which removes them."),
     )
 
 
@@ -159,7 +165,7 @@ def check_machine(
             severity="critical",
             message="etcd is set up for an address that this machine does not have",
             evidence=fault,
-            advice=f"Give the machine its address back, or write the new one into all URLs in {setup.source}.",
+            steps=join(f"Give the machine its address back, or write the new one into all URLs in {setup.source}."),
         )
     if line and _V2_DATA.search(line) and not (isinstance(version, tuple) and version < (3, 6)):
         yield Finding(
@@ -167,8 +173,10 @@ def check_machine(
             severity="critical",
             message="the data has keys of the v2 API, with which etcd 3.6 and later don't start",
             evidence=f"its log says: {line}",
-            advice="The data is not corrupt, and a recovery would drop these keys. Install etcd 3.5 again. Before the "
-            "next upgrade, move the keys to the v3 API and delete them; 'etcdutl check v2store' shows if any are left.",
+            steps=join(
+                "The data is not corrupt, and a recovery would drop these keys. Install etcd 3.5 again. Before the "
+                "next upgrade, move the keys to the v3 API and delete them; 'etcdutl check v2store' shows if any are left."
+            ),
         )
     if line and _V2_REQUEST in line and not (isinstance(version, tuple) and version < (3, 7)):
         yield _describe_v2_request(setup, line)
@@ -182,7 +190,7 @@ def check_machine(
             severity="critical",
             message="the data was written by a newer etcd than the installed one",
             evidence=f"its log says: {line}",
-            advice=f"Install {newer} again. A downgrade needs 'etcdctl downgrade' while the newer one runs.",
+            steps=join(f"Install {newer} again. A downgrade needs 'etcdctl downgrade' while the newer one runs."),
         )
 
 
@@ -194,9 +202,11 @@ def _describe_v2_request(setup: MemberSetup, line: str) -> Finding:
         severity="critical",
         message="etcd 3.7 and later can't replay a WAL that still has entries of etcd 3.5 or older",
         evidence=f"its log says: {line}",
-        advice="No key is lost. Run etcd 3.6 once more with snapshot-count set to 1, until a new .snap file is in "
-        f'member/snap; then undo that setting, and upgrade. If you cannot go back to 3.6, "{recover}" plans to give '
-        "all members these keys with a new WAL.",
+        steps=join(
+            "No key is lost. Run etcd 3.6 once more with snapshot-count set to 1, until a new .snap file is in "
+            f'member/snap; then undo that setting, and upgrade. If you cannot go back to 3.6, "{recover}" plans to give '
+            "all members these keys with a new WAL."
+        ),
     )
 
 
@@ -215,9 +225,9 @@ def check_space(setup: MemberSetup, database_size: int) -> Finding | None:
     advice = f"Free some space, or enlarge the volume. Never delete a file in {setup.data_dir / 'member'}."
     if space.free < WAL_SEGMENT:
         message = "the disk of etcd on this machine is full"
-        return Finding(id="disk-full", severity="critical", message=message, evidence=evidence, advice=advice)
+        return Finding(id="disk-full", severity="critical", message=message, evidence=evidence, steps=join(advice))
     message = "the disk of etcd on this machine is nearly full"
-    return Finding(id="disk-nearly-full", severity="warning", message=message, evidence=evidence, advice=advice)
+    return Finding(id="disk-nearly-full", severity="warning", message=message, evidence=evidence, steps=join(advice))
 
 
 def _check_inodes(setup: MemberSetup) -> Finding | None:
@@ -233,7 +243,7 @@ def _check_inodes(setup: MemberSetup) -> Finding | None:
         severity="critical",
         message="the disk of etcd on this machine can't hold another file",
         evidence=f"the file system of {directory} has used all its {disk.f_files} inodes",
-        advice=f"Delete other files there. Never delete a file in {setup.data_dir / 'member'}.",
+        steps=join(f"Delete other files there. Never delete a file in {setup.data_dir / 'member'}."),
     )
 
 
@@ -246,7 +256,7 @@ def _check_pause(setup: MemberSetup) -> Finding | None:
         severity="critical",
         message="etcd on this machine is paused",
         evidence=f"the process {pid} was stopped by a signal",
-        **advise("Let it go on:", on_files(Command("kill", "-CONT", str(pid)))),
+        steps=join("Let it go on:", on_files(Command("kill", "-CONT", str(pid)))),
     )
 
 
@@ -267,7 +277,7 @@ def _check_owner(setup: MemberSetup) -> Finding | None:
                     severity="critical",
                     message="etcd can't write its data, which belongs to another user",
                     evidence=f"{path} belongs to user {found.st_uid}, and etcd runs as user {user}",
-                    **advise("Give the data to the user of etcd:", on_files(chown)),
+                    steps=join("Give the data to the user of etcd:", on_files(chown)),
                 )
     return None
 

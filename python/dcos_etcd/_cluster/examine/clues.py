@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.service import MAX_RESTARTS
 from dcos_etcd.models import Finding
+from dcos_etcd.models.advice import join
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -47,7 +48,7 @@ def check_sync(setup: MemberSetup) -> Finding | None:
         severity="warning",
         message="the disk of etcd on this machine is slow, which causes timeouts and elections",
         evidence=f"the fastest of three syncs in {setup.data_dir} took {min(times):.2f} s; etcd needs 0.01 s",
-        advice="Give etcd a faster disk, or one that no other program keeps busy.",
+        steps=join("Give etcd a faster disk, or one that no other program keeps busy."),
     )
 
 
@@ -62,8 +63,10 @@ def check_restarts(setup: MemberSetup, age: float) -> Finding | None:
         severity="warning",
         message="etcd on this machine was restarted again and again",
         evidence=f"its manager has restarted it {count} times, last {age:.0f} s ago",
-        advice=f"Unless you have just removed the cause, read its log{f' ({log})' if log else ''}, and check whether "
-        "it runs out of memory or fails a liveness probe. This warning ends when it has run for ten minutes.",
+        steps=join(
+            f"Unless you have just removed the cause, read its log{f' ({log})' if log else ''}, and check whether "
+            "it runs out of memory or fails a liveness probe. This warning ends when it has run for ten minutes."
+        ),
     )
 
 

@@ -13,6 +13,7 @@ from dcos_etcd._cluster.judge.evidence import Evidence, Ids
 from dcos_etcd._machine import data_dir
 from dcos_etcd._machine.discovery.settings import DEFAULTS, PEER_URLS
 from dcos_etcd.models import DataDirInspection, Finding, MemberSetup
+from dcos_etcd.models.advice import join
 
 
 def sort_answers(setup: MemberSetup, data: DataDirInspection, answers: Answers) -> tuple[str | None, list[str]]:
@@ -80,5 +81,5 @@ def describe_stranger(setup: MemberSetup, endpoint: str) -> Finding:
         endpoint=endpoint,
         message=f"the etcd at {endpoint} does not use {setup.data_dir}, so its answer was ignored",
         evidence="its ids are not those of the data, or the data is neither locked nor as new as its own",
-        advice="If you meant this etcd, name its data directory. Never start a second etcd on a copy of its data.",
+        steps=join("If you meant this etcd, name its data directory. Never start a second etcd on a copy of its data."),
     )

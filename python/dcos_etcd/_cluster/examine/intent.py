@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.models import Finding
-from dcos_etcd.models.advice import advise, condition, in_shell, on_files
+from dcos_etcd.models.advice import condition, in_shell, join, on_files
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -31,7 +31,7 @@ def check(setup: MemberSetup, own: Evidence) -> Iterator[Finding]:
             severity="warning",
             message="this member serves alone, but another cluster still lists it",
             evidence="etcd has logged 'request cluster ID mismatch' within the last minute",
-            **advise(
+            steps=join(
                 "If this host has lost its data, its old peers may have all keys, so do not restore a backup. Compare "
                 "them first. HOSTS are this host and its old peers:",
                 in_shell(Command(PROGRAM, "diagnostic", "--all-members", "--hosts", "HOSTS", Need.MEMBERS)),
@@ -45,7 +45,7 @@ def check(setup: MemberSetup, own: Evidence) -> Iterator[Finding]:
             severity="warning",
             message="this etcd may have been retired, and may serve old data",
             evidence=f"{setup.unit} is disabled, and {setup.successor} is enabled and runs",
-            **advise(
+            steps=join(
                 condition(f"Only if {setup.unit} was retired"),
                 "Stop it, and remove its unit file. Commands without --endpoints use it until then.",
                 condition(f"Only if {setup.unit} is still in use"),

@@ -29,9 +29,9 @@ from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import Finding, Member, MemberSetup
 from dcos_etcd.models.advice import (
-    advise,
     condition,
     in_shell,
+    join,
 )
 
 if TYPE_CHECKING:
@@ -246,7 +246,9 @@ class Examiner:
                 severity="critical",
                 message="etcd on this machine answers, but too late",
                 evidence=f"it has missed the timeout, and has then answered within {_PATIENCE:g} s",
-                advice="Its data needs no repair. Check the load and the disk of this machine, and run this again.",
+                steps=join(
+                    "Its data needs no repair. Check the load and the disk of this machine, and run this again."
+                ),
             )
         )
         self._connection = {**self._connection, **limits}
@@ -271,7 +273,7 @@ class Examiner:
                 severity="warning",
                 message="this member is alone, but its settings list others",
                 evidence=f"{self._setup.source} also has {', '.join(missing)}",
-                **advise(
+                steps=join(
                     "If the cluster was made smaller, correct initial-cluster. Otherwise this member has formed a "
                     "cluster of its own.",
                     condition("Only in that case"),

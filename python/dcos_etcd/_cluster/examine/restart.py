@@ -17,7 +17,7 @@ from dcos_etcd._machine.system import is_loopback, is_loopback_alias, is_remote,
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Finding
 from dcos_etcd.models.advice import (
-    advise,
+    join,
 )
 
 if TYPE_CHECKING:
@@ -41,7 +41,9 @@ def check(setup: MemberSetup, diagnosis: Diagnosis) -> Iterator[Finding]:
             severity="warning",
             message="the next start of etcd would use other settings",
             evidence=setup.drift,
-            advice="Check them before etcd restarts. With another data directory, it would start without its data.",
+            steps=join(
+                "Check them before etcd restarts. With another data directory, it would start without its data."
+            ),
         )
 
 
@@ -70,12 +72,12 @@ def check_certificates(setup: MemberSetup) -> Iterator[Finding]:
                 severity="critical",
                 message="a certificate of this member has expired, so no new connection works with it",
                 evidence=evidence,
-                **advise(renew),
+                steps=join(renew),
             )
         else:
             message = "a certificate of this member expires within 30 days"
             yield Finding(
-                id="certificate-expires", severity="warning", message=message, evidence=evidence, **advise(renew)
+                id="certificate-expires", severity="warning", message=message, evidence=evidence, steps=join(renew)
             )
 
 
@@ -89,7 +91,7 @@ def check_peer_name(setup: MemberSetup) -> Finding | None:
         severity="critical",
         message="the other members refuse the peer certificate of this one, as if it was copied from another machine",
         evidence=f"{setup.peer.cert} does not fit {', '.join(setup.peer_urls)}: {reason}",
-        advice=find_platform(setup).wording.reissue_peer_certificate(),
+        steps=join(find_platform(setup).wording.reissue_peer_certificate()),
     )
 
 
@@ -100,7 +102,7 @@ def check_forcing(setup: MemberSetup, *, is_alone: bool) -> Iterator[Finding]:
             severity="warning" if is_alone else "critical",
             message="etcd drops all other members at each start",
             evidence=f"{setup.source} has force-new-cluster",
-            advice="Remove this setting before etcd starts again, and before you add a member.",
+            steps=join("Remove this setting before etcd starts again, and before you add a member."),
         )
 
 
@@ -139,8 +141,10 @@ def _describe_unused(setup: MemberSetup, peer: PeerSetup, own: Member) -> Findin
         severity="critical",
         message=f"nothing listens at the peer URL of {own.name}",
         evidence=f"the member list has {', '.join(own.peer_urls)}, which refuses connections{listening}",
-        advice=f"No other member can connect to it. Add this URL to listen-peer-urls in {setup.source}, check how "
-        "that setting is spelled, and restart etcd. Or write the right URL into initial-advertise-peer-urls.",
+        steps=join(
+            f"No other member can connect to it. Add this URL to listen-peer-urls in {setup.source}, check how "
+            "that setting is spelled, and restart etcd. Or write the right URL into initial-advertise-peer-urls."
+        ),
     )
 
 
@@ -179,5 +183,5 @@ def _check_peers(setup: MemberSetup, diagnosis: Diagnosis) -> Iterator[Finding]:
             severity="warning",
             message="after a restart, this member could not talk to the others",
             evidence=". ".join(faults),
-            advice=f"{KEEP_RUNNING} Run this diagnosis on the other members too.",
+            steps=join(f"{KEEP_RUNNING} Run this diagnosis on the other members too."),
         )

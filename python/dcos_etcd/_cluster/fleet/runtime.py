@@ -22,7 +22,7 @@ from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Finding, RecoveryProgress, RecoveryRisk, Tls
 from dcos_etcd.models.advice import (
     AdviceStep,
-    advise,
+    join,
 )
 
 ENTRYPOINT = ("/usr/bin/python3", "-I", "-m", "dcos_etcd")
@@ -169,7 +169,7 @@ class Runtime(ABC):
         host = finding.host if finding.host in self._greetings else main_host
         steps = [replace(step, text=self._write(step, user, host)) for step in finding.steps]
         needs = {step.needs for step in steps if step.kind == "command"}
-        return replace(finding, host=None if needs and None not in needs else finding.host, **advise(steps))
+        return replace(finding, host=None if needs and None not in needs else finding.host, steps=join(steps))
 
     def mention(self, step: AdviceStep, user: tuple[str, str] | None, host: str) -> str:
         """Write a command for a member as a part of a sentence."""

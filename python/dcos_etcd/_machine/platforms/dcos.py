@@ -21,7 +21,6 @@ from dcos_etcd.models import Finding, MemberSetup, PeerSetup
 from dcos_etcd.models.advice import (
     Advice,
     AdviceStep,
-    advise,
     join,
     on_files,
 )
@@ -108,7 +107,7 @@ class Dcos(Systemd):
             severity="critical",
             message="etcd cannot start, because a file for its start script is missing",
             evidence="; ".join(f"{path}: no such file" for path in missing),
-            **advise(
+            steps=join(
                 "Write the files again. Do not delete its data:",
                 on_files(f"echo {cluster} > {nodes}", f"echo existing > {state}", f"chmod 644 {nodes} {state}"),
             ),

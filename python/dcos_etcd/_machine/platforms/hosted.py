@@ -139,7 +139,9 @@ class Hosted(Platform):
                 severity="warning",
                 message="another program listens at the client port, so its answer was ignored",
                 evidence=reason,
-                advice="This etcd can't start until that port is free. If you meant the other, name its container.",
+                steps=join(
+                    "This etcd can't start until that port is free. If you meant the other, name its container."
+                ),
             )
 
     def read_controls(self, setup: MemberSetup, *, has_failed: bool = False) -> Controls:

@@ -37,7 +37,6 @@ from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Finding, MemberSetup
 from dcos_etcd.models.advice import (
     Advice,
-    advise,
     join,
     on_files,
 )
@@ -158,7 +157,7 @@ def check_manifests(setup: MemberSetup) -> Finding | None:
         severity="critical",
         message="several manifests start an etcd, and the kubelet may run any of them",
         evidence=f"besides {setup.source}, it reads {', '.join(copies)}",
-        **advise(
+        steps=join(
             f"If {setup.source} is the right one, move the others away. This can restart etcd:",
             on_files(Command("mv", "--backup=numbered", *copies, str(setup.manifest.parent.parent))),
         ),
@@ -174,7 +173,7 @@ def _check_api_server() -> Finding | None:
         severity="warning",
         message="the certificate with which the API server reaches etcd has expired",
         evidence=describe_expiry(_API_CERTIFICATE, end),
-        **advise(
+        steps=join(
             "Renew it, and then restart the pod of the API server:",
             on_files(Command("kubeadm", "certs", "renew", "apiserver-etcd-client")),
         ),

@@ -17,7 +17,7 @@ from dcos_etcd._machine.system import RUNNING, read_birth, read_creation, show_u
 from dcos_etcd.exceptions import DiscoveryError
 from dcos_etcd.models import Finding
 from dcos_etcd.models.advice import (
-    advise,
+    join,
     on_files,
 )
 
@@ -70,7 +70,7 @@ class Systemd(Platform):
             severity="warning" if condition.is_running else "critical",
             message=f"etcd cannot {'restart' if condition.is_running else 'start'}, because its unit is masked",
             evidence=f"systemctl shows LoadState=masked for {unit}",
-            **advise(
+            steps=join(
                 "A mask is set on purpose, for example during maintenance or to retire a member. Find out why. If "
                 "this member should run, remove the mask:",
                 on_files(Command("systemctl", "unmask", *flags, unit)),

@@ -18,6 +18,7 @@ from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._report import print_report, write_html
 from dcos_etcd.models import Diagnosis, EndpointFacts, Finding, MemberSetup
+from dcos_etcd.models.advice import join
 from dcos_etcd.models.diagnosis import FOLLOW_FIRST
 
 
@@ -120,13 +121,13 @@ def _diagnose_here(flags: argparse.Namespace, connection: dict[str, Any]) -> Dia
         severity="critical",
         message="the settings of the etcd on this machine can't be read",
         evidence=found.message,
-        advice="Remove this cause, and run this diagnosis again. The other members may still serve.",
+        steps=join("Remove this cause, and run this diagnosis again. The other members may still serve."),
     )
     return replace(
         diagnosis,
         findings=(
             cause,
-            *(replace(finding, advice=FOLLOW_FIRST) for finding in diagnosis.findings),
+            *(replace(finding, steps=join(FOLLOW_FIRST)) for finding in diagnosis.findings),
         ),
     )
 
@@ -183,7 +184,7 @@ def _failed_report(error_id: str, message: str) -> dict[str, object]:
         severity="critical",
         message="the diagnosis has failed, so the health of the cluster is unknown",
         evidence=message,
-        advice="Remove the cause of the error, and repeat the command.",
+        steps=join("Remove the cause of the error, and repeat the command."),
     )
     return {"healthy": False, "keys_compared": False, "findings": [_finding_json(finding)]}
 
