@@ -224,7 +224,7 @@ impl PySnapshotReader {
             entry: store.origin().entry.as_deref(),
             warnings: store.warnings(),
             salvage: pythonize::pythonize(py, &store.origin().salvage)?,
-            origin_warnings: store.origin().wal_warning.iter().chain(&store.origin().warnings).collect::<Vec<_>>(),
+            origin_warnings: store.origin().wal_warning.iter().chain(store.origin().file_warnings()).collect::<Vec<_>>(),
             revision: self.chosen_revision.unwrap_or_else(|| store.current_revision()),
             chosen_revision: self.chosen_revision,
             compact_revision: store.compact_revision().unwrap_or_default(),

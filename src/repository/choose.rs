@@ -92,9 +92,9 @@ pub struct Chosen<T> {
     pub value: T,
     /// Warnings about the choice.
     pub warnings: Vec<String>,
-    /// The one of the `warnings` of [`Policy::Cluster`] which says that the cluster had lost its data before.
+    /// For [`Policy::Cluster`], the risk that the cluster had lost its data before. Others get it among the `warnings`.
     pub reset_warning: Option<String>,
-    /// The one of the `warnings` which says that a second cluster has written to the repository.
+    /// Likewise, the risk that a second cluster has written to the repository.
     pub sharing_warning: Option<String>,
     /// For a member with peers, the time that selects its history. For a cluster, the time of its data.
     pub time: Option<u64>,
@@ -153,11 +153,14 @@ fn search<'a, T>(
         match search.open().and_then(|source| consume(source.guard_keys(guard), highest.as_ref())) {
             Ok((revision, value)) => {
                 let looked = looked.unwrap_or_else(|| search.look_for_other_data());
-                warnings.extend(search.warnings(&looked, revision, request.policy.verb()).into_iter().chain(unlisted));
+                let (verb, is_cluster) = (request.policy.verb(), matches!(request.policy, Policy::Cluster));
+                if !is_cluster {
+                    warnings.extend(search.warn_about_risks(verb));
+                }
+                warnings.extend(search.warnings(&looked, revision, verb).into_iter().chain(unlisted));
                 warnings.extend(request.location.warnings());
-                let is_cluster = matches!(request.policy, Policy::Cluster);
                 let reset_warning = is_cluster.then(|| explain_reset(&mut search, request, progress)).flatten();
-                let sharing_warning = search.sharing_warning;
+                let sharing_warning = search.sharing_warning.filter(|_| is_cluster);
                 return Ok(Chosen { value, warnings, reset_warning, sharing_warning, time, data_time });
             }
             Err(error) => search.reject(error)?,

@@ -300,7 +300,13 @@ impl<'a> Search<'a> {
         changes.and(survey.ask(|timeline| timeline.warn_about_reset(plan, ""))).map(drop)
     }
 
-    /// Returns the warnings about the last source, which ends at `revision`. Reads no file. `looked` is the result of
+    /// Returns the warnings that the last source follows a reset, or that two clusters share its repository.
+    pub(super) fn warn_about_risks(&self, verb: &str) -> Vec<String> {
+        let Some((survey, plan)) = self.survey.as_ref().zip(self.plan.as_ref()) else { return Vec::new() };
+        survey.timeline().warn_about_reset(plan, verb).into_iter().chain(self.sharing_warning.clone()).collect()
+    }
+
+    /// Returns the other warnings about the last source, which ends at `revision`. Reads no file. `looked` is the result of
     /// [`Self::look_for_other_data`]. `verb` begins advice, as in `restore every member with`.
     pub(super) fn warnings(&self, looked: &Result<()>, revision: i64, verb: &str) -> Vec<String> {
         let Some((survey, plan)) = self.survey.as_ref().zip(self.plan.as_ref()) else {
@@ -320,8 +326,6 @@ impl<'a> Search<'a> {
             Ok(()) if self.selection.is_latest() => timeline.warn_about_other_changes(revision, verb),
             Ok(()) => Vec::new(),
         };
-        warnings.extend(timeline.warn_about_reset(plan, verb));
-        warnings.extend(self.sharing_warning.clone());
         warnings.extend(plan.warnings.iter().cloned());
         warnings.extend(timeline.warn_about_avoided_files(plan));
         warnings

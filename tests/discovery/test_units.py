@@ -245,7 +245,7 @@ def test_harmless_settings_are_no_obstacles(tree):
     setup = tree.discover()
 
     assert setup.obstacles == ()
-    assert ["enable-v2" in warning for warning in setup.warnings] == [True]
+    assert setup.enables_v2
 
 
 def test_several_units_need_a_choice(tree):

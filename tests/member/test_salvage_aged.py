@@ -10,7 +10,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd._cluster.recover.export import export_member
-from dcos_etcd._cluster.recover.risks import check_salvage
+from dcos_etcd._cluster.recover.risks import check_salvage, warn_about_salvage
 from member.salvaging import erase_entry, salvage, served
 from oracle.bbolt import PAGE_SIZE
 from support.command_line import call_main
@@ -171,18 +171,15 @@ def test_a_key_that_differs_from_the_wal_is_named(aged, tmp_path):
     assert suspects > 0
 
 
-def test_the_risk_of_a_salvage_has_its_report_among_other_warnings(aged, tmp_path):
+def test_the_report_of_a_salvage_is_either_a_warning_or_a_risk(aged, tmp_path):
     history, moment, _ = aged
     data_dir = history.write(tmp_path / "etcd", moment.database, history.wal_at(-1))
     with tempfile.TemporaryFile() as target:
         export = pack(export_member(data_dir, target, salvage=True))
-    export = replace(
-        export,
-        salvage=replace(export.salvage, is_exact=False, is_complete=False),
-        warnings=("first", *export.warnings, "last"),
-    )
+    inexact = replace(export, salvage=replace(export.salvage, is_exact=False, is_complete=False))
 
-    [risk] = check_salvage(export)
+    [risk] = check_salvage(inexact)
 
-    assert [warning for warning in export.warnings if "was salvaged" in warning] == [risk.message]
-    assert {"first", "last"} <= set(export.warnings)
+    assert "was salvaged" in risk.message
+    assert (list(warn_about_salvage(export)), list(check_salvage(export))) == ([risk.message], [])
+    assert risk.message not in [*inexact.warnings, *warn_about_salvage(inexact)]

@@ -13,7 +13,6 @@ from dcos_etcd._cluster.examine.peers import Probe
 from dcos_etcd._cluster.fleet import surveys
 from dcos_etcd._cluster.recover import risks
 from dcos_etcd._cluster.replace import finding
-from dcos_etcd._machine.discovery.member import V2_WARNING
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Member, MemberSetup, PeerSetup
 
@@ -34,7 +33,7 @@ def survey(etcd_cluster, monkeypatch):
         client_url=member.client_url,
         tls=None,
         owner=(0, 0),
-        warnings=(V2_WARNING,),
+        enables_v2=True,
     )
     found = surveying.take_survey(setup, None, None)
     member.db.unlink()
@@ -51,7 +50,7 @@ def test_the_setting_of_v2_counts_only_without_data(survey):
         members = {"m1": survey, "m2": replace(survey, has_v2_keys=has_v2_keys)}
         return [*risks.warn_about_settings(members), *risks.warn_about_v2_keys(members)]
 
-    assert warn(has_v2_keys=None) == [V2_WARNING]
+    assert ["has enable-v2" in warning for warning in warn(has_v2_keys=None)] == [True]
     assert warn(has_v2_keys=False) == []
     assert ["the old data of m2 has some" in warning for warning in warn(has_v2_keys=True)] == [True]
 

@@ -61,6 +61,7 @@ class MemberSetup:
         manifest: The manifest of the static pod, or `None`. It is in `/etc/kubernetes/stopped` during a recovery.
         obstacles: The reasons why `recover` refuses this machine, each with a fix. A backup is possible anyway.
         warnings: What an operator should know before a recovery.
+        enables_v2: True if etcd serves the v2 API, whose keys are in no backup.
         others: The sources of other members on this machine, which were not chosen.
         peer: The settings for the connections between the members, or `None` if they are unknown.
         wal_dir: The directory of the WAL, or `None` if it is in the data directory.
@@ -86,6 +87,7 @@ class MemberSetup:
     manifest: Path | None = None
     obstacles: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+    enables_v2: bool = field(default=False, repr=False)
     others: tuple[str, ...] = ()
     peer: PeerSetup | None = field(default=None, repr=False)
     wal_dir: Path | None = field(default=None, repr=False)

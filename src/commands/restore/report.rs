@@ -177,11 +177,10 @@ pub(super) fn list_warnings(
     rewritten: Option<&RewriteOutcome>,
 ) -> Vec<String> {
     let snapshot = plan.snapshot;
-    let mut warnings = warn_about_file(snapshot);
     // The report of a salvage that is not exact is a risk.
-    let inexact =
-        snapshot.salvage().filter(|salvage| !salvage.is_exact).map(|salvage| salvage.describe(&plan.source.path()));
-    warnings.retain(|warning| Some(warning) != inexact.as_ref());
+    let exact = snapshot.salvage().filter(|salvage| salvage.is_exact);
+    let mut warnings = Vec::from_iter(exact.map(|salvage| salvage.describe(&plan.source.path())));
+    warnings.extend(snapshot.warn_about_file());
     warnings.extend(plan.content().warnings(rewritten));
     warnings.extend(plan.content().rollback_warning(rewritten));
     warnings.extend(inputs.into_iter().flat_map(|inputs| warn_about_members(plan, inputs)));
@@ -194,14 +193,6 @@ pub(super) fn list_warnings(
 /// Describes how the data differs from that of the snapshot.
 pub(super) fn list_changes(plan: &RestorePlan<'_>, rewritten: Option<&RewriteOutcome>) -> Vec<String> {
     describe_origin(plan.source).into_iter().chain(describe_changes(plan, rewritten)).collect()
-}
-
-/// Returns the warnings of the verification that are not about the content, which the options can change.
-pub(super) fn warn_about_file(snapshot: &VerifiedSnapshot<impl bbolt::ReadAt>) -> Vec<String> {
-    let content_warnings = snapshot.contents().warnings();
-    let mut warnings = snapshot.report().warnings;
-    warnings.retain(|warning| !content_warnings.contains(warning));
-    warnings
 }
 
 /// Returns warnings about the recorded changes that were added to a backup.

@@ -14,12 +14,14 @@ pub struct Origin {
     pub entry: Option<String>,
     /// The number after `#`, if the user has chosen one of several databases.
     pub number: Option<usize>,
-    /// Warnings about the file around the database.
+    /// Other warnings about the file around the database.
     pub warnings: Vec<String>,
     /// For a data directory or an archive of one, a warning that says whether the writes of its WAL are included.
     pub wal_warning: Option<String>,
-    /// Text around the snapshot. [`Self::warnings`] mention it.
+    /// Text around the snapshot.
     pub ignored: IgnoredText,
+    /// The warning about that text.
+    pub(super) text_warning: Option<String>,
     /// `Some` if the database was saved from a damaged member. [`Self::wal_warning`] has the same as text.
     pub salvage: Option<Salvage>,
 }
@@ -33,15 +35,19 @@ impl Origin {
             warnings: Vec::new(),
             wal_warning: None,
             ignored: IgnoredText::default(),
+            text_warning: None,
             salvage: None,
         }
     }
 
     /// Adds text around the snapshot in the file `path`.
     pub(super) fn ignore(&mut self, text: &IgnoredText, path: &Path) {
-        let old = self.ignored.warning(path);
-        self.warnings.retain(|warning| Some(warning) != old.as_ref());
         self.ignored.extend(text);
-        self.warnings.extend(self.ignored.warning(path));
+        self.text_warning = self.ignored.warning(path);
+    }
+
+    /// Returns all warnings about the file around the database, apart from that about a WAL.
+    pub fn file_warnings(&self) -> impl Iterator<Item = &String> {
+        self.warnings.iter().chain(&self.text_warning)
     }
 }

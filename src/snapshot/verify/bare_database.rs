@@ -27,7 +27,7 @@ pub(crate) fn warn_about_origin<R: ReadAt>(
     database: &Database<R>,
 ) -> Vec<String> {
     let member = origin.wal_warning.clone().or_else(|| warn_about_copy(path, has_hash_trailer, database));
-    member.into_iter().chain(origin.warnings.iter().cloned()).collect()
+    member.into_iter().chain(origin.file_warnings().cloned()).collect()
 }
 
 /// Returns a warning if the file at `path` is the database of a member, or a copy of such a database, which may be

@@ -246,7 +246,9 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
             );
             return Err(Error::Corrupt { path, defects: vec![Defect::new(TRANSFER, message)] });
         }
-        let mut file_warnings = file_warnings(path, &extracted, &database);
+        // A salvage has written its file itself, and has a report of its own.
+        let mut file_warnings =
+            if extracted.origin.salvage.is_some() { Vec::new() } else { file_warnings(path, &extracted, &database) };
         if let Some(manifest) = &extracted.manifest {
             file_warnings.extend(warn_about_release(&manifest.etcd_version));
         }
@@ -326,14 +328,13 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
         build_status(&self.database, &self.contents)
     }
 
-    /// Returns the results of the verification with all warnings.
-    pub fn report(&self) -> VerifyReport {
+    /// Returns the warnings about the file. They lack those about its content, and the report of a salvage.
+    pub(crate) fn warn_about_file(&self) -> Vec<String> {
         let mut warnings = self.file_warnings.clone();
         // The report of a salvage says more than these two warnings.
         let is_original = self.salvage().is_none();
         warnings.extend(self.loss().filter(|_| is_original).map(|proof| loss::warning(&self.path, proof)));
         warnings.extend(self.free_list_warning());
-        warnings.extend(self.contents.warnings());
         if !self.hash_checked && is_original {
             warnings.push("the SHA-256 was not checked, so the file may differ from what etcd sent".to_owned());
         }
@@ -347,6 +348,13 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
                 ));
             }
         }
+        warnings
+    }
+
+    /// Returns the results of the verification with all warnings.
+    pub fn report(&self) -> VerifyReport {
+        let salvage = self.salvage().map(|salvage| salvage.describe(&self.path));
+        let warnings = salvage.into_iter().chain(self.warn_about_file()).chain(self.contents.warnings()).collect();
         VerifyReport {
             path: self.path.clone(),
             kind: self.extracted.origin.kind.clone(),

@@ -53,7 +53,7 @@ class Export:
         sharing_warning: The warning that a second cluster has written to the repository.
         login_error: Why the data does not let the given user in as root.
         salvage: How the data of a corrupt member was saved.
-        salvage_warning: The one of the `warnings` which reports the salvage.
+        salvage_warning: The report of the salvage.
         leased_keys: The keys that have a lease, by prefix.
         holders: The first of them that can be locks.
         risks: The risks of the options.

@@ -176,10 +176,7 @@ class _Planner:
             former_ids=identity.list_former_ids(export, self._surveys),
             given_up=identity.list_given_up(self._surveys),
         )
-        warnings = [
-            *(one for one in export.warnings if one not in {risk.message for risk in found} | {export.reset_warning}),
-            *self._warnings,
-        ]
+        warnings = [*export.warnings, *risks.warn_about_salvage(export), *self._warnings]
         warnings += loss.warn_about_unfinished(self._last_journals(), self._surveys)
         return Draft(
             request=request,

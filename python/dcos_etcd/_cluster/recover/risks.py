@@ -13,7 +13,6 @@ from dcos_etcd._cluster.fleet.relatives import keep_remote
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.recover import identity
 from dcos_etcd._machine.data_dir import inspect
-from dcos_etcd._machine.discovery.member import V2_WARNING
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.models import RecoveryRisk
@@ -147,9 +146,16 @@ def warn_about_loss(uncompared: Collection[str]) -> Iterator[str]:
 
 def warn_about_settings(surveys: Mapping[str, Survey]) -> list[str]:
     """Return each warning about the settings once. `enable-v2` counts only if no member's data was searched."""
-    is_searched = any(survey.has_v2_keys is not None for survey in surveys.values())
-    warnings = dict.fromkeys(warning for survey in surveys.values() for warning in survey.setup.warnings)
-    return [warning for warning in warnings if not (is_searched and warning.endswith(V2_WARNING))]
+    setups = [survey.setup for survey in surveys.values()]
+    warnings = [warning for setup in setups for warning in setup.warnings]
+    if all(survey.has_v2_keys is None for survey in surveys.values()):
+        warnings += (
+            f"the etcd of {setup.source} has enable-v2, but keys of the v2 API are in no backup, and a recovery drops "
+            "them; Patroni uses them if its configuration has the section 'etcd' instead of 'etcd3'"
+            for setup in setups
+            if setup.enables_v2
+        )
+    return list(dict.fromkeys(warnings))
 
 
 def warn_about_v2_keys(surveys: Mapping[str, Survey], source: StrPath | None = None) -> Iterator[str]:
@@ -206,6 +212,11 @@ def check_auth(surveys: Mapping[str, Survey], *, stays_enabled: bool) -> Iterato
             message=f"the data on {', '.join(hosts)} has authentication enabled, but the data that replaces it has "
             "not, so every client could read and write all keys. Keep the clients out until you have enabled it again",
         )
+
+
+def warn_about_salvage(export: Export) -> Iterator[str]:
+    if export.salvage is not None and export.salvage.is_exact and export.salvage_warning:
+        yield export.salvage_warning
 
 
 def check_salvage(export: Export) -> Iterator[RecoveryRisk]:

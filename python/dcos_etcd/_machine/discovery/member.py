@@ -24,11 +24,6 @@ BY_HAND = "restore by hand with 'dcos-etcdctl restore'"
 
 _NEEDED = ("name", "data-dir", "wal-dir", PEER_URLS, "listen-client-urls", "force-new-cluster")
 
-V2_WARNING = (
-    "has enable-v2, but keys of the v2 API are in no backup, and a recovery drops them; Patroni uses them if its "
-    "configuration has the section 'etcd' instead of 'etcd3'"
-)
-
 
 def describe(machine: Machine, settings: Settings, kind: Kind, starter: str) -> MemberSetup:
     """Return the member with these settings. `starter` is its unit or manifest."""
@@ -54,6 +49,7 @@ def describe(machine: Machine, settings: Settings, kind: Kind, starter: str) -> 
         owner=owner or (0, 0),
         obstacles=tuple(_printable(f"the etcd of {source} {reason}") for reason in reasons if reason),
         warnings=tuple(f"the etcd of {source} {reason}" for reason in _find_warnings(settings)),
+        enables_v2=settings.is_on("enable-v2"),
         peer=describe_peer(machine, settings),
         wal_dir=machine.path(_printable(wal_dir)) if wal_dir else None,
         program=_printable(launch.image if launch.in_container else launch.words[0]) or None,
@@ -125,8 +121,6 @@ def _find_obstacles(settings: Settings) -> Iterator[str]:
 
 
 def _find_warnings(settings: Settings) -> Iterator[str]:
-    if settings.is_on("enable-v2"):
-        yield V2_WARNING
     if settings.shadowed:
         yield (
             f"has a flag and a variable for the same setting ({', '.join(settings.shadowed)}); etcd 3.4 and later "

@@ -48,7 +48,6 @@ pub fn export_member(
         let mut export = describe(&snapshot)?;
         export.salvage = snapshot.salvage().cloned();
         export.salvage_warning.clone_from(&file.origin().wal_warning);
-        export.warnings.extend(file.origin().wal_warning.clone());
         return Ok(ChosenData { export, target, database: Some(snapshot), is_copied: false });
     }
     let member_dir = data_dir.join("member");

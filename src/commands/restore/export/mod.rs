@@ -23,7 +23,7 @@ use super::database::Database;
 use super::leased::{Leased, LeasedKeys};
 use super::locks::Holder;
 use super::options::RewriteOptions;
-use super::report::{warn_about_changes, warn_about_file, warn_about_quota};
+use super::report::{warn_about_changes, warn_about_quota};
 use super::rewrite::RewriteOutcome;
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result, read_error};
@@ -66,9 +66,9 @@ pub struct Export {
     pub time: Option<String>,
     /// Id of the cluster that had this data, if it is known.
     pub cluster_id: Option<String>,
-    /// The one of the `warnings` which says that the cluster had lost its data before.
+    /// The risk that the cluster had lost its data before.
     pub reset_warning: Option<String>,
-    /// The one of the `warnings` which says that a second cluster has written to the repository.
+    /// The risk that a second cluster has written to the repository.
     pub sharing_warning: Option<String>,
     /// Why the data does not let the user of the options in as root.
     pub login_error: Option<&'static str>,
@@ -94,7 +94,7 @@ pub struct Export {
     pub wal_writes: u64,
     /// `Some` if the data was saved from a damaged member.
     pub salvage: Option<Salvage>,
-    /// The one of the `warnings` which reports the salvage.
+    /// The report of the salvage. It is a warning if the salvage is exact, and otherwise a risk.
     pub salvage_warning: Option<String>,
     /// The keys that have a lease, by prefix.
     pub leased_keys: Vec<LeasedKeys>,
@@ -193,7 +193,7 @@ fn prepare(source: &Source, target: &File, options: &ExportOptions, progress: &d
                 && let Some(snapshot) = scan(copy, rewrite, options.skip_hash_check, progress)?
             {
                 let mut export = describe(&snapshot, source.path(), rewrite, user, &|_| Ok(None))?;
-                export.add_origin(warn_about_file(&snapshot), Vec::new(), snapshot.manifest());
+                export.add_origin(snapshot.warn_about_file(), Vec::new(), snapshot.manifest());
                 return Ok(Prepared { export, database: None, is_copied: true });
             }
             let file = copy.as_ref().unwrap_or(file);
@@ -211,7 +211,7 @@ fn prepare(source: &Source, target: &File, options: &ExportOptions, progress: &d
     };
     let mut export = describe(&snapshot, source.path(), rewrite, user, &|content| simulate(content, progress))?;
     let changes = warn_about_changes(source, built.as_ref(), rewrite);
-    export.add_origin(warn_about_file(&snapshot), changes, base.unwrap_or(&snapshot).manifest());
+    export.add_origin(snapshot.warn_about_file(), changes, base.unwrap_or(&snapshot).manifest());
     Ok(Prepared { export, database: Some(snapshot), is_copied })
 }
 

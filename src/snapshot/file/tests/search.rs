@@ -25,7 +25,8 @@ fn zip(entries: &[(&str, &[u8])]) -> Vec<u8> {
 fn origin(bytes: &[u8]) -> (String, Option<String>, usize) {
     let (info, database) = extract_bytes(bytes).unwrap();
     assert!(database == snapshot(4096)[..4096]);
-    (info.origin.kind, info.origin.entry, info.origin.warnings.len())
+    let warnings = info.origin.file_warnings().count();
+    (info.origin.kind, info.origin.entry, warnings)
 }
 
 #[test]
