@@ -67,7 +67,7 @@ def refuse_unknown_keys() -> None:
         convert = find_converter(kind)
 
         def check(data):
-            unknown = data.keys() - kind.__dataclass_fields__.keys()
+            unknown = data.keys() - {*kind.__dataclass_fields__, *getattr(kind, "_DERIVED", ())}
             assert not unknown, f"{kind.__name__} lacks the fields {sorted(unknown)}"
             return convert(data)
 

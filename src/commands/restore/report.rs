@@ -11,7 +11,7 @@ use crate::repository::changes::BuiltDatabaseFacts;
 use crate::snapshot::file::Salvage;
 use crate::snapshot::raft::snap;
 use crate::snapshot::schema::{DEFAULT_QUOTA, Revision, StoredMember};
-use crate::snapshot::verify::{Needs, VerifiedSnapshot};
+use crate::snapshot::verify::Needs;
 
 use super::inputs::RestoreInputs;
 use super::leased::LeasedKeys;

@@ -86,7 +86,7 @@ def _to_finding(fields: Mapping[str, Any]) -> Finding:
         else on_etcd(Command(part["program"], *part["arguments"], *map(Need, part["needs"])))
         for part in fields["advice"]
     )
-    return replace(build_model(Finding, fields), steps=join(parts))
+    return replace(build_model(Finding, _omit(fields, "member_id")), steps=join(parts))
 
 
 def _omit(values: Mapping[str, object], name: str) -> dict[str, Any]:

@@ -175,7 +175,8 @@ def check_machine(
             evidence=f"its log says: {line}",
             steps=join(
                 "The data is not corrupt, and a recovery would drop these keys. Install etcd 3.5 again. Before the "
-                "next upgrade, move the keys to the v3 API and delete them; 'etcdutl check v2store' shows if any are left."
+                "next upgrade, move the keys to the v3 API and delete them; 'etcdutl check v2store' shows if any are "
+                "left."
             ),
         )
     if line and _V2_REQUEST in line and not (isinstance(version, tuple) and version < (3, 7)):
@@ -204,8 +205,8 @@ def _describe_v2_request(setup: MemberSetup, line: str) -> Finding:
         evidence=f"its log says: {line}",
         steps=join(
             "No key is lost. Run etcd 3.6 once more with snapshot-count set to 1, until a new .snap file is in "
-            f'member/snap; then undo that setting, and upgrade. If you cannot go back to 3.6, "{recover}" plans to give '
-            "all members these keys with a new WAL."
+            f'member/snap; then undo that setting, and upgrade. If you cannot go back to 3.6, "{recover}" plans to '
+            "give all members these keys with a new WAL."
         ),
     )
 
