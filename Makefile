@@ -175,6 +175,9 @@ soak: $(TOOLS) $(MODULE) etcd-binaries ## Record and restore a failing cluster, 
 fuzz: $(TOOLS) $(MODULE) ## Run each fuzz target for SECONDS. ARGS are names of targets
 	$(BIN)/python fuzz/run.py --seconds $(SECONDS) $(ARGS)
 
+mutants: $(TOOLS) $(MODULE) etcd-binaries target/kubernetes target/cargo-mutants target/cosmic-ray ## Break safeguards at random for 30 minutes, and list what no test notices
+	$(BIN)/python tools/mutants.py $(ARGS)
+
 ##@ Tests that need root
 
 test-ci: $(TOOLS) $(MODULE) etcd-binaries machines test-safeguards ## Run the part of the further tests that CI runs
@@ -458,6 +461,12 @@ target/auditors:
 	rm -rf $@.new
 	$(MICROMAMBA) --prefix $(CURDIR)/$@.new cargo-deny=0.19.0 actionlint=1.7.12
 	mv $@.new $@
+
+target/cargo-mutants:
+	cargo install --quiet --locked --debug --root=$@ cargo-mutants@27.1.0 --config=profile.dev.debug=false || { rm -rf $@; false; }
+
+target/cosmic-ray:
+	$(PYTHON) -m venv $@ && $@/bin/python -m pip install --quiet cosmic-ray==8.10.0 || { rm -rf $@; false; }
 
 # Only its comparison of texts needs optimization.
 $(CARGO_ABOUT):
