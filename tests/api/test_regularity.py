@@ -354,7 +354,7 @@ def list_tables(cls):
     hints = {name: str(hint) for name, hint in inspect.get_annotations(cls).items()}
     rows = {name: re.match(r"tuple\[(?:\w+\.)*(\w+), \.\.\.\]", hint) for name, hint in hints.items()}
     known = {name.rpartition(".")[2]: one for name, one in CLASSES.items()}
-    return {name: known[row[1]] for name, row in rows.items() if row and row[1] in known}
+    return {name: known[row[1]] for name, row in rows.items() if row and row[1] in known and name[0] != "_"}
 
 
 @pytest.mark.parametrize("cls", REPORTS.values(), ids=REPORTS)

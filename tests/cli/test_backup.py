@@ -41,7 +41,9 @@ def test_backup_prints_one_json_document(backup: FakeApiFunction, capsys: pytest
     del backup
 
     assert cli.main(["backup", "etcd.tar.gz", "-w", "json"]) == 0
-    assert json.loads(capsys.readouterr().out) == json.loads(json.dumps(sample_reports.BACKUP)) | {"ok": True}
+    expected = json.loads(json.dumps(sample_reports.BACKUP))
+    derived = {"warnings": ["a learner sent it"], "named_warnings": [], "notes": expected.pop("_problems")}
+    assert json.loads(capsys.readouterr().out) == expected | derived | {"ok": True}
 
 
 def test_snapshot_save_warns_if_the_name_is_that_of_an_archive(

@@ -36,8 +36,8 @@ def test_diagnostic_prints_one_json_document(diagnose: FakeApiFunction, capsys: 
     assert document["header"]["member_id"] == document["members"][0]["ID"] == largest_id
     assert document["endpoints"][0]["member_id"] == largest_id
     assert document["endpoints"][0]["member_id_hex"] == f"{largest_id:x}"
-    steps = [finding.pop("steps") for finding in document["findings"]]
-    assert [step["text"] for step in steps[0]] == ["start it"]
+    for finding in document["findings"]:
+        finding["steps"] = [{"kind": step["kind"], "text": step["text"]} for step in finding["steps"]]
     assert document["findings"] == sample_reports.DIAGNOSIS["findings"]
     assert document["healthy"] is False
 

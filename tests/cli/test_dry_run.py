@@ -98,7 +98,7 @@ def test_check_accepts_no_reset(tmp_path):
 
     report = json.loads(call_main("check", tmp_path, "--accept-reset", new, "--dry-run", "--json").stdout)
 
-    assert report["would"] == [f"accept the reset before {new}, which ends its alert"]
+    assert report["would"] == [f"accept {new}"]
     assert [alarm.id for alarm in dcos_etcd.Repository(tmp_path).check(max_age="9d").alarms] == ["cluster-reset"]
     assert call_main("check", tmp_path, "--accept-reset", old, "--dry-run").returncode == 2
 

@@ -347,7 +347,7 @@ def test_the_job_and_its_commands_do_not_even_compare_a_message() -> None:
 
 def is_passed_on(node: ast.expr) -> bool:
     """Returns whether an expression is only the warnings of a report."""
-    return bool(re.fullmatch(r"\w+\.warnings|tuple\(\w+\['warnings'\]\)", ast.unparse(node)))
+    return bool(re.fullmatch(r"\w+\.warnings", ast.unparse(node)))
 
 
 def find_bare_warnings(source: str) -> list[str]:

@@ -156,7 +156,7 @@ def test_prune_keeps_the_old_data_until_the_reset_is_accepted(cluster, repositor
             name_of(after): ("after-reset",),
             name_of(newest): ("newest", "last"),
         }
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match=f"Pass {name_of(after)}"):
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match=f"from its message: {name_of(after)}"):
         repository.check(accept_reset=name_of(newest))
     command = shlex.split(alarms(repository)["cluster-reset"].split("run: dcos-etcdctl ")[1])
     for _ in range(2):

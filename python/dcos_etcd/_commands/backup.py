@@ -10,7 +10,6 @@ from dcos_etcd import _core
 from dcos_etcd._base.notes import add_note
 from dcos_etcd._base.output.formats import format_bytes, format_count
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
-from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd._base.paths import resolve_path
 from dcos_etcd._calls.arguments import (
     COMMAND_TIMEOUT,
@@ -36,7 +35,7 @@ from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import JobError
 from dcos_etcd.models import BackupReport, Problem, SkippedEndpoint
 from dcos_etcd.models._convert import build_model
-from dcos_etcd.models._warnings import add_warnings, make_warning
+from dcos_etcd.models._warnings import WarningReport, add_warnings, make_warning
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -336,7 +335,7 @@ class BackupTask(Task[BackupReport]):
                 include_error=found["include_error"],
                 is_job=is_job,
                 prunes=self.job.prunes,
-                warnings=tuple(build_model(Problem, one).message for one in found["_problems"]),
+                _problems=tuple(build_model(Problem, one) for one in found["_problems"]),
                 _task=self,
             )
 
@@ -356,7 +355,7 @@ class BackupTask(Task[BackupReport]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class BackupPlan(TabularReport):
+class BackupPlan(WarningReport):
     """What a backup would save. Nothing was written.
 
     Attributes:
@@ -372,7 +371,6 @@ class BackupPlan(TabularReport):
         include_error: Names the paths of `include` that can't be saved, or `None`.
         is_job: True if the backup would be read back before its repository is checked.
         prunes: True if the job would delete old backups. `Repository.prune` with `dry_run` lists them.
-        warnings: The warnings about the cluster, the destination and the arguments.
     """
 
     path: str
@@ -387,7 +385,7 @@ class BackupPlan(TabularReport):
     include_error: str | None
     is_job: bool
     prunes: bool
-    warnings: tuple[str, ...]
+    _problems: tuple[Problem, ...] = field(metadata={"json": False})
     _task: BackupTask = field(repr=False, compare=False, metadata={"json": False})
 
     @property
