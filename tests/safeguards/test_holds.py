@@ -96,7 +96,7 @@ def test_a_reset_can_not_be_accepted_in_advance(tmp_path):
     _, newest = add_series(tmp_path, 2)
     before = read_tree(tmp_path)
 
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match="has no reset"):
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="nothing to accept"):
         dcos_etcd.Repository(tmp_path).check(accept_reset=newest)
 
     assert read_tree(tmp_path) == before

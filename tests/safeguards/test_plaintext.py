@@ -215,4 +215,4 @@ def test_a_failed_listing_lets_no_plaintext_through(member, archive, object_stor
         done = call_main(*words, *flags, AWS_ENDPOINT_URL=proxy.url)
 
     assert (done.returncode, writes) == (1, []), done.stderr
-    assert "listing" in done.stderr
+    assert "snapshots: the request was refused" in done.stderr
