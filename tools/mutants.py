@@ -177,11 +177,11 @@ def passes_rust(area: Area, timeout: float | None = None) -> bool:
 
 @cache
 def measure(area: Area) -> float:
-    """Returns the timeout for the tests of an area. If they failed without a mutant, each one would count as noticed."""
+    """Returns the timeout for the tests of an area. If they failed anyway, each mutant would count as noticed."""
     is_built = passes("make", "build")
     started = time.monotonic()
     if not (is_built and passes_python(area) and passes_rust(area)):
-        sys.exit(f"the build, or a test in {', '.join(area.python_tests + area.rust_tests)} fails without a mutant")
+        sys.exit(f"the build or the tests of {area.sources[0]} fail without a mutant")
     return SLOWDOWN * (time.monotonic() - started) + 60
 
 

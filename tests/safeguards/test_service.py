@@ -78,6 +78,14 @@ def test_a_move_to_an_empty_repository_does_not_end_encryption(serve, single, tm
     assert (saved.encrypted, list(tmp_path.glob("*/snapshots/*.tar*"))) == (True, [saved.path])
 
 
+def test_a_reload_includes_no_files_without_a_recipient(serve, single, tmp_path):
+    up = f"ETCDCTL_ENDPOINTS={single.cluster.endpoints[0]}\nDCOS_ETCD_INCLUDE={tmp_path}/env\n"
+
+    backups, log = serve(DOWN, up)
+
+    assert (backups, "it includes files, which needs a recipient" in log) == ([None, None], True)
+
+
 def test_a_recipients_file_on_the_command_line_still_counts_after_a_reload(serve, single, tmp_path):
     (keys := tmp_path / "recipients").write_text(KEYS[0].public)
     up = f"ETCDCTL_ENDPOINTS={single.cluster.endpoints[0]}\n"

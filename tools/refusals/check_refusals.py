@@ -21,7 +21,7 @@ ROOT = PACKAGE.parents[1]
 EXCEPTIONS = "tests/unreached_refusals.txt"
 WORDS = 9
 """The length of the message's beginning by which an exception names its refusal."""
-MINIMUM = 270
+MINIMUM = 320
 """A little less than the number of refusals. With fewer, code has probably moved out of the guarded folders."""
 
 

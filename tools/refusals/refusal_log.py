@@ -25,13 +25,14 @@ VARIABLE = "DCOS_ETCD_TEST_REFUSALS"
 LOG = "reached.log"
 PACKAGE = Path(__file__).resolve().parents[2] / "python" / "dcos_etcd"
 
-GUARDED = ("_cluster/", "_commands/", "_machine/", "dcos/")
+GUARDED = ("_cluster/", "_commands/", "_machine/", "cli/", "dcos/")
 """The folders whose code changes clusters or stored data. A new file in them is guarded by default."""
 
 READ_ONLY = (
     *("_cluster/diagnose/", "_cluster/examine/", "_cluster/judge/", "_machine/discovery/"),
     *("_commands/compare.py", "_commands/drill/", "_commands/install_etcd.py", "_commands/ping.py"),
     *("_commands/read.py", "_commands/route.py"),
+    *("cli/_commands/diagnostic.py", "cli/_commands/get.py", "cli/_commands/objects/", "cli/_local_member.py"),
 )
 """The files and folders among them that change neither."""
 
