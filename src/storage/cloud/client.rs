@@ -114,7 +114,9 @@ impl ObjectClient {
     /// Creates a client for the bucket of `url`, with the settings in the environment. Sends no request.
     pub(super) fn new(url: &ObjectUrl) -> Result<Self> {
         let Bucket { store, bulk_store, origin, outage_wait } = connect(url)?;
+        let variables = super::Variables::current();
         let runtime = Builder::new_multi_thread()
+            .on_thread_start(move || variables.adopt())
             .worker_threads(WORKER_THREADS)
             .thread_name("dcos-etcd-store")
             .enable_all()

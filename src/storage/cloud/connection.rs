@@ -74,7 +74,7 @@ pub(super) fn with_proxies(mut builder: ClientBuilder) -> Result<ClientBuilder> 
 
 /// The name in lower case counts even if its value is empty.
 fn find_proxy_setting(name: &str) -> Option<Setting> {
-    match std::env::var_os(name) {
+    match super::variables::var(name) {
         Some(value) => Setting::new(name, value),
         None => Setting::var(&name.to_ascii_uppercase()),
     }

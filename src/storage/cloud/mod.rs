@@ -23,6 +23,7 @@ mod setting;
 mod tags;
 mod upload;
 mod url;
+mod variables;
 
 pub use connection::client_builder;
 pub(crate) use connection::explain_distrust;
@@ -31,3 +32,4 @@ pub use object::ObjectSource;
 pub use remote::Remote;
 pub use upload::ObjectUpload;
 pub use url::ObjectUrl;
+pub use variables::Variables;

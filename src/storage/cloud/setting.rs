@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use reqwest::Url;
 
+use super::variables;
 use crate::base::error::{Error, Result};
 use crate::base::text::QUOTES;
 
@@ -31,7 +32,7 @@ impl Setting {
     }
 
     pub(super) fn var(name: &str) -> Option<Self> {
-        Self::new(name, env::var_os(name)?)
+        Self::new(name, variables::var(name)?)
     }
 
     /// Returns the first of these variables that has a value.
@@ -118,7 +119,7 @@ impl Setting {
         // A service of systemd can lack `HOME`.
         let value = |name: &str| match name {
             "HOME" => env::home_dir()?.into_os_string().into_string().ok(),
-            _ => env::var(name).ok(),
+            _ => variables::var(name)?.into_string().ok(),
         };
         let text = shellexpand::env_with_context_no_errors(&self.text, value);
         text.strip_prefix("~/").map_or_else(|| PathBuf::from(&*text), home_path)

@@ -80,7 +80,8 @@ pub(super) fn process(command: &Setting) -> Result<Provider<AwsCredential>> {
 fn run(words: &[String]) -> Fetched<AwsCredential> {
     let (program, arguments) = words.split_first().ok_or(NoCredentials("the command is empty".to_owned()))?;
     // The standard input of this process can be a snapshot.
-    let output = Command::new(program).args(arguments).stdin(Stdio::null()).output();
+    let variables = crate::storage::cloud::Variables::current();
+    let output = Command::new(program).args(arguments).env_clear().envs(variables.iter()).stdin(Stdio::null()).output();
     let output = output.map_err(|error| NoCredentials(format!("{program} can't be started: {error}")))?;
     if !output.status.success() {
         let errors = String::from_utf8_lossy(&output.stderr);

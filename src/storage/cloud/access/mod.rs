@@ -89,14 +89,14 @@ impl<K: Copy + PartialEq + std::str::FromStr> Options<K> {
     /// Returns the variables with this prefix that the crate knows.
     fn from_env(prefix: &str) -> Result<Self> {
         let mut options = Vec::new();
-        for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+        for name in super::Variables::current().iter().filter_map(|(name, _)| name.to_str()) {
             let (Some(rest), Ok(key)) = (name.strip_prefix(prefix), name.to_ascii_lowercase().parse()) else {
                 continue;
             };
             match rest.to_ascii_lowercase().parse() {
                 Ok(ClientConfigKey::AllowHttp) => {}
                 Ok(ClientConfigKey::DefaultContentType) | Err(_) => {
-                    let Some(setting) = Setting::var(&name) else { continue };
+                    let Some(setting) = Setting::var(name) else { continue };
                     // Only a key in JSON has several lines.
                     if !setting.text.starts_with('{') || prefix != "GOOGLE_" {
                         setting.line()?;
