@@ -7,9 +7,11 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{Builder, JoinHandle};
+
+use super::error::{Error, Result};
 
 /// Flag that is true if the work of the threads that share it is cancelled.
 pub(crate) type CancelFlag = Arc<AtomicBool>;
@@ -44,6 +46,40 @@ pub(crate) fn uncancellable<T>(function: impl FnOnce() -> T) -> T {
     let result = function();
     CANCEL_FLAG.set(flag);
     result
+}
+
+/// Calls `work` for each item on up to `threads` threads, of which this is one, until the first failure. Returns the results
+/// so far in any order, and that failure. If no thread can be started, this thread does all the work.
+pub(crate) fn share_work<T: Sync, R: Send>(
+    items: &[T],
+    threads: usize,
+    work: impl Fn(&T) -> Result<R> + Sync,
+) -> (Vec<R>, Result<()>) {
+    let (next, results) = (AtomicUsize::new(0), Mutex::new((Vec::new(), Ok(()))));
+    let take_items = || {
+        while let Some(item) = items.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let result = if is_cancelled() { Err(Error::Interrupted) } else { work(item) };
+            let (done, failure) = &mut *results.lock().unwrap_or_else(PoisonError::into_inner);
+            match result {
+                Ok(value) => done.push(value),
+                Err(error) => {
+                    next.store(items.len(), Ordering::Relaxed);
+                    *failure = std::mem::replace(failure, Ok(())).and(Err(error));
+                }
+            }
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 1..threads.min(items.len()) {
+            let cancel_flag = cancel_flag();
+            let _ = Builder::new().name("dcos-etcd-files".to_owned()).spawn_scoped(scope, || {
+                set_cancel_flag(cancel_flag);
+                take_items();
+            });
+        }
+        take_items();
+    });
+    results.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Starts a thread called `name`.

@@ -7,6 +7,8 @@ pub mod check;
 #[cfg(feature = "client")]
 pub mod compare;
 #[cfg(feature = "client")]
+pub mod copy;
+#[cfg(feature = "client")]
 pub mod defrag;
 #[cfg(feature = "client")]
 pub mod diagnose;

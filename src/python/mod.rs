@@ -14,6 +14,7 @@ mod arrow;
 mod backup;
 mod bridge;
 mod compare;
+mod copy;
 mod defrag;
 mod diagnose;
 mod discovery;
@@ -53,6 +54,8 @@ mod _core {
     use super::bridge::{PyBridge, PyGate};
     #[pymodule_export]
     use super::compare::compare_key_spaces;
+    #[pymodule_export]
+    use super::copy::copy_repository;
     #[pymodule_export]
     use super::defrag::{find_largest_prefixes, find_saved_revision, measure_live_keys, request_space, request_upkeep};
     #[pymodule_export]

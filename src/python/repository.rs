@@ -121,6 +121,12 @@ pub(super) struct PyKeepRules {
     within_seconds: u64,
 }
 
+impl From<PyKeepRules> for KeepRules {
+    fn from(PyKeepRules { last, hourly, daily, weekly, monthly, yearly, within_seconds }: PyKeepRules) -> Self {
+        Self { last, hourly, daily, weekly, monthly, yearly, within_seconds }
+    }
+}
+
 /// Creates a task that deletes the backups that no rule keeps.
 #[pyfunction]
 #[pyo3(signature = (path, rules, *, identities, dry_run, confirmed = None, shown = None))]
@@ -132,8 +138,7 @@ pub(super) fn prune_backups(
     confirmed: Option<String>,
     shown: Option<Vec<String>>,
 ) -> PyStartableTask {
-    let PyKeepRules { last, hourly, daily, weekly, monthly, yearly, within_seconds } = rules;
-    let rules = KeepRules { last, hourly, daily, weekly, monthly, yearly, within_seconds };
+    let rules = rules.into();
     let options =
         PruneOptions { rules, identities: identities.0, dry_run, confirmed, shown: shown.map(FromIterator::from_iter) };
     PyStartableTask::blocking(move |progress| prune(&path.open()?, &options, now_seconds(), progress))

@@ -16,6 +16,7 @@ use crate::client::{ClusterMetadata, MemberProbe, PeerProbe, Space};
 use crate::commands::backup::{BackupPlan, BackupReport};
 use crate::commands::check::Check;
 use crate::commands::compare::{Comparison, KeyDiffCounts, KeyDifference};
+use crate::commands::copy::CopyReport;
 use crate::commands::diagnose::Diagnosis;
 use crate::commands::drill::DrillPlan;
 use crate::commands::export::ExportReport;
@@ -99,7 +100,7 @@ into_python!(MemberInspection, |py, found| {
 
 // Results for repositories.
 
-into_python!(DamagedFile, DrillResult, Gap, HistorySpan, Range, Span, Warning);
+into_python!(CopyReport, DamagedFile, DrillResult, Gap, HistorySpan, Range, Span, Warning);
 into_python!(Listing, |py, listing| {
     let fields = dict!(
         py,

@@ -283,6 +283,7 @@ fn review(survey: &mut Survey<'_>, plan: &mut Plan, request: Request<'_>) -> Res
         if !matches!(request.policy, Policy::Cluster) {
             survey.ask(|timeline| timeline.require_no_reset(plan, verb))??;
         }
+        survey.ask(|timeline| timeline.require_no_wipe(plan, verb))??;
         survey.ask(|timeline| timeline.require_whole(plan, verb))??;
     }
     match request.policy {

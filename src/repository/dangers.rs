@@ -113,6 +113,13 @@ pub enum Danger {
         /// The name of the last one.
         last: String,
     },
+    /// The original of this copy was wiped, or has got a backup with a false time.
+    OriginalTampered {
+        /// The last backup that was copied before.
+        held: Held,
+        /// The backup that shows it. It is older than `held` if its time is false.
+        suspect: Held,
+    },
     /// New backups lack an earlier recipient. A wrong public key makes all of them useless.
     RecipientDropped {
         /// The last backup for the old key.
@@ -137,6 +144,7 @@ impl Danger {
             Self::FilesDropped { .. } => WarningId::FilesDropped,
             Self::KeyMissing { .. } => WarningId::KeyMissing,
             Self::NotEncrypted { .. } => WarningId::NotEncrypted,
+            Self::OriginalTampered { .. } => WarningId::OriginalTampered,
             Self::RecipientDropped { .. } => WarningId::RecipientDropped,
             Self::WritesLost { .. } => WarningId::WritesLost,
         }
@@ -146,7 +154,9 @@ impl Danger {
     pub fn sighting(&self) -> Sighting {
         let id = self.id().name();
         match self {
-            Self::FilesDropped { held, .. } => Sighting::new(id, &held.name, held.created_at),
+            Self::FilesDropped { held, .. } | Self::OriginalTampered { held, .. } => {
+                Sighting::new(id, &held.name, held.created_at)
+            }
             Self::RecipientDropped { held, .. } => Self::change_of_key(held),
             Self::KeyMissing { key, since, .. } => Sighting::new(id, key, *since),
             Self::NotEncrypted { since, .. } => Self::end_of_encryption(*since),
@@ -178,6 +188,7 @@ impl Danger {
             Self::FilesDropped { .. } => "To keep it, and go on without these files".to_owned(),
             Self::KeyMissing { .. } => "If these values are lost or not needed".to_owned(),
             Self::NotEncrypted { .. } => "If you mean to keep it".to_owned(),
+            Self::OriginalTampered { .. } => "Once the cluster and the copy have the right data".to_owned(),
             Self::RecipientDropped { .. } => {
                 format!("If you have, and a check with {IDENTITY} shows that your private key opens the new backups")
             }
@@ -214,6 +225,16 @@ impl Danger {
                      folder snapshots/"
                 )
             }
+            Self::OriginalTampered { held, suspect } if suspect.created_at < held.created_at => format!(
+                "the original has got the backup {} after the much newer {}, so its time may be false, and the copy is not \
+                 pruned. Unless you have added that backup, find out who has, and delete its files in both repositories",
+                suspect.name, held.name
+            ),
+            Self::OriginalTampered { held, suspect } => format!(
+                "the original has lost the backup {0}, and its backup {1} does not continue that one. It may have been \
+                 wiped, so the copy is not pruned. If the cluster has lost its data too, restore {0} from the copy",
+                held.name, suspect.name
+            ),
             Self::RecipientDropped { held, current, dropped } => format!(
                 "the recipients have changed: new backups are encrypted for {}, and no longer for {}. {} is kept, because \
                  it is the last backup for the old key. Unless you have replaced that key, correct {RECIPIENT}",

@@ -107,6 +107,13 @@ impl DrillFiles {
         Ok(self.read.iter().map(|(_, result)| result.clone()).collect())
     }
 
+    /// Returns the names of the files that were read, and which say that the backup `name` can't be restored.
+    #[cfg(feature = "client")]
+    pub(super) fn failures_of(&self, name: &str) -> Vec<String> {
+        let is_failure = |result: &DrillResult| result.failure.is_some() && result.backup.as_deref() == Some(name);
+        self.read.iter().filter(|(_, result)| is_failure(result)).map(|(file, _)| file.clone()).collect()
+    }
+
     /// Deletes the results that are more than 30 days old, unless `check` needs them. It needs the last successful
     /// result, and the last result of each backup and revision for which `is_stored` is true.
     pub fn delete_unneeded(

@@ -15,6 +15,7 @@ use super::inventory::{Files, Inventory};
 use crate::base::error::{Error, Result};
 use crate::base::facts::Member;
 use crate::snapshot::file::{DatabaseCheck, IncludedSummary, Manifest};
+use crate::storage::Dir;
 
 /// Content of the manifest file next to an archive.
 #[derive(Serialize)]
@@ -120,6 +121,17 @@ impl StoredManifest {
         }
     }
 
+    /// Reads the manifest of the backup `name`. Returns `None` if there is none, and the inner error if it is no JSON object.
+    pub(super) fn read(dir: &Dir, name: &str) -> Result<Option<serde_json::Result<Self>>> {
+        Ok(dir.read_json(&manifest_name(name))?.map(|fields| fields.map(Self::parse)))
+    }
+
+    /// Returns `None` if the text is no JSON object.
+    #[cfg(feature = "client")]
+    pub(super) fn from_json(text: &[u8]) -> Option<Self> {
+        crate::base::budget::Budget::for_file().parse_json(text).ok().map(Self::parse)
+    }
+
     /// Fails if one of the fields `names` is missing, or if any field is malformed.
     pub(super) fn demand(self, names: &[&str]) -> serde_json::Result<Self> {
         if let Some(name) = self.flaws.malformed {
@@ -135,9 +147,9 @@ impl StoredManifest {
 }
 
 impl Repository {
-    /// Reads the manifest of the backup `name`. Returns `None` if there is none, and the inner error if it is no JSON object.
+    /// See [`StoredManifest::read`].
     pub(super) fn read_manifest(&self, name: &str) -> Result<Option<serde_json::Result<StoredManifest>>> {
-        Ok(self.snapshots.read_json(&manifest_name(name))?.map(|fields| fields.map(StoredManifest::parse)))
+        StoredManifest::read(&self.snapshots, name)
     }
 
     /// Returns the inventory of the backup with this name, if it has one that can be read.

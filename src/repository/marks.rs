@@ -16,7 +16,7 @@ use super::{Repository, StoredBackup};
 use crate::base::error::Result;
 
 /// The content of a mark. An empty file would look like a failed copy.
-const CONTENT: &[u8] = b"{}\n";
+pub(super) const CONTENT: &[u8] = b"{}\n";
 
 /// What a [`Mark`] says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,12 +67,14 @@ pub enum HoldReason {
     BeforeRestore,
     /// The next backup is not encrypted for one of its recipients.
     RecipientDropped,
+    /// It is in a copy, whose original was then wiped, or got a backup with a false time. The mark links that backup.
+    OriginalTampered,
     /// The cluster has lost its data after it. This follows from the reset, and has no mark of its own.
     BeforeReset,
 }
 
 impl HoldReason {
-    pub(super) const MARKED: [Self; 7] = [
+    pub(super) const MARKED: [Self; 8] = [
         Self::YoungKeysDeleted,
         Self::FilesDiffer,
         Self::FilesDropped,
@@ -80,6 +82,7 @@ impl HoldReason {
         Self::KeysDeleted,
         Self::BeforeRestore,
         Self::RecipientDropped,
+        Self::OriginalTampered,
     ];
 
     pub(super) fn is_for_files(self) -> bool {
@@ -97,6 +100,7 @@ impl From<HoldReason> for &str {
             HoldReason::FilesDiffer => "files-differ",
             HoldReason::FilesDropped => "files-dropped",
             HoldReason::NotCompared => "not-compared",
+            HoldReason::OriginalTampered => "original-tampered",
             HoldReason::BeforeReset => "before-reset",
         }
     }
@@ -171,7 +175,9 @@ impl Mark {
             extension.split_once('.').map_or((extension, None), |(kind, rest)| (kind, Some(rest)));
         let (kind, place) = (MarkKind::from_extension(extension)?, parse_backup_name(name)?);
         let is_valid = match kind {
-            MarkKind::Lost | MarkKind::Repaired => linked.and_then(parse_backup_name).is_some(),
+            MarkKind::Lost | MarkKind::Repaired | MarkKind::Held(HoldReason::OriginalTampered) => {
+                linked.and_then(parse_backup_name).is_some()
+            }
             MarkKind::Held(HoldReason::KeysDeleted) => linked.is_none_or(|count| count.parse::<u64>().is_ok()),
             MarkKind::WritesLost => linked.is_some_and(|revision| revision.parse::<i64>().is_ok()),
             MarkKind::Event | MarkKind::Reported | MarkKind::Shown | MarkKind::Acceptance => linked.is_some(),

@@ -43,6 +43,8 @@ mod leftovers;
 mod logins;
 mod manifest;
 pub mod marks;
+#[cfg(feature = "client")]
+pub mod mirror;
 mod named;
 mod peers;
 mod pins;

@@ -11,7 +11,7 @@ use super::catalog::{new_stamped_name, parse_stamped_name};
 use crate::base::error::{Error, Result};
 use crate::storage::Dir;
 
-const DIR: &str = "reverts";
+pub(super) const DIR: &str = "reverts";
 const EXTENSION: &str = ".json";
 
 /// The first 48 bits of the BLAKE3 hash of a key. Every reader of JSON can hold such a number.

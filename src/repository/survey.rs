@@ -5,23 +5,20 @@
 //! guessed from its backups.
 
 use std::io;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
-use std::thread;
 
-use super::catalog::parse_file_name;
+use super::catalog::{Catalog, parse_file_name};
 use super::changes::{ChangeFileName, ChangeLog, gardener};
 use super::drill::DrillFiles;
 use super::foreign::{self, Contents, Found};
 use super::tail::Tail;
 use super::timeline::{Fact, FileState, Holder, ManifestFacts, Timeline, Want};
-use super::{Leftovers, Repository, StoredBackup};
+use super::{Leftovers, Repository, StoredBackup, StoredManifest};
 use crate::base::error::{Error, Result};
 use crate::base::option::READ_ALL;
 use crate::base::progress::Progress;
-use crate::base::threads::{cancel_flag, is_cancelled, set_cancel_flag};
+use crate::base::threads::share_work;
 use crate::storage::encryption::Identities;
-use crate::storage::{Dir, ListedFile};
+use crate::storage::{Dir, ListedFile, Location};
 
 /// Number of files that are read from an object store at the same time.
 const PARALLEL_READS: usize = 8;
@@ -148,7 +145,17 @@ impl<'a> Survey<'a> {
         now: u64,
         progress: &'a dyn Progress,
     ) -> Result<Self> {
-        let catalog = repository.catalog()?;
+        Ok(Self::of_listing(repository, repository.catalog()?, identities, now, progress))
+    }
+
+    /// Does the same as [`Self::of_catalog`] for a listing that the caller has.
+    pub(super) fn of_listing(
+        repository: &Repository,
+        catalog: Catalog,
+        identities: &'a Identities,
+        now: u64,
+        progress: &'a dyn Progress,
+    ) -> Self {
         let mut timeline = Timeline::new(repository.location.clone(), catalog.backups, now);
         timeline.add_marks(catalog.marks);
         timeline.add_unlisted(catalog.unlisted);
@@ -158,7 +165,7 @@ impl<'a> Survey<'a> {
         {
             timeline.add_orphan(&orphan.name, created_at);
         }
-        Ok(Self {
+        Self {
             repository: repository.clone(),
             identities,
             progress,
@@ -172,7 +179,7 @@ impl<'a> Survey<'a> {
             needs_keys: false,
             checks_hashes: false,
             contents_budget: Budget::ALL,
-        })
+        }
     }
 
     /// Lets the survey read the change files that it can't decrypt, to compare them with their stored hashes.
@@ -463,43 +470,23 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Reads files until the first failure. If no thread can be started, this thread reads all of them.
+    /// Reads files until the first failure.
     fn read_all(&self, wants: &[Want]) -> (Vec<Fact>, Result<()>) {
-        let (next, results) = (AtomicUsize::new(0), Mutex::new((Vec::new(), Ok(()))));
-        let work = || {
-            while let Some(want) = wants.get(next.fetch_add(1, Ordering::Relaxed)) {
-                let read = if is_cancelled() { Err(Error::Interrupted) } else { self.read(want) };
-                let (facts, failure) = &mut *results.lock().unwrap_or_else(PoisonError::into_inner);
-                match read {
-                    Ok(fact) => facts.extend(fact),
-                    Err(error) => {
-                        next.store(wants.len(), Ordering::Relaxed);
-                        *failure = std::mem::replace(failure, Ok(())).and(Err(error));
-                    }
-                }
-            }
-        };
-        let is_remote = self.repository.location.as_local().is_none();
-        let helpers = if is_remote { wants.len().div_ceil(4).min(PARALLEL_READS).saturating_sub(1) } else { 0 };
-        thread::scope(|scope| {
-            for _ in 0..helpers {
-                let cancel_flag = cancel_flag();
-                let _ = thread::Builder::new().name("dcos-etcd-read".to_owned()).spawn_scoped(scope, || {
-                    set_cancel_flag(cancel_flag);
-                    work();
-                });
-            }
-            work();
-        });
-        results.into_inner().unwrap_or_else(PoisonError::into_inner)
+        let is_remote = |location: &Location| location.as_local().is_none();
+        let has_store = is_remote(&self.repository.location) || self.backups.iter().any(|it| is_remote(&it.location));
+        let threads = if has_store { wants.len().div_ceil(4).min(PARALLEL_READS) } else { 1 };
+        let (facts, failure) = share_work(wants, threads, |want| self.read(want));
+        (facts.into_iter().flatten().collect(), failure)
     }
 
     fn read(&self, want: &Want) -> Result<Option<Fact>> {
-        let snapshots = &self.repository.snapshots;
+        // The plan of a copy has the backups of two repositories.
+        let dir_of =
+            |backup: &StoredBackup| backup.location.parent().map_or(self.repository.snapshots.clone(), Dir::new);
         Ok(Some(match *want {
             Want::Manifest(position) => {
                 let Some(backup) = self.backups.get(position) else { return Ok(None) };
-                let facts = match self.repository.read_manifest(&backup.name) {
+                let facts = match StoredManifest::read(&dir_of(backup), &backup.name) {
                     Ok(Some(Ok(manifest))) => manifest
                         .demand(&["archive_size"])
                         .map_or(ManifestFacts::Invalid, |manifest| ManifestFacts::Read(Box::new(manifest))),
@@ -511,10 +498,9 @@ impl Reader<'_> {
             }
             Want::Archive(position) => {
                 let Some(backup) = self.backups.get(position) else { return Ok(None) };
-                let root = Dir::new(self.repository.location.clone());
                 let (dir, name) = match backup.tool {
-                    Some(_) => (&root, backup.name.as_str()),
-                    None => (snapshots, backup.location.file_name().unwrap_or_default()),
+                    Some(_) => (Dir::new(self.repository.location.clone()), backup.name.as_str()),
+                    None => (dir_of(backup), backup.location.file_name().unwrap_or_default()),
                 };
                 match if backup.size == 0 { Ok(()) } else { dir.check_readable(name) } {
                     Err(error) if !is_refusal(&error) => return Err(error),

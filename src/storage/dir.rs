@@ -19,6 +19,9 @@ use crate::storage::disk::{NewFile, PinnedDir, create_all, open_trusted, read_at
 /// 256 MiB.
 const MAX_READ_LEN: u64 = 600 << 20;
 
+/// Number of new files from which it is faster to sync their whole file system than each of them.
+const MIN_BATCH_LEN: usize = 8;
+
 /// An entry of a directory listing: the name, size and modification time of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedFile {
@@ -205,6 +208,29 @@ impl Dir {
             #[cfg(feature = "client")]
             Place::Remote(dir) => dir.join(unique_name).write(content),
         }
+    }
+
+    /// Does the same as [`Self::create`] for several files, which appear in their order. A local file that exists stays.
+    pub fn create_all(&self, files: &[(&str, &[u8])]) -> Result<()> {
+        let ignore_existing = |result| match result {
+            Err(Error::ArchiveExists { .. }) => Ok(()),
+            result => result,
+        };
+        let Some(dir) = self.0.as_local().filter(|_| files.len() >= MIN_BATCH_LEN) else {
+            return files.iter().try_for_each(|(name, content)| ignore_existing(self.create(name, content)));
+        };
+        self.ensure()?;
+        let mut written = Vec::new();
+        for (name, content) in files {
+            let path = dir.join(name);
+            ignore_existing(NewFile::create_another(&path).and_then(|file| {
+                hand_over(file.file(), &path);
+                file.file().write_all(content).map_err(Error::io("writing", &path))?;
+                written.push(file);
+                Ok(())
+            }))?;
+        }
+        NewFile::commit_all(written)
     }
 
     /// Creates or replaces a small file, which never has incomplete content. In Google Cloud Storage, replacing a file

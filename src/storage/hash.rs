@@ -44,6 +44,15 @@ impl<W: Write> Write for HashingWriter<W> {
 
 /// Reads a whole file, and returns its hash in hex.
 pub fn hash_file(location: &Location, progress: &dyn Progress) -> Result<String> {
+    let mut done = 0;
+    read_hashed(location, |chunk, len| {
+        done += chunk.len() as u64;
+        progress.report_progress(ProgressStage::Read, done, Some(len))
+    })
+}
+
+/// Does the same as [`hash_file`], and passes each part of the file and the size of the file to `consume`.
+pub fn read_hashed(location: &Location, mut consume: impl FnMut(&[u8], u64) -> Result<()>) -> Result<String> {
     let source = open(location)?;
     let source = source.read_ahead().unwrap_or(source);
     let (mut hasher, mut chunk) = (blake3::Hasher::new(), vec![0; CHUNK_LEN]);
@@ -51,7 +60,7 @@ pub fn hash_file(location: &Location, progress: &dyn Progress) -> Result<String>
         chunk.truncate(usize::try_from(source.len() - hasher.count()).unwrap_or(CHUNK_LEN));
         source.read_exact_at(&mut chunk, hasher.count()).map_err(Error::io("reading", &location.to_path()))?;
         hasher.update(&chunk);
-        progress.report_progress(ProgressStage::Read, hasher.count(), Some(source.len()))?;
+        consume(&chunk, source.len())?;
     }
     Ok(hasher.finalize().to_string())
 }

@@ -13,14 +13,15 @@ from dcos_etcd._base.output.formats import (
     to_json_value,
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
-from dcos_etcd._base.output.report import ReportDisplay
-from dcos_etcd.models._warnings import WarningReport
+from dcos_etcd._base.output.report import ReportDisplay, TabularReport
+from dcos_etcd.models._warnings import WithWarnings
 from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.problem import Problem
 
 HOLD_DESCRIPTIONS = {
     "before-reset": "the cluster has lost its data after it",
+    "original-tampered": "the original of this copy was wiped or tampered with after it",
     "keys-deleted": "many keys were deleted after it",
     "young-keys-deleted": "many recently created keys were deleted after it",
     "before-restore": "the cluster was restored after it",
@@ -175,7 +176,7 @@ def describe_holds(reasons: Iterable[str]) -> str:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class BackupReport(WarningReport):
+class BackupReport(WithWarnings, TabularReport):
     """The result of a backup.
 
     Attributes:

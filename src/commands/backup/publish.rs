@@ -235,6 +235,7 @@ impl Publisher {
             HoldReason::RecipientDropped
             | HoldReason::FilesDropped
             | HoldReason::FilesDiffer
+            | HoldReason::OriginalTampered
             | HoldReason::BeforeReset => return None,
         };
         let message = format!(

@@ -112,8 +112,10 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
         timed!("checking the newest backup", check_newest(survey, &options.rules))?;
     // Any of the older backups may be the one to restore, and the later ones have the only copy of the new writes.
     let reset = survey.ask(Timeline::reset_alarm)?;
-    let has_reset = reset.is_some();
+    let tampering = survey.ask(Timeline::tampering_warning)?;
+    let freeze = reset.as_ref().map(|_| "open-reset").or(tampering.as_ref().map(|_| "open-tampering"));
     warnings.push_each(WarningId::ClusterReset, reset);
+    warnings.extend(tampering);
     let mut decisions = timed!("choosing the backups", survey.ask(|timeline| decide(timeline, &options.rules)))??;
     for backup in fallbacks {
         decisions.get_mut(backup).into_iter().for_each(|decision| decision.keep.push("last-checked"));
@@ -125,8 +127,8 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     // A backup or a merge can have arrived during the question.
     let is_shown = |name: &str| options.shown.as_ref().is_none_or(|shown| shown.contains(name));
     let spare = |mut decision: PruneDecision| {
-        if decision.keep.is_empty() && has_reset {
-            decision.keep.push("open-reset");
+        if decision.keep.is_empty() && freeze.is_some() {
+            decision.keep.extend(freeze);
         } else if decision.keep.is_empty() && !is_shown(&decision.backup.name) {
             decision.keep.push("not-shown");
         }
@@ -136,7 +138,7 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     let kept = decisions.iter().enumerate().filter(|(_, decision)| !decision.keep.is_empty());
     let kept: BTreeSet<_> = kept.map(|(position, _)| position).collect();
     let (mut files, locked) =
-        timed!("choosing the change files", survey.ask(|timeline| deletable_files(timeline, &kept, has_reset)))?;
+        timed!("choosing the change files", survey.ask(|timeline| deletable_files(timeline, &kept, freeze.is_some())))?;
     files.retain(|file| is_shown(&file.to_string()));
     let histories = survey.ask(|timeline| timeline.unneeded_histories(&kept))?;
     survey.timeline().check_all_readable()?;
@@ -175,7 +177,7 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     let orphans = survey.orphans().iter().filter(|file| age(file.modified) > MIN_ORPHAN_AGE);
     let mut incomplete: Vec<_> = orphans.map(|file| file.name.clone()).collect();
     incomplete.extend_from_slice(&survey.leftovers().manifests);
-    if !has_reset {
+    if freeze.is_none() {
         incomplete.extend(expired_uploads(survey, &options.rules, &decisions));
     }
     incomplete.retain(|name| is_shown(name));
@@ -264,6 +266,12 @@ fn check_group(
     Ok(Some(backup))
 }
 
+/// Returns the positions of the backups that the rules and the holds keep.
+pub fn choose_kept(timeline: &Timeline, rules: &KeepRules) -> Result<BTreeSet<usize>> {
+    let decisions = decide(timeline, rules)?.into_iter().enumerate();
+    Ok(decisions.filter(|(_, decision)| !decision.keep.is_empty()).map(|(position, _)| position).collect())
+}
+
 fn decide(timeline: &Timeline, rules: &KeepRules) -> Result<Vec<PruneDecision>> {
     let _wanted = timeline.drills();
     let backups: Vec<_> = timeline.positions().map(|backup| timeline.described(backup)).collect();
@@ -277,7 +285,8 @@ fn decide(timeline: &Timeline, rules: &KeepRules) -> Result<Vec<PruneDecision>> 
     // Only the manifests of kept backups are read. If one of them is incomplete, the rules keep another backup.
     let kept: BTreeSet<_> =
         keep.iter().enumerate().filter(|(_, rules)| !rules.is_empty()).map(|(one, _)| one).collect();
-    for backup in &kept {
+    // If all are kept, there is no other one.
+    for backup in kept.iter().filter(|_| kept.len() < backups.len()) {
         let _wanted = timeline.problem(*backup);
     }
     let mut add_all = |backup: usize, reasons: &[&'static str]| {
@@ -351,10 +360,10 @@ fn decide_stale(timeline: &Timeline, rules: &KeepRules) -> Vec<PruneDecision> {
 }
 
 /// Returns the change files in the order in which they are deleted, and how many more could be deleted with a key.
-/// With `has_reset`, only files go whose changes are in another file.
-fn deletable_files(timeline: &Timeline, kept: &BTreeSet<usize>, has_reset: bool) -> (Vec<ChangeFileName>, usize) {
+/// With `is_frozen`, only files go whose changes are in another file.
+fn deletable_files(timeline: &Timeline, kept: &BTreeSet<usize>, is_frozen: bool) -> (Vec<ChangeFileName>, usize) {
     let (superseded, locked) = timeline.superseded_files();
-    let mut files = if has_reset { Vec::new() } else { timeline.unneeded_files(kept) };
+    let mut files = if is_frozen { Vec::new() } else { timeline.unneeded_files(kept) };
     files.extend(superseded);
     // A superseded file is found only through the one after it, so the older one must go first.
     files.sort_by_key(|file| (file.last_revision, std::cmp::Reverse(file.first_revision), *file));

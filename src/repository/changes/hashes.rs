@@ -10,7 +10,7 @@ use super::{ChangeFileName, ChangeLog};
 use crate::base::error::{Error, Result};
 
 /// Directory of the hashes in a repository.
-pub(super) const HASH_DIR: &str = "hashes";
+pub(in crate::repository) const HASH_DIR: &str = "hashes";
 
 #[derive(PartialEq, Serialize, Deserialize)]
 struct StoredHash {
@@ -26,8 +26,14 @@ impl StoredHash {
     }
 }
 
-fn hash_name(name: &ChangeFileName) -> String {
+pub(in crate::repository) fn hash_name(name: &ChangeFileName) -> String {
     format!("{name}.json")
+}
+
+/// Returns the hash in such a file, unless the file is corrupt.
+pub(in crate::repository) fn parse_hash(text: &[u8]) -> Option<String> {
+    let stored = serde_json::from_slice::<StoredHash>(text).ok()?;
+    (stored == StoredHash::new(stored.blake3.clone())).then_some(stored.blake3)
 }
 
 impl ChangeLog {
@@ -43,13 +49,14 @@ impl ChangeLog {
     /// # Errors
     /// [`Error::Corrupt`] if they differ; [`Error::Io`], also if the hash is missing.
     pub fn check_hash(&self, name: &ChangeFileName) -> Result<bool> {
-        let stored = serde_json::from_slice::<StoredHash>(&self.hashes.read(&hash_name(name))?).ok();
-        let Some(stored) = stored.filter(|stored| *stored == StoredHash::new(stored.blake3.clone())) else {
-            return Ok(false);
-        };
+        let Some(hash) = parse_hash(&self.hashes.read(&hash_name(name))?) else { return Ok(false) };
         let Some(content) = self.dir.try_read(&self.stored_name(name))? else { return Ok(false) };
-        if blake3::hash(&content).to_string() == stored.blake3 {
-            return Ok(true);
+        self.compare_hash(name, &content, &hash).map(|()| true)
+    }
+
+    pub(super) fn compare_hash(&self, name: &ChangeFileName, content: &[u8], hash: &str) -> Result<()> {
+        if blake3::hash(content).to_string() == hash {
+            return Ok(());
         }
         self.dir.confirm_len(&self.stored_name(name), content.len())?;
         let reason = format!(

@@ -48,6 +48,8 @@ use self::compression::corrupt_error;
 pub use self::compression::{CompressedFile, MergedChangeFile};
 pub use self::database::{BackupWithChanges, BuiltDatabaseFacts};
 pub use self::file_list::{ChangeFileId, ChangeFileList, ChangeFileName, GapReason, parse_name_revision};
+#[cfg(feature = "client")]
+pub(super) use self::hashes::{HASH_DIR, hash_name, parse_hash};
 pub use crate::base::error::OTHER_HISTORY;
 use crate::base::error::{Error, Result, read_error};
 use crate::base::hex::{deserialize_hex_id, serialize_hex_id};
@@ -57,7 +59,7 @@ use crate::storage::encryption::{DecryptedSource, Identities, MaybeEncrypted, Re
 use crate::storage::{Dir, ListedFile, Location};
 
 /// Directory of the change files in a repository.
-const CHANGES_DIR: &str = "changes";
+pub(super) const CHANGES_DIR: &str = "changes";
 
 /// File in this directory with the [`RecordingStatus`].
 const STATUS_FILE: &str = "recording-status.json";
@@ -95,7 +97,7 @@ pub struct ListedChangeFile {
 
 impl ListedChangeFile {
     /// Returns `None` for other files.
-    fn parse(file: &ListedFile) -> Option<Self> {
+    pub(super) fn parse(file: &ListedFile) -> Option<Self> {
         let modified = file.modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
         Some(Self { name: ChangeFileName::parse_name(&file.name)?, size: file.size, modified })
     }
@@ -165,6 +167,15 @@ impl ChangeLog {
     /// Returns the stored bytes of a change file, without decrypting or checking them.
     pub fn read_stored(&self, name: &ChangeFileName) -> Result<Vec<u8>> {
         self.dir.read(&self.stored_name(name))
+    }
+
+    /// Checks the stored bytes of a change file without a private key. An encrypted file passes if it has no `hash`.
+    #[cfg(feature = "client")]
+    pub(super) fn check_content(&self, name: &ChangeFileName, content: &[u8], hash: Option<&str>) -> Result<()> {
+        if !name.is_encrypted {
+            return self.parse_file(name, content.to_vec(), &Identities::default()).map(drop);
+        }
+        hash.map_or(Ok(()), |hash| self.compare_hash(name, content, hash))
     }
 
     fn parse_file(&self, name: &ChangeFileName, content: Vec<u8>, identities: &Identities) -> Result<CompressedFile> {

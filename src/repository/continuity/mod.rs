@@ -92,6 +92,11 @@ impl Continuity {
         self.census.map(|census| census.lasting)
     }
 
+    /// Returns whether the cluster with this id has had the data of this backup, or data from which it comes.
+    pub fn has_turn(&self, cluster_id: &str) -> bool {
+        self.turns.iter().any(|turn| turn.cluster_id == cluster_id)
+    }
+
     /// Returns the ids of the clusters that have written since the previous turn of this one. In its first turn, that is
     /// only the cluster before it.
     pub fn displaced(&self) -> impl Iterator<Item = &str> {

@@ -129,7 +129,7 @@ impl Past {
     /// Returns the backups before `later` that are of a cluster from which its data comes, newest first.
     pub(super) fn ancestors<'a>(&'a self, later: Sampled<'a>) -> impl Iterator<Item = Sampled<'a>> {
         let older = (0..later.position).rev().take(MAX_SEARCHED).filter_map(|position| self.sampled(position));
-        older.filter(move |older| later.has_turn(&older.manifest.cluster_id))
+        older.filter(move |older| later.continuity.has_turn(&older.manifest.cluster_id))
     }
 
     pub(super) fn find(&self, name: &str) -> Option<Sampled<'_>> {
@@ -139,12 +139,5 @@ impl Past {
     fn sampled(&self, position: usize) -> Option<Sampled<'_>> {
         let (name, manifest) = (&self.backups.get(position)?.name, self.manifest(position)?.ok()?);
         Some(Sampled { position, name, manifest, continuity: manifest.continuity.as_deref()? })
-    }
-}
-
-impl Sampled<'_> {
-    /// Returns whether the cluster with this id has had the data of this backup, or data from which it comes.
-    pub(super) fn has_turn(&self, cluster_id: &str) -> bool {
-        self.continuity.turns.iter().any(|turn| turn.cluster_id == cluster_id)
     }
 }

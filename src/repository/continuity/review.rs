@@ -86,7 +86,7 @@ impl Past {
         let is_reported = self.open_losses.iter().any(|loss| loss.before == step.old.name);
         review.lost = (course.is_loss() && !is_reported).then(|| step.old.name.to_owned());
         review.follows_loss |= course.is_loss();
-        review.is_same_cluster = step.old.has_turn(&new.manifest.cluster_id) || step.is_related();
+        review.is_same_cluster = step.old.continuity.has_turn(&new.manifest.cluster_id) || step.is_related();
         if review.is_same_cluster {
             self.pass_turn(step.old.continuity, continuity);
         }

@@ -129,7 +129,7 @@ pub struct HistoryFile {
     pub number: u64,
     /// The time and the revision at which it was written.
     pub place: (u64, i64),
-    file_name: String,
+    pub(super) file_name: String,
 }
 
 impl HistoryFile {

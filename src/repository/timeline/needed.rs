@@ -32,7 +32,7 @@ impl Timeline {
     /// A file is kept if its times or its revisions are in this range. So no needed file is deleted if a clock was
     /// wrong, or if a file before it is damaged and can be copied again.
     pub fn unneeded_files(&self, kept: &BTreeSet<usize>) -> Vec<ChangeFileName> {
-        if kept.is_empty() {
+        if kept.is_empty() || self.files.is_empty() {
             return Vec::new();
         }
         let periods: Vec<_> = kept.iter().map(|backup| self.period(*backup)).collect();

@@ -2,12 +2,14 @@
 //!
 //! `backup`, `check` and `list` all report these, so a restart or another machine sees the same dangers.
 
-use super::Timeline;
+use super::{Plan, Timeline};
+use crate::base::error::{Error, Result};
 use crate::base::option::command;
-use crate::base::warning::Warning;
-use crate::repository::marks::{HoldReason, MarkKind};
+use crate::base::warning::{Warning, WarningId};
+use crate::repository::catalog::parse_backup_name;
+use crate::repository::marks::{HoldReason, Mark, MarkKind};
 use crate::repository::plaintext::Encryption;
-use crate::repository::{Danger, Sighting};
+use crate::repository::{Danger, Held, Sighting};
 
 /// A danger that is still there.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,7 +29,7 @@ impl Timeline {
             return Vec::new();
         }
         let dangers = self.not_encrypted().into_iter().chain(self.writes_lost()).chain(self.dropped_recipients());
-        let dangers = dangers.chain(self.missing_keys()).chain(self.dropped_files());
+        let dangers = dangers.chain(self.missing_keys()).chain(self.dropped_files()).chain(self.tamperings());
         let mut states: Vec<_> = dangers.map(|danger| self.state_of(&danger)).collect();
         let open: Vec<_> = states.iter().filter(|state| !state.is_accepted).cloned().collect();
         for State { warning, .. } in states.iter_mut().filter(|state| !state.is_accepted) {
@@ -95,6 +97,44 @@ impl Timeline {
             Danger::RecipientDropped { held: stored.into(), current, dropped }
         };
         held.filter(|held| !self.stored(*held).pinned).map(describe).collect()
+    }
+
+    /// Returns what `copy` has found wrong with the original of this repository, and nobody has accepted.
+    pub(super) fn tamperings(&self) -> impl Iterator<Item = Danger> {
+        let marks = self.marks.iter().filter(|mark| mark.kind == MarkKind::Held(HoldReason::OriginalTampered));
+        let describe = |mark: &Mark| {
+            let (held, name) = (self.stored(self.find_backup(mark.backup_name())?).into(), mark.linked()?);
+            let suspect = Held { name: name.to_owned(), created_at: parse_backup_name(name)?.0 };
+            Some(Danger::OriginalTampered { held, suspect })
+        };
+        marks.filter_map(describe).filter(|danger| !self.has_accepted(&danger.sighting()))
+    }
+
+    /// Returns the warning about a tampered original, which keeps `prune` from deleting anything.
+    pub fn tampering_warning(&self) -> Option<Warning> {
+        self.tamperings().next()?;
+        self.open_states().map(|state| state.warning).find(|warning| warning.id == WarningId::OriginalTampered)
+    }
+
+    /// Fails if the newest data of a copy has come from a wiped original. It may be that of an empty cluster.
+    ///
+    /// # Errors
+    /// [`Error::NeedsChoice`] with the data before the wipe, and the newest data.
+    pub fn require_no_wipe(&self, plan: &Plan, verb: &str) -> Result<()> {
+        let find_held = |danger| match danger {
+            Danger::OriginalTampered { held, suspect } if suspect.created_at >= held.created_at => {
+                self.find_backup(&held.name).filter(|held| *held < plan.backup)
+            }
+            _ => None,
+        };
+        let Some(held) = self.tamperings().find_map(find_held) else { return Ok(()) };
+        let message = format!(
+            "the original of this copy may have been wiped, so its newest data may be wrong. For the data before that, {}. \
+             For the newest data, {}",
+            self.advise_fixed(&Plan::whole(held), verb),
+            self.advise_fixed(plan, verb)
+        );
+        Err(Error::NeedsChoice { path: self.repository.to_path(), message })
     }
 
     fn writes_lost(&self) -> Option<Danger> {

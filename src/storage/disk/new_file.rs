@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{self, Path, PathBuf};
 
-use rustix::fs::{Access, AtFlags, CWD, access, linkat};
+use rustix::fs::{Access, AtFlags, CWD, access, linkat, syncfs};
 use rustix::io::Errno;
 
 use super::pinned_dir::{PinnedDir, proc_fd_path};
@@ -65,6 +65,16 @@ impl NewFile {
     /// Creates the new file like [`NewFile::create`], but with the function `create_unnamed`, which returns `None` if
     /// the file system can't create files without a name.
     fn create_with(path: &Path, create_unnamed: fn(&Path) -> io::Result<Option<File>>) -> Result<Self> {
+        Self::start(path, create_unnamed, true)
+    }
+
+    /// Creates one of many files for [`Self::commit_all`]. It leaves stale files alone, because the search for them reads
+    /// the whole directory.
+    pub fn create_another(path: &Path) -> Result<Self> {
+        Self::start(path, try_linkable, false)
+    }
+
+    fn start(path: &Path, create_unnamed: fn(&Path) -> io::Result<Option<File>>, is_tidying: bool) -> Result<Self> {
         let (parent, name) = split_path(path)?;
         // Syncing the directory at the end needs read permission. The directory is opened now, so that a missing
         // permission is reported before the file is written.
@@ -80,7 +90,9 @@ impl NewFile {
             None => create_temp_file(&pinned, PARTIAL_TAG, &name).map(|(path, file)| (file, Some(path))),
         };
         let (file, temp_path) = create().map_err(Error::io("creating a file in", &parent))?;
-        remove_stale_files(&pinned, PARTIAL_TAG, &name, &file);
+        if is_tidying {
+            remove_stale_files(&pinned, PARTIAL_TAG, &name, &file);
+        }
         let temporary = temp_path.map(|path| TempNameGuard { _directory: directory, path });
         Ok(Self { file, requested_path: path.to_owned(), parent, name, temporary })
     }
@@ -112,6 +124,27 @@ impl NewFile {
             // The new file is deleted, because syncing it or its directory has failed.
             let _ = fs::remove_file(&destination);
         })
+    }
+
+    /// Does the same as [`Self::commit`] for many files of one directory, in their order, and much faster. A file whose name
+    /// has been taken meanwhile is dropped.
+    pub fn commit_all(mut files: Vec<Self>) -> Result<()> {
+        let Some(first) = files.first() else { return Ok(()) };
+        let parent = first.parent.clone();
+        let directory = PinnedDir::open(&parent).map_err(Error::io("opening directory", &parent))?;
+        let sync_together =
+            |file: &Self| syncfs(&file.file).map_err(|error| Error::io("syncing", &parent)(error.into()));
+        sync_together(first)?;
+        // Before Linux 5.8, only the sync of a file reports its failed writes.
+        files.iter().try_for_each(Self::sync_content)?;
+        for file in &mut files {
+            match file.publish(&directory.proc_fd_path().join(&file.name)) {
+                Ok(()) => file.temporary = None,
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+                Err(error) => return Err(Error::io("creating", &file.requested_path)(error)),
+            }
+        }
+        files.first().map_or(Ok(()), sync_together).and_then(|()| sync_dir(&directory.proc_fd_path()))
     }
 
     fn sync_content(&self) -> Result<()> {

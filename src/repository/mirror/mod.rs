@@ -1,0 +1,22 @@
+//! Brings the copy of a repository up to date.
+//!
+//! The original is only read, and is not trusted: it may be wiped, corrupt, or in the hands of an attacker. So no file of
+//! the copy is deleted because the original lacks it, and none is replaced unless the copy itself shows it to be broken.
+//!
+//! | module | job |
+//! |---|---|
+//! | `stock` | lists the files of one side |
+//! | `plan` | chooses the files that the copy needs |
+//! | `tampering` | notices a wiped original, and backups with a false time |
+//! | `courier` | moves the files, and checks each on its way |
+//!
+//! Drills, events and the status of the recorder are not copied, because they describe only their own repository.
+
+mod courier;
+mod plan;
+mod stock;
+mod tampering;
+
+pub use self::courier::{Courier, Outcome};
+pub use self::plan::{Item, Plan, Policy};
+pub use self::stock::Stock;
