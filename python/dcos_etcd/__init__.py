@@ -129,6 +129,7 @@ if TYPE_CHECKING:
     from dcos_etcd._commands.backup import backup as backup
     from dcos_etcd._commands.backup import plan_backup as plan_backup
     from dcos_etcd._commands.compare import compare as compare
+    from dcos_etcd._commands.copy import copy as copy
     from dcos_etcd._commands.drill.api import drill as drill
     from dcos_etcd._commands.export import export as export
     from dcos_etcd._commands.files import files as files
@@ -168,6 +169,7 @@ _NAMES = {
     "_commands.backup": "BackupPlan backup plan_backup",
     "_commands.compare": "compare",
     "_commands.drill.api": "drill",
+    "_commands.copy": "copy",
     "_commands.export": "export",
     "_commands.files": "files",
     "_commands.install_etcd": "install_etcd",

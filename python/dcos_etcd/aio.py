@@ -58,6 +58,7 @@ __all__ = [
     "apply",
     "backup",
     "compare",
+    "copy",
     "defrag",
     "diagnose",
     "diagnose_all_members",
@@ -120,6 +121,7 @@ def _make_async(blocking_function: Callable[P, R]) -> Callable[P, Coroutine[Any,
 
 backup: Final = _make_async(dcos_etcd.backup)
 plan_backup: Final = _make_async(dcos_etcd.plan_backup)
+copy: Final = _make_async(dcos_etcd.copy)
 verify: Final = _make_async(dcos_etcd.verify)
 status: Final = _make_async(dcos_etcd.status)
 restore: Final = _make_async(dcos_etcd.restore)

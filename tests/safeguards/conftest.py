@@ -1,6 +1,6 @@
 import pytest
 
-pytest.register_assert_rewrite("safeguards.jobs", "safeguards.keepers", "safeguards.restores", "safeguards.sites")
+pytest.register_assert_rewrite("safeguards.copies", "safeguards.jobs", "safeguards.restores", "safeguards.sites")
 
 from safeguards.sites import open_site  # noqa: E402 - its assertions must show their values
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
-from typing import TYPE_CHECKING, Literal, NamedTuple, TypedDict
+from typing import TYPE_CHECKING, Literal, NamedTuple, TypedDict, cast
 
 from dcos_etcd import _core
 from dcos_etcd._base.notes import add_note
 from dcos_etcd._base.output.formats import format_bytes, format_count
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
+from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd._base.paths import resolve_path
 from dcos_etcd._calls.arguments import (
     COMMAND_TIMEOUT,
@@ -35,7 +36,7 @@ from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import JobError
 from dcos_etcd.models import BackupReport, Problem, SkippedEndpoint
 from dcos_etcd.models._convert import build_model
-from dcos_etcd.models._warnings import WarningReport, add_warnings, make_warning
+from dcos_etcd.models._warnings import WithWarnings, add_warnings, make_warning
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -270,7 +271,7 @@ class BackupTask(Task[BackupReport]):
         from dcos_etcd._commands.job.schedule import monitor, schedule  # noqa: PLC0415 - a plain backup starts faster
 
         if await self._is_job(run):
-            return await run(schedule(self, self.job, self.every, self.before_retry))
+            return _with_all_warnings(await run(schedule(self, self.job, self.every, self.before_retry)))
         return await run(monitor(Steps(self._save_once), self.job))
 
     async def _is_job(self, run: Runner) -> bool:
@@ -286,7 +287,7 @@ class BackupTask(Task[BackupReport]):
 
     async def _save_once(self, run: Runner) -> BackupReport:
         self.read_options()  # a wrong argument must fail before a tunnel is opened
-        report = await run(self.save(self.path))
+        report = await run(self._back_up(self.path))
         # A bare URL is a repository if the archive has got a name with an extension.
         if not (is_repository(self.path) or (is_bare_url(self.path) and not is_bare_url(report.path))):
             return _require_files(report)
@@ -295,7 +296,7 @@ class BackupTask(Task[BackupReport]):
         upkeep = Upkeep(self.path, self.job)
         upkeep.own_warnings = self.read_warnings()
         try:
-            return await upkeep.conclude(run, report)
+            return _with_all_warnings(await upkeep.conclude(run, _begin_report(report)))
         except BaseException as error:
             add_note(error, f"the archive {report.path} is complete")
             raise
@@ -303,9 +304,15 @@ class BackupTask(Task[BackupReport]):
     def read_warnings(self) -> tuple[Problem, ...]:
         return self.read_options().warnings
 
-    def save(self, target: StrPath) -> Task[BackupReport]:
+    def save(self, target: StrPath) -> Task[JobReport]:
         """Return the task that takes one backup, without the other steps of the job."""
 
+        async def work(run: Runner) -> JobReport:
+            return _begin_report(await run(self._back_up(target)))
+
+        return Steps(work)
+
+    def _back_up(self, target: StrPath) -> Task[BackupReport]:
         def create(access: ClusterAccess) -> StartableTask[BackupReport]:
             core_task = _core.back_up_cluster(core_path(target), access=access, **self.read_options().core)
             note = f"the archive {resolve_path(self.path)} is complete"
@@ -355,7 +362,7 @@ class BackupTask(Task[BackupReport]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class BackupPlan(WarningReport):
+class BackupPlan(WithWarnings, TabularReport):
     """What a backup would save. Nothing was written.
 
     Attributes:
@@ -434,6 +441,17 @@ plan_backup = derive(
     metrics, and returns even with `every`. The right to write to an object store is not checked.
     """,
 )
+
+
+def _begin_report(saved: BackupReport) -> JobReport:
+    from dcos_etcd.models import JobReport  # noqa: PLC0415 - a plain backup starts faster
+
+    return JobReport(backup=saved)
+
+
+def _with_all_warnings(report: JobReport) -> BackupReport:
+    """Return the backup of a successful run, with the warnings of all its steps."""
+    return replace(cast("BackupReport", report.backup), _problems=tuple(report._list_warnings()))
 
 
 def _require_files(report: BackupReport) -> BackupReport:

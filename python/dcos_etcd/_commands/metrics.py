@@ -65,7 +65,8 @@ def format_metrics(repository_path: str, report: JobReport) -> str:
                 ("newest_backup_keys_without_lease", "Number of its keys without a lease.", newest.keys_without_lease),
                 ("newest_backup_encrypted", "Whether the newest good backup is encrypted.", int(newest.encrypted)),
             ]
-    label = f"repository={_quote_label(repository_path)}"
+    # The metrics of a copy must not hide that those of the backup job are missing.
+    label = f"repository={_quote_label(repository_path)}" + ',role="copy"' * report._is_copy()
     gauges = [
         _format_gauge(name, description, {label: int(value.timestamp()) if isinstance(value, datetime) else value})
         for name, description, value in metrics

@@ -1,4 +1,4 @@
-"""The flags and the output of the scheduled job, which `backup` and `record` share."""
+"""The flags and the output of the scheduled job, which `backup`, `record` and `copy` share."""
 
 from __future__ import annotations
 
@@ -23,6 +23,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Generator
 
     from dcos_etcd.models import JobReport
+
+_JOB = (
+    "A repository is checked after each backup. With any of these, the backup is read back first. After a good "
+    "backup, those that no --keep flag keeps are deleted. Without a --keep flag, nothing is deleted."
+)
 
 
 def add_keep_flags(parser: argparse._ActionsContainer) -> None:
@@ -52,16 +57,16 @@ def add_check_flags(parser: argparse._ActionsContainer, max_age: str = MAX_AGE) 
     )
 
 
-def add_job_flags(parser: argparse.ArgumentParser) -> argparse._ActionsContainer:
-    """Add the flags for the steps after each backup, and return their group."""
+def add_job_flags(
+    parser: argparse.ArgumentParser,
+    description: str = _JOB,
+    max_age: str = "; for a service two intervals, and at least 1h",
+) -> argparse._ActionsContainer:
+    """Add the flags for the steps after each backup or copy, and return their group."""
     add_ping_flag(parser)
-    group = parser.add_argument_group(
-        "job flags",
-        "A repository is checked after each backup. With any of these, the backup is read back first. After a good "
-        "backup, those that no --keep flag keeps are deleted. Without a --keep flag, nothing is deleted.",
-    )
+    group = parser.add_argument_group("job flags", description)
     add_keep_flags(group)
-    add_check_flags(group, f"{MAX_AGE}; for a service two intervals, and at least 1h")
+    add_check_flags(group, MAX_AGE + max_age)
     group.add_argument(
         "--strict",
         action="store_true",
@@ -98,7 +103,7 @@ def announce_steps(*, prunes: bool) -> None:
 
 
 @contextmanager
-def counting_errors(flags: argparse.Namespace) -> Generator[None]:
+def counting_errors(flags: argparse.Namespace, step: str = "backup") -> Generator[None]:
     """Write an error that no run has reported to `--textfile`, which would otherwise keep showing the last success."""
     try:
         yield
@@ -107,7 +112,7 @@ def counting_errors(flags: argparse.Namespace) -> Generator[None]:
             from dcos_etcd._commands.metrics import write_metrics  # noqa: PLC0415 - a plain backup starts faster
 
             with suppress(EtcdError):  # an invalid path must not hide the first error
-                if failure := write_metrics(flags.textfile, clean_repository_path(flags.path), error, "backup"):
+                if failure := write_metrics(flags.textfile, clean_repository_path(flags.path), error, step):
                     print_warning("monitor-not-reached", failure)
         raise
 
@@ -130,7 +135,7 @@ def print_run(report: JobReport, flags: argparse.Namespace, *, is_plain: bool = 
         print_report(report.backup._printable())
     else:
         print_report(report._printable(with_messages=False))
-    if report.backup is None:
+    if report.backup is None and report.copy is None:
         # Here, the error of the command is only that of the backup. A failed check mostly has the same cause.
         print_problems(problem for problem in report.all_problems[1:] if problem.id != "check-failed")
 
@@ -142,6 +147,7 @@ def print_line(report: JobReport, flags: argparse.Namespace) -> None:
 
 
 def _to_json(report: JobReport) -> dict[str, Any]:
-    """The keys of a plain backup stay at the top, so that a script can add the flags of a job."""
+    """The keys of a plain backup or copy stay at the top, so that a script can add the flags of a job."""
     job, problems = to_json_value(report), to_json_value(report.all_problems)
-    return {**(job.pop("backup") or {}), "warnings": report.warnings, "problems": problems, "job": job}
+    first = {**(job.pop("backup") or {}), **(job.pop("copy") or {})}
+    return {**first, "warnings": report.warnings, "problems": problems, "job": job}

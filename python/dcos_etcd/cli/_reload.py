@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from copy import copy
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from dcos_etcd._base.paths import expand_path
 from dcos_etcd._calls import log
@@ -18,29 +18,29 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Callable
 
-    from dcos_etcd._commands.backup import BackupTask
     from dcos_etcd.models import Problem
+
+T = TypeVar("T")
 
 # The flags that get their defaults from variables. The recipients and the connection are read from them later.
 _RELOADED = ("path", "include")
 
 
 def reload_settings(
-    flags: argparse.Namespace, create_task: Callable[[argparse.Namespace], BackupTask]
-) -> BackupTask | Problem | None:
-    """If the files have changed, update the variables and `flags`, and return the backup with the new settings.
+    flags: argparse.Namespace, create_task: Callable[[argparse.Namespace], T], *, backs_up: bool = True
+) -> T | Problem | None:
+    """If the files have changed, update the variables and `flags`, and return the task with the new settings.
 
     If `create_task` refuses them, nothing changes, and a warning is returned.
     """
-    # A pipe can be read only once.
-    if not all(Path(expand_path(path)).is_file() for path in flags.env_files):
+    if not are_files(flags.env_files):
         return None
-    old, was_encrypted = dict(FROM_FILES), _is_encrypted(flags)
+    old, was_encrypted = dict(FROM_FILES), backs_up and _is_encrypted(flags)
     try:
         if (new := read_env_files(flags.env_files)) == old:
             return None
         set_variables(new)
-        new_flags = _read_flags(flags, was_encrypted=was_encrypted)
+        new_flags = _read_flags(flags, was_encrypted=was_encrypted) if backs_up else flags
         task = create_task(new_flags)
     except (UsageError, EtcdError, OSError) as error:
         set_variables(old)
@@ -49,6 +49,11 @@ def reload_settings(
     vars(flags).update(vars(new_flags))
     log.info("job", "--env-file has changed; continuing with the new settings")
     return task
+
+
+def are_files(paths: list[str]) -> bool:
+    """Return whether settings can be read again. A pipe can be read only once."""
+    return all(Path(expand_path(path)).is_file() for path in paths)
 
 
 def _is_encrypted(flags: argparse.Namespace) -> bool:

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
         SnapshotStats,
         User,
     )
+    from dcos_etcd.models.copy import CopyReport
     from dcos_etcd.models.defrag import DefragMember, DefragProgress, DefragReport
     from dcos_etcd.models.diagnosis import Diagnosis, Finding
     from dcos_etcd.models.export import ExportReport
@@ -93,6 +94,7 @@ __all__ = [
     "ClusterStateDifference",
     "ComparedKeyCounts",
     "Comparison",
+    "CopyReport",
     "DamagedChangeFile",
     "DataDefect",
     "DataDirInspection",
@@ -193,6 +195,7 @@ _NAMES_OF_MODULE = {
     ),
     "models.defrag": ("DefragMember", "DefragProgress", "DefragReport"),
     "models.diagnosis": ("Diagnosis", "Finding"),
+    "models.copy": ("CopyReport",),
     "models.export": ("ExportReport",),
     "models.files": ("FilesReport", "IncludedFile"),
     "models.install": ("InstallReport",),

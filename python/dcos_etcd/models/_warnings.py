@@ -5,13 +5,12 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.models.problem import Problem
 
 R = TypeVar("R")
 
 
-class WarningReport(TabularReport):
+class WithWarnings:
     """A report that stores its warnings with their ids, in the field `_problems`."""
 
     __slots__ = ()
@@ -44,7 +43,7 @@ def make_warning(warning_id: str, message: str) -> Problem:
 def add_warnings(report: R, warnings: Iterable[Problem]) -> R:
     """Return a report with these warnings before its own. A report without ids gets only the messages."""
     model: Any = report
-    if isinstance(report, WarningReport):
+    if isinstance(report, WithWarnings):
         model = replace(model, _problems=(*warnings, *report._problems))
     elif hasattr(report, "warnings"):
         model = replace(model, warnings=(*(warning.message for warning in warnings), *model.warnings))
@@ -54,6 +53,6 @@ def add_warnings(report: R, warnings: Iterable[Problem]) -> R:
 
 def list_warnings(report: object) -> tuple[Problem, ...]:
     """Return all warnings of a report. Messages without an id count as notes."""
-    if isinstance(report, WarningReport):
+    if isinstance(report, WithWarnings):
         return report._problems
     return tuple(Problem(id="unnamed", severity="note", message=text) for text in getattr(report, "warnings", ()))

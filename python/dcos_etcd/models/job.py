@@ -6,9 +6,10 @@ from dcos_etcd._base.output.formats import format_count, format_size
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.models._warnings import list_warnings
+from dcos_etcd.models.copy import CopyReport
 from dcos_etcd.models.needs import needs_fields
 from dcos_etcd.models.problem import Problem
-from dcos_etcd.models.repository import PruneReport, RepositoryCheck
+from dcos_etcd.models.repository import DrillResult, PruneReport, RepositoryCheck
 from dcos_etcd.models.snapshot import BackupReport
 
 
@@ -17,8 +18,8 @@ class FailedStep:
     """A step of the job that has failed.
 
     Attributes:
-        step: `backup`, `include`, `repository`, `confirm`, `prune`, `check` or `metrics`, or `job` after a crash in a
-            recorder.
+        step: `backup`, `include`, `repository`, `confirm`, `copy`, `drill`, `prune`, `check` or `metrics`, or `job`
+            after a crash in a recorder.
         message: The error.
     """
 
@@ -31,14 +32,18 @@ class FailedStep:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class JobReport(TabularReport):
-    """One run of the job: a backup, the confirmation of its stored bytes, `prune` and `check`. The verdict is `ok`.
+    """One run of a job: a backup and the confirmation of its stored bytes, or a copy; then `prune` and `check`.
+
+    The verdict is `ok`.
 
     Attributes:
-        backup: The new backup, or `None` if it has failed.
+        backup: The new backup, or `None` if it has failed, and for the job of `copy`.
         confirmed: True if the archive was read back, and has the bytes that were written. It is false without a
             failed step if another job has already pruned the backup. Then that job's backup was read instead.
             `None` without the arguments of a job, and with a key that can only write.
-        prune: What was deleted. `None` without a retention policy, and unless the backup is good and confirmed.
+        copy: What `copy` has moved. `None` for a backup job, and if the transfer has failed.
+        drill: The test restore of a copy, if there was one.
+        prune: What was deleted. `None` without a retention policy, and unless all steps before have passed.
         check: The state of the repository at the end, or `None` if it could not be checked.
         failed_steps: The steps that have failed. An alert of `check` is not among them.
         strict: True if each warning in `all_problems` fails the run, and not only those with `Problem.fails`.
@@ -48,6 +53,8 @@ class JobReport(TabularReport):
 
     backup: BackupReport | None = None
     confirmed: bool | None = False
+    copy: CopyReport | None = None
+    drill: DrillResult | None = None
     prune: PruneReport | None = None
     check: RepositoryCheck | None = None
     failed_steps: tuple[FailedStep, ...] = ()
@@ -93,7 +100,8 @@ class JobReport(TabularReport):
 
     def _list_warnings(self) -> list[Problem]:
         """Return the warnings of the job and its steps, each once, without the notes that repeat an alert."""
-        found = (warning for step in (self.backup, self.prune, self.check) for warning in list_warnings(step))
+        steps = (self.backup, self.copy, self.prune, self.check)
+        found = (warning for step in steps for warning in list_warnings(step))
         # The backup and the check both report the states of the repository.
         unique = dict.fromkeys((*self.own_warnings, *self.earlier_events, *found))
         return [warning for warning in unique if warning.severity != "note" or not self._is_alert(warning.message)]
@@ -110,9 +118,15 @@ class JobReport(TabularReport):
     def _notes(self) -> tuple[Problem, ...]:
         return tuple(warning for warning in self._list_warnings() if warning.severity == "note")
 
-    def _describe_backup(self) -> list[tuple[str, str]]:
+    def _is_copy(self) -> bool:
+        return self.copy is not None or any(failed.step == "copy" for failed in self.failed_steps)
+
+    def _describe_saving(self) -> list[tuple[str, str]]:
+        """Describe the backup or the copy."""
+        if self.copy is not None:
+            return [*self.copy._describe(), *([("drill", self.drill._summarize())] if self.drill is not None else [])]
         if self.backup is None:
-            return [("backup", "failed")]
+            return [("copy" if self._is_copy() else "backup", "failed")]
         encryption = "encrypted" if self.backup.encrypted else "not encrypted"
         confirmation = "read back and unchanged" if self.confirmed else "not confirmed"
         if self.confirmed is None:
@@ -133,15 +147,15 @@ class JobReport(TabularReport):
         if self.prune is not None:
             kept = sum(bool(decision.keep) for decision in self.prune.decisions)
             pruned = f"{len(self.prune.decisions) - kept} deleted, {kept} kept"
-            pruned += ", until the reset is repaired or accepted" * self.prune._awaits_reset()
+            pruned += f", {until}" if (until := self.prune._describe_freeze()) else ""
         checked = "failed" if any(failed.step == "check" for failed in self.failed_steps) else "left out"
         if self.check is not None:
             checked = format_count(len(self.check.alarms), "alert") if self.check.alarms else "no alert"
-        return [*self._describe_backup(), ("prune", pruned), ("check", checked)]
+        return [*self._describe_saving(), ("prune", pruned), ("check", checked)]
 
     def _printable(self, *, with_messages: bool = True) -> PrintableReport:
         rows = ((problem.severity, str(problem) if with_messages else problem.id) for problem in self.all_problems)
         problems = dict.fromkeys(rows)
         pairs = [*self._describe_steps(), *problems, ("verdict", "ok" if self.ok else "failed")]
         fields = FieldList(pairs, highlight="good" if self.ok else "critical")
-        return PrintableReport("Backup job", (fields,), tuple(map(str, self._notes())))
+        return PrintableReport("Copy" if self._is_copy() else "Backup job", (fields,), tuple(map(str, self._notes())))

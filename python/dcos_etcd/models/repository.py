@@ -14,8 +14,8 @@ from dcos_etcd._base.output.formats import (
 )
 from dcos_etcd._base.output.options import either, option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportBlock, ReportTable
-from dcos_etcd._base.output.report import ReportDisplay
-from dcos_etcd.models._warnings import WarningReport
+from dcos_etcd._base.output.report import ReportDisplay, TabularReport
+from dcos_etcd.models._warnings import WithWarnings
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.snapshot import DatabaseCheck, describe_holds
@@ -108,7 +108,8 @@ class StoredBackup:
             data after it. `keys-deleted`: many keys were deleted after it. `before-restore`: the cluster was restored
             after it. `recipient-dropped`: later backups lack one of its recipients. `files-dropped`: later backups lack
             its included files. `files-differ`: they include other files, such as those of another master.
-            `not-compared`: later backups could not be compared with it.
+            `not-compared`: later backups could not be compared with it. `original-tampered`: it is in a copy, whose
+            original was then wiped, or got a backup with a false time.
             `young-keys-deleted`: half of the keys were deleted after it, but they were new. Only `Repository.list`,
             `pin` and `unpin` fill it in.
         holds: All such reasons. `held` is the most important one.
@@ -187,6 +188,11 @@ class DrillResult(ReportDisplay):
     def tested_data(self) -> str:
         """The name of the tested backup, or for example `revision 12890`."""
         return self.backup or f"revision {self.revision}"
+
+    def _summarize(self) -> str:
+        return (
+            f"{self.tested_data} can't be restored" if self.failure else f"{self.tested_data} {_describe_success(self)}"
+        )
 
     def _printable(self) -> PrintableReport:
         opened = f"{format_count(self.decrypted, 'value')} with {', '.join(self.decrypted_with)}"
@@ -310,7 +316,7 @@ class DamagedChangeFile:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class BackupList(WarningReport):
+class BackupList(WithWarnings, TabularReport):
     """The backups, the results of test restores, and the recorded changes in a repository.
 
     Attributes:
@@ -428,7 +434,7 @@ class RepositoryAlarm:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RepositoryCheck(WarningReport):
+class RepositoryCheck(WithWarnings, TabularReport):
     """The result of checking a repository. The verdict is `ok`.
 
     Attributes:
@@ -513,7 +519,8 @@ class PruneDecision:
             be added. `second-cluster` keeps the newest backup of each cluster, if two share the repository.
             `newest-history` keeps the last backup after a restore, if a wrong clock makes it look old.
             `before-reset` and `after-reset` keep the backups on both sides of an open reset, and `open-reset` keeps
-            all others. The other values of `StoredBackup.held` keep a backup that later ones may not replace.
+            all others, as `open-tampering` does while the warning `original-tampered` is open.
+            The other values of `StoredBackup.held` keep a backup that later ones may not replace.
             `pinned` keeps a backup until `Repository.unpin` is called. `last-checked` keeps the newest backup that
             could be checked, if a newer one could not. `just-saved` keeps the backup of the job that is pruning.
             `not-shown` keeps a backup that the plan of `prune --ask` did not list for deletion.
@@ -528,7 +535,7 @@ class PruneDecision:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class PruneReport(WarningReport):
+class PruneReport(WithWarnings, TabularReport):
     """The backups that were kept and deleted, or the plan if `dry_run` was set.
 
     Attributes:
@@ -547,9 +554,12 @@ class PruneReport(WarningReport):
     _change_names: tuple[str, ...] = field(default=(), repr=False, compare=False, metadata={"json": False})
     _problems: tuple[Problem, ...] = field(default=(), metadata={"json": False})
 
-    def _awaits_reset(self) -> bool:
-        """Return whether an open reset keeps a backup that the rules would delete."""
-        return any("open-reset" in decision.keep for decision in self.decisions)
+    def _describe_freeze(self) -> str | None:
+        """Say until when backups stay that the rules would delete."""
+        reasons = {reason for decision in self.decisions for reason in decision.keep}
+        if "open-reset" in reasons:
+            return "until the reset is repaired or accepted"
+        return "until the warning original-tampered is accepted" if "open-tampering" in reasons else None
 
     def _list_deleted(self) -> list[str]:
         """Return the names of the backups, manifests and change files that are deleted."""
@@ -571,11 +581,7 @@ class PruneReport(WarningReport):
         summary = [
             ("kept", len(self.decisions) - len(deleted)),
             (fate, f"{len(deleted)} ({format_size(sum(deleted))})"),
-            *(
-                [("reason", "no data is deleted until the reset is repaired or accepted")]
-                if self._awaits_reset()
-                else []
-            ),
+            *([("reason", f"no data is deleted {until}")] if (until := self._describe_freeze()) else []),
             *(
                 ("manifest without archive" if name.endswith(".json") else "unfinished backup", f"{name} ({fate})")
                 for name in self.incomplete

@@ -14,7 +14,7 @@ from dcos_etcd._calls.tasks import StartableTask
 from dcos_etcd._calls.waiting import CALLER, Caller, CancelledError
 from dcos_etcd._commands.job.advice import FULL_DISK, advising_prune
 from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep
-from dcos_etcd.models import BackupReport, FailedStep
+from dcos_etcd.models import BackupReport, FailedStep, JobReport
 from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
@@ -46,14 +46,15 @@ def add_upkeep(
             on_start()
 
     def note_failure(message: str, is_disk_full: bool) -> None:  # noqa: FBT001 - an event of the core
-        worker.backups.put(FailedStep(step="backup", message=f"{message}; {FULL_DISK}" if is_disk_full else message))
+        failure = FailedStep(step="backup", message=f"{message}; {FULL_DISK}" if is_disk_full else message)
+        worker.backups.put(JobReport(failed_steps=(failure,)))
 
     handlers: dict[str, Callable[..., object]] = {
         "started": note_start,
         "connected": upkeep.note_connection,
         "status": worker.note_status,
         "backing-up": worker.has_begun_backup.set,
-        "backup": lambda report: worker.backups.put(build_model(BackupReport, report)),
+        "backup": lambda report: worker.backups.put(JobReport(backup=build_model(BackupReport, report))),
         "backup-failed": note_failure,
     }
     return replace(recorder, handlers={**recorder.handlers, **handlers}, companion=worker.running)
@@ -63,7 +64,7 @@ class _Worker:
     """The thread for the steps. `None` in `backups` asks only for a check."""
 
     def __init__(self, upkeep: Upkeep, interval: float) -> None:
-        self.backups: SimpleQueue[BackupReport | FailedStep | None] = SimpleQueue()
+        self.backups: SimpleQueue[JobReport | None] = SimpleQueue()
         self._upkeep, self._interval = upkeep, interval
         self._caller = Caller()
         self.has_begun_backup = threading.Event()
@@ -107,7 +108,7 @@ class _Worker:
                         run_blocking(self._upkeep.report_crash(self._run, error))
             backup = self._next_backup()
 
-    def _next_backup(self) -> BackupReport | FailedStep | None:
+    def _next_backup(self) -> JobReport | None:
         """Wait for a backup. Of several, the last one counts, because `prune` may have deleted the others.
 
         The repository has their events, so the run still reports these.
@@ -118,10 +119,11 @@ class _Worker:
             backup = self.backups.get(timeout=min(REFRESH_SECONDS, 2 * self._interval))
         except Empty:
             backup = None
-        if not isinstance(backup, FailedStep):
+        if backup is None or not backup.failed_steps:
             self._await_status()
         while not self.backups.empty():
-            backup = self.backups.get() or backup
+            # A failed report is false.
+            backup = backup if (later := self.backups.get()) is None else later
         return backup
 
     def _await_status(self) -> None:

@@ -1,10 +1,11 @@
-"""Runs the job of `backup` once, or again and again."""
+"""Runs the job of `backup` or `copy` once, or again and again."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, NoReturn, Protocol
+from typing import TYPE_CHECKING, Literal, NoReturn, Protocol
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
@@ -15,7 +16,7 @@ from dcos_etcd._calls.arguments import core_path, to_seconds
 from dcos_etcd._calls.steps import Pause, Steps
 from dcos_etcd._calls.urls import locate_repository, may_be_repository
 from dcos_etcd._commands.job.advice import advising_prune
-from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep, describe_failure
+from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep, describe_failure, report_failure
 from dcos_etcd._commands.ping import send_result
 from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, InvalidArgumentError
 from dcos_etcd.models import Problem
@@ -28,14 +29,17 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.steps import Runner
     from dcos_etcd._calls.tasks import Task
     from dcos_etcd._commands.job.settings import JobSettings
-    from dcos_etcd.models import BackupReport
+    from dcos_etcd.models import BackupReport, JobReport
+
+Name = Literal["backup", "copy"]
+"""The name of the first step."""
 
 # The pause after a failed backup doubles between these seconds. A service often starts before its etcd.
 _FIRST_RETRY, _LAST_RETRY = 10.0, 600.0
 
 
-class Backup(Protocol):
-    """The first step of a job."""
+class FirstStep(Protocol):
+    """The backup or the copy with which a job begins."""
 
     @property
     def path(self) -> StrPath:
@@ -44,13 +48,17 @@ class Backup(Protocol):
     def read_warnings(self) -> tuple[Problem, ...]:
         """Return the warnings about the settings."""
 
-    def save(self, target: StrPath) -> Task[BackupReport]:
-        """Return the task that takes one backup."""
+    def save(self, target: StrPath) -> Task[JobReport]:
+        """Return the task of this step. Its report lacks the later steps."""
 
 
 def schedule(
-    backup: Backup, settings: JobSettings, every: Duration | None, before_retry: Callable[[], Backup | Problem | None]
-) -> Task[BackupReport]:
+    backup: FirstStep,
+    settings: JobSettings,
+    every: Duration | None,
+    before_retry: Callable[[], FirstStep | Problem | None],
+    name: Name = "backup",
+) -> Task[JobReport]:
     """Check the arguments, and return the job. With `every`, only an exception ends it.
 
     After a failed step, a service calls `before_retry` before its next backup or check. That returns a backup with new
@@ -58,9 +66,9 @@ def schedule(
     """
     check_schedule(backup.path, settings, every)
     if every is None:
-        return Steps(partial(_run_once, backup, Upkeep(backup.path, settings)))
+        return Steps(partial(_run_once, name, backup, Upkeep(backup.path, settings)))
     interval = to_seconds("every", every)
-    return Steps(_Service(backup, Upkeep(backup.path, settings, "backup", interval), interval, before_retry).serve)
+    return Steps(_Service(name, backup, Upkeep(backup.path, settings, name, interval), interval, before_retry).serve)
 
 
 def check_schedule(path: StrPath, settings: JobSettings, every: Duration | None) -> None:
@@ -95,19 +103,20 @@ def monitor(back_up: Task[BackupReport], settings: JobSettings) -> Task[BackupRe
     return Steps(work)
 
 
-async def _back_up(backup: Backup, run: Runner) -> BackupReport:
+async def _back_up(backup: FirstStep, run: Runner) -> JobReport:
     repository, warnings = await run(locate_repository(_core.Store(core_path(backup.path))))
     with advising_prune():
-        return add_warnings(await run(backup.save(repository)), warnings)
+        saved = await run(backup.save(repository))
+    return replace(saved, backup=add_warnings(saved.backup, warnings), copy=add_warnings(saved.copy, warnings))
 
 
-async def _run_once(backup: Backup, upkeep: Upkeep, run: Runner) -> BackupReport:
+async def _run_once(name: Name, backup: FirstStep, upkeep: Upkeep, run: Runner) -> JobReport:
     try:
         # The settings are read in this step, so that the monitors learn of a missing file.
         upkeep.own_warnings = backup.read_warnings()
         saved = await _back_up(backup, run)
     except Exception as error:
-        await upkeep.finish(run, describe_failure("backup", error))
+        await upkeep.finish(run, report_failure(name, error))
         raise
     return await upkeep.conclude(run, saved)
 
@@ -116,10 +125,15 @@ class _Service:
     """Repeats the job."""
 
     def __init__(
-        self, backup: Backup, upkeep: Upkeep, interval: float, before_retry: Callable[[], Backup | Problem | None]
+        self,
+        name: Name,
+        backup: FirstStep,
+        upkeep: Upkeep,
+        interval: float,
+        before_retry: Callable[[], FirstStep | Problem | None],
     ) -> None:
         self._backup, self._upkeep, self._interval, self._before_retry = backup, upkeep, interval, before_retry
-        self._has_rejected_settings = False
+        self._name, self._has_rejected_settings = name, False
         upkeep.own_warnings = backup.read_warnings()
 
     async def serve(self, run: Runner) -> NoReturn:
@@ -133,7 +147,7 @@ class _Service:
                     # Later, nobody watches the start, and the next change of the settings can repair the service.
                     if is_first and isinstance(error, InvalidArgumentError):
                         raise
-                    await self._upkeep.finish(run, describe_failure("backup", error))
+                    await self._upkeep.finish(run, report_failure(self._name, error))
                     # Each early attempt would store the corrupt database once more.
                     if not isinstance(error, CorruptSnapshotError):
                         due, retry = min(due, clock.monotonic() + retry), min(2 * retry, _LAST_RETRY)
@@ -141,7 +155,8 @@ class _Service:
                     await self._upkeep.finish(run, saved)
                     retry = _FIRST_RETRY
                 is_first = False
-                log.info("job", f"next backup in {format_age(timedelta(seconds=round(due - clock.monotonic())))}")
+                pause = timedelta(seconds=round(due - clock.monotonic()))
+                log.info("job", f"next {self._name} in {format_age(pause)}")
                 if await self._wait(run, due):
                     retry = _FIRST_RETRY
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Literal, TypeVar
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
@@ -23,7 +23,7 @@ from dcos_etcd._commands.ping import send_result
 from dcos_etcd._commands.prune import prune_task
 from dcos_etcd._commands.retention import MAX_AGE
 from dcos_etcd.exceptions import EtcdError, JobError
-from dcos_etcd.models import BackupReport, FailedStep, JobReport, Problem
+from dcos_etcd.models import BackupReport, FailedStep, JobReport, Problem, PruneReport
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._warnings import add_warnings, list_warnings, make_warning
 
@@ -34,6 +34,8 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import StrPath
     from dcos_etcd._calls.steps import Runner
     from dcos_etcd._commands.job.settings import JobSettings
+
+_Step = TypeVar("_Step", BackupReport, PruneReport)
 
 REFRESH_SECONDS = 600.0
 """The time after which a service checks its repository again, so that its metrics stay current between two backups."""
@@ -61,7 +63,7 @@ class Upkeep:
         self,
         path: StrPath,
         settings: JobSettings,
-        service: Literal["backup", "record"] | None = None,
+        service: Literal["backup", "copy", "record"] | None = None,
         interval: float = 0,
     ) -> None:
         settings.check()
@@ -95,18 +97,20 @@ class Upkeep:
         """Note whether a recorder reaches etcd. Only `/healthz` shows it at once, so that a restart pages nobody."""
         self._is_connected = is_connected
 
-    async def conclude(self, run: Runner, saved: BackupReport) -> BackupReport:
-        """Finish a single run. Return its backup with the warnings of all steps, or raise `JobError`."""
+    async def conclude(self, run: Runner, saved: JobReport) -> JobReport:
+        """Finish a single run, and raise `JobError` if it has failed."""
         report = await self.finish(run, saved)
         if failure := report._describe_failure():
             raise JobError(failure, report=report)
-        return replace(saved, _problems=tuple(report._list_warnings()))
+        return report
 
-    async def finish(self, run: Runner, backup: BackupReport | FailedStep) -> JobReport:
-        """Confirm a backup, prune and check, and report the result."""
+    async def finish(self, run: Runner, report: JobReport) -> JobReport:
+        """Go on after a backup or a copy, or after its failure: confirm, prune and check, and report the result."""
         # The steps wait for the store as the backup does. After a failed backup, that would only delay the report.
-        self._store = self._path if isinstance(backup, FailedStep) else _core.Store(self._path)
-        report = JobReport(failed_steps=(backup,)) if isinstance(backup, FailedStep) else await self._prune(run, backup)
+        self._store = self._path if report.backup is None and report.copy is None else _core.Store(self._path)
+        if report.backup is not None:
+            report = await self._confirm(run, report.backup)
+        report = await self._prune(run, report)
         report, receipts = await self._add_events(run, report)
         report = await self._check(run, report)
         if self._service is not None:
@@ -177,24 +181,31 @@ class Upkeep:
         is_denied = backup is not None and any(note.id == "listing-denied" for note in backup.notes)
         return is_denied and not self._settings.must_read
 
-    async def _prune(self, run: Runner, backup: BackupReport) -> JobReport:
+    async def _confirm(self, run: Runner, backup: BackupReport) -> JobReport:
         failures, name = _judge_backup(backup), _name_backup(backup)
         if backup.include_error:
             failures.append(FailedStep(step="include", message=f"the data is saved, but {backup.include_error}"))
-        confirmed, pruned = None, None
+        confirmed = None
         if self._service is not None and not self._is_write_only(backup):
-            with _step("repository", failures):
+            with noting_failure("repository", failures):
                 times = await run(StartableTask(_core.list_backup_times(self._store), dict))
                 if loss := self._presence.find_loss(times, name):
                     failures.append(FailedStep(step="repository", message=loss))
         if self._confirms and not self._is_write_only(backup):
             confirmed = False
-            with _step("confirm", failures):
+            with noting_failure("confirm", failures):
                 confirmed = await run(StartableTask(_core.confirm_backup(self._store, name), bool))
-        if self._settings.prunes and confirmed and not failures:
-            with _step("prune", failures):
-                pruned = await run(prune_task(self._store, self._settings.retention, confirmed=name))
-        return JobReport(backup=backup, confirmed=confirmed, prune=pruned, failed_steps=tuple(failures))
+        return JobReport(backup=backup, confirmed=confirmed, failed_steps=tuple(failures))
+
+    async def _prune(self, run: Runner, report: JobReport) -> JobReport:
+        """Delete old backups, if the new ones are proven and no step has failed."""
+        if not self._settings.prunes or report.failed_steps or not (report.confirmed or report.copy is not None):
+            return report
+        failures: list[FailedStep] = []
+        name = None if report.backup is None else _name_backup(report.backup)
+        with noting_failure("prune", failures):
+            report = replace(report, prune=await run(prune_task(self._store, self._settings.retention, confirmed=name)))
+        return replace(report, failed_steps=tuple(failures))
 
     async def _add_events(self, run: Runner, report: JobReport) -> tuple[JobReport, list[str]]:
         """Add the events that are due, and return their receipts. If they can't be read, they wait for the next run."""
@@ -225,7 +236,7 @@ class Upkeep:
         """Add a new check to a report, and renew the metrics."""
         settings, failures, check = self._settings, list(report.failed_steps), None
         if not self._is_write_only(report.backup):
-            with _step("check", failures):
+            with noting_failure("check", failures):
                 task = check_task(self._store, self._max_age, settings.max_drill_age, running_age=_PEER_SECONDS)
                 try:
                     check = await run(task)
@@ -243,7 +254,7 @@ class Upkeep:
         settings, failures = self._settings, list(report.failed_steps)
         report = replace(report, strict=settings.strict, own_warnings=self.own_warnings)
         if settings.textfile is not None:
-            with _step("metrics", failures):
+            with noting_failure("metrics", failures):
                 metrics = format_metrics(self._path, report)
                 await run(
                     BlockingTask(partial(write_textfile, clean_local_path("textfile", settings.textfile), metrics))
@@ -259,10 +270,14 @@ def _name_backup(backup: BackupReport) -> str:
 
 def _without_states(report: JobReport) -> JobReport:
     """Leave the states of the repository to the next check, so that one that was fixed or accepted ends at once."""
-    if report.backup is None or report.check is None:
-        return report
-    own = tuple(warning for warning in report.backup._problems if warning not in report.check.named_warnings)
-    return replace(report, backup=replace(report.backup, _problems=own))
+    states = () if report.check is None else report.check.named_warnings
+
+    def drop_states(step: _Step | None) -> _Step | None:
+        return (
+            None if step is None else replace(step, _problems=tuple(one for one in step._problems if one not in states))
+        )
+
+    return replace(report, backup=drop_states(report.backup), prune=drop_states(report.prune))
 
 
 def _log_problems(report: JobReport, problems: Iterable[Problem]) -> None:
@@ -281,6 +296,11 @@ def _judge_backup(backup: BackupReport) -> list[FailedStep]:
     return []
 
 
+def report_failure(step: str, error: BaseException) -> JobReport:
+    """Return a run whose first step has failed."""
+    return JobReport(failed_steps=(describe_failure(step, error),))
+
+
 def describe_failure(step: str, error: BaseException) -> FailedStep:
     if isinstance(error, OSError) and not isinstance(error, EtcdError) and error.filename:
         return FailedStep(step=step, message=f"{error.filename}: {error.strerror}")
@@ -289,7 +309,8 @@ def describe_failure(step: str, error: BaseException) -> FailedStep:
 
 
 @contextmanager
-def _step(name: str, failures: list[FailedStep]) -> Generator[None]:
+def noting_failure(name: str, failures: list[FailedStep]) -> Generator[None]:
+    """Add an expected error of a step to `failures`, and go on."""
     try:
         yield
     except (EtcdError, OSError) as error:

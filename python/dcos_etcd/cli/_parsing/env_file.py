@@ -10,6 +10,7 @@ from pathlib import Path
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import clean_local_path
+from dcos_etcd._calls.stores import is_store_variable
 from dcos_etcd.cli._output import UsageError, print_warning
 from dcos_etcd.cli._parsing.defaults import REPOSITORY, warn_about_typos
 from dcos_etcd.cli._parsing.paths import review_path
@@ -40,12 +41,12 @@ def load_env_files(paths: Sequence[str]) -> Generator[None]:
         set_variables({})
 
 
-def read_env_files(paths: Sequence[str]) -> dict[str, str | None]:
+def read_env_files(paths: Sequence[str], flag: str = "--env-file") -> dict[str, str | None]:
     """Return the variables of the files. A later file wins."""
     changes: dict[str, str | None] = {}
     for path in paths:
-        review_path("--env-file", path)
-        variables = _read(clean_local_path("--env-file", path))
+        review_path(flag, path)
+        variables = _read(clean_local_path(flag, path), flag)
         if "AWS_ACCESS_KEY_ID" in variables:
             changes |= dict.fromkeys(_TOKENS)  # they belong to the key that is replaced
         changes |= variables
@@ -62,6 +63,21 @@ def set_variables(changes: Mapping[str, str | None]) -> None:
     _apply(changes)
 
 
+def read_outer_environment() -> dict[str, str]:
+    """Return the variables that this process has without the files."""
+    return {name: value for name, value in {**os.environ, **_REPLACED}.items() if value is not None}
+
+
+def drop_outer_store() -> None:
+    """If the files have settings for a store, remove all others, which can be those of a second store."""
+    if any(map(is_store_variable, FROM_FILES)):
+        others = {
+            name: value for name, value in os.environ.items() if is_store_variable(name) and name not in FROM_FILES
+        }
+        _REPLACED.update(others)
+        _apply(dict.fromkeys(others))
+
+
 def _apply(changes: Mapping[str, str | None]) -> None:
     for name, value in changes.items():
         if value is None:
@@ -72,13 +88,13 @@ def _apply(changes: Mapping[str, str | None]) -> None:
         time.tzset()
 
 
-def _read(path: str) -> dict[str, str]:
+def _read(path: str, flag: str) -> dict[str, str]:
     """Return the variables of a file. No message quotes a value or a whole line, because it can be a secret."""
     from dcos_etcd._machine.discovery import quoting  # noqa: PLC0415 - few commands need its patterns
 
     variables: dict[str, str] = {}
-    for line in quoting.scan_env_file(_read_text(path)):
-        place = f"--env-file: line {line.number} of {path}"
+    for line in quoting.scan_env_file(_read_text(path, flag)):
+        place = f"{flag}: line {line.number} of {path}"
         name = re.sub(r"^export\s+", "", line.name.lstrip())
         if line.value is None or "\0" in line.value or not re.fullmatch(quoting.NAME, name):
             raise UsageError(f"{place} is not NAME=value", "correct the line, put # before it, or save it as UTF-8")
@@ -100,13 +116,13 @@ def _read(path: str) -> dict[str, str]:
     return variables
 
 
-def _read_text(path: str) -> str:
+def _read_text(path: str, flag: str) -> str:
     try:
         with Path(path).open("rb") as file:
             content = file.read(_MAX_SIZE + 1)
     except OSError as error:
         hint = "run the command as its owner, for example with sudo" if isinstance(error, PermissionError) else None
-        raise UsageError(f"--env-file: cannot read {path}: {error.strerror}", hint) from None
+        raise UsageError(f"{flag}: cannot read {path}: {error.strerror}", hint) from None
     if len(content) > _MAX_SIZE:
-        raise UsageError(f"--env-file: {path} is larger than {_MAX_SIZE >> 10} KiB", "give a file of NAME=value lines")
+        raise UsageError(f"{flag}: {path} is larger than {_MAX_SIZE >> 10} KiB", "give a file of NAME=value lines")
     return _core.decode_text(content)

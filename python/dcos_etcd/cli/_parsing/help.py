@@ -4,6 +4,7 @@ GROUPS = {
     "back up": {
         "backup": "back up a cluster to a file or repository, once or regularly",
         "record": "record all changes of a cluster in a repository",
+        "copy": "bring a second repository up to date, in another place",
         "list": "list the backups in a repository",
         "prune": "delete old backups in a repository",
         "pin": "keep a backup, whatever the rules of 'prune' are",
@@ -60,6 +61,7 @@ EXAMPLES = {
         "backup backups/ --every 1h --keep-daily 14",
     ),
     "record": ("record backups/ --keep-daily 14",),
+    "copy": ("copy backups/ /mnt/second/", "copy s3://backups/etcd/ second/ --from-env-file s3.env --keep-daily 14"),
     "list": ("list backups/",),
     "prune": ("prune backups/ --keep-daily 7 --keep-weekly 4 --dry-run",),
     "pin": ("pin backups/ 20261217T060000Z-r12345-4f2a9c --reason audit",),

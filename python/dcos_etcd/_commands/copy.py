@@ -1,0 +1,197 @@
+"""Keeps a second repository up to date, as a job of its own."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from dcos_etcd import _core
+from dcos_etcd._base.output.formats import list_some
+from dcos_etcd._base.output.options import option, switch
+from dcos_etcd._base.paths import clean_repository_path
+from dcos_etcd._calls.arguments import core_path, list_identities
+from dcos_etcd._calls.steps import Steps
+from dcos_etcd._calls.stores import replace_store
+from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking, task_factory
+from dcos_etcd._commands.job.known_copies import KnownCopy
+from dcos_etcd._commands.job.plan import check_steps
+from dcos_etcd._commands.job.schedule import check_schedule, schedule
+from dcos_etcd._commands.job.settings import JobSettings
+from dcos_etcd._commands.job.upkeep import noting_failure
+from dcos_etcd._commands.retention import MAX_AGE, Retention
+from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import CopyReport, FailedStep, JobReport
+from dcos_etcd.models._convert import build_model
+from dcos_etcd.models._warnings import add_warnings, make_warning
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from dcos_etcd._calls.arguments import Duration, IdentityFiles, ProgressArgument, StrPath
+    from dcos_etcd._calls.steps import Runner
+    from dcos_etcd.models import Problem
+
+
+@make_blocking
+def copy(
+    original: StrPath,
+    path: StrPath,
+    *,
+    from_env: Mapping[str, str] | None = None,
+    drill: bool = False,
+    identity: IdentityFiles = None,
+    encryption_config: StrPath | None = None,
+    every: Duration | None = None,
+    keep_last: int = 0,
+    keep_hourly: int = 0,
+    keep_daily: int = 0,
+    keep_weekly: int = 0,
+    keep_monthly: int = 0,
+    keep_yearly: int = 0,
+    keep_within: Duration | None = None,
+    max_age: Duration | None = None,
+    max_drill_age: Duration | None = None,
+    strict: bool = False,
+    textfile: StrPath | None = None,
+    metrics_address: str | None = None,
+    ping_url: str | None = None,
+    on_report: Callable[[JobReport], object] | None = None,
+    dry_run: bool = False,
+    progress: ProgressArgument = None,
+) -> Task[JobReport]:
+    """Bring a second repository up to date, prune it, and check it.
+
+    >>> _ = dcos_etcd.backup("original/", endpoints="http://127.0.0.1:2379")
+    >>> report = dcos_etcd.copy("original/", "second/", keep_daily=14)
+    >>> report.ok, len(report.copy.backups)
+    (True, 1)
+
+    The original is only read, and no private key is needed. Each file is checked against its stored hash, and appears
+    only when it is complete. A file of the copy is replaced only if it is cut short or corrupt, and is never deleted
+    because the original lacks it. If the original was wiped, or has got a backup with a false time, the copy is not
+    pruned until you accept the warning `original-tampered` there.
+
+    Args:
+        original: The repository to read.
+        path: The copy, which is created if it does not exist. Its store uses the variables of this process.
+        from_env: The variables for the store of the original, such as `{"AWS_PROFILE": "production"}`. It then gets no
+            other key or endpoint. `None` gives it the variables of this process.
+        drill: Also test a restore of the newest data in the copy. Encrypted data is tested only with `identity`.
+        identity: The file with the private key, for `drill`.
+        encryption_config: As in `drill`.
+        every: Repeat the job with this interval, as in `backup`.
+        keep_last: As in `Repository.prune`. Backups that no rule would keep are not copied. Without any rule, all are
+            copied, and nothing is deleted.
+        keep_hourly: As in `Repository.prune`.
+        keep_daily: As in `Repository.prune`.
+        keep_weekly: As in `Repository.prune`.
+        keep_monthly: As in `Repository.prune`.
+        keep_yearly: As in `Repository.prune`.
+        keep_within: As in `Repository.prune`.
+        max_age: As in `Repository.check`. Without any argument from `every` to `on_report`, the age is not checked.
+        max_drill_age: As in `Repository.check`.
+        strict: As in `backup`.
+        textfile: As in `backup`.
+        metrics_address: As in `backup`.
+        ping_url: As in `backup`.
+        on_report: As in `backup`.
+        dry_run: Write nothing. The report has only `JobReport.copy`, with what would be copied.
+        progress: See `help(dcos_etcd)`.
+
+    Raises:
+        JobError: The copy is not whole, a later step has failed, or there is an alert or a warning that fails the run.
+        EtcdError: The original has no backup, or a copy that this user has made earlier has vanished.
+    """
+    retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
+    job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report, bool(strict))
+    variables = dict(os.environ) if from_env is None else replace_store(os.environ, _check_variables(from_env))
+    proof = DrillSettings(list_identities(identity), encryption_config) if drill else None
+    return CopyJob(original, path, lambda: variables, job, proof, progress).to_task(every, dry_run=dry_run)
+
+
+def _check_variables(variables: object) -> dict[str, str]:
+    """No message quotes a value, because it can be a secret."""
+    items = variables.items() if hasattr(variables, "items") else None
+    if items is None or not all(isinstance(name, str) and isinstance(value, str) for name, value in items):
+        raise InvalidArgumentError('from_env: pass a dictionary of strings, such as {"AWS_PROFILE": "production"}')
+    return dict(items)
+
+
+@dataclass(frozen=True)
+class DrillSettings:
+    """The arguments for the drill of a copy."""
+
+    identity: list[str]
+    encryption_config: StrPath | None
+
+
+@dataclass(frozen=True)
+class CopyJob:
+    """The first step of a job that copies. `read_variables` returns the environment for the original's store."""
+
+    original: StrPath
+    path: StrPath
+    read_variables: Callable[[], dict[str, str]]
+    job: JobSettings
+    drill: DrillSettings | None
+    progress: ProgressArgument
+
+    def to_task(
+        self,
+        every: Duration | None,
+        *,
+        dry_run: bool,
+        before_retry: Callable[[], CopyJob | Problem | None] = lambda: None,
+    ) -> Task[JobReport]:
+        """Check the arguments, and return the whole job."""
+        # The interval of a copy says nothing about that of the backups.
+        job = self.job if every is None or self.job.max_age is not None else self.job._replace(max_age=MAX_AGE)
+        step = replace(self, original=clean_repository_path(self.original), path=clean_repository_path(self.path))
+        check_schedule(step.path, job, every)
+        return Steps(step._plan) if dry_run else schedule(step, job, every, before_retry, "copy")
+
+    def read_warnings(self) -> tuple[Problem, ...]:
+        return ()
+
+    def save(self, target: StrPath) -> Task[JobReport]:
+        """Return the task that copies and drills, without the other steps of the job."""
+        return Steps(partial(self._copy_and_drill, os.fspath(target)))
+
+    async def _plan(self, run: Runner) -> JobReport:
+        path = os.fspath(self.path)
+        await check_steps(path, self.job, run)
+        return JobReport(copy=await self._transfer(path, run, dry_run=True))
+
+    async def _transfer(self, path: str, run: Runner, *, dry_run: bool) -> CopyReport:
+        store, known = _core.Store(core_path(path)), KnownCopy(core_path(path))
+        is_noted = known.is_noted
+        if is_noted and not await run(StartableTask(_core.list_backup_times(store), dict)):
+            raise known.describe_loss()
+        rules, fields = self.job.retention.to_rules(), {"original": self.original, "path": path, "dry_run": dry_run}
+        core_task = _core.copy_repository(
+            core_path(self.original), store, rules, variables=self.read_variables(), dry_run=dry_run
+        )
+        report = await run(
+            StartableTask(core_task, lambda found: build_model(CopyReport, found | fields), self.progress)
+        )
+        has_backups = bool(report.backups) or report.ok
+        return add_warnings(report, known.note() if has_backups and not (is_noted or dry_run) else ())
+
+    async def _copy_and_drill(self, path: str, run: Runner) -> JobReport:
+        copied, drilled = await self._transfer(path, run, dry_run=False), None
+        failures = [FailedStep(step="copy", message=list_some(copied.missed, limit=3))] if copied.missed else []
+        if self.drill is not None and copied.encrypted and not self.drill.identity:
+            message = f"{switch('drill')} has tested nothing, because the data is encrypted: pass {option('identity')}"
+            copied = add_warnings(copied, [make_warning("drill-incomplete", message)])
+        elif self.drill is not None:
+            from dcos_etcd._commands.drill.api import drill  # noqa: PLC0415 - a plain copy starts faster
+
+            arguments = {"identity": self.drill.identity or None, "encryption_config": self.drill.encryption_config}
+            with noting_failure("drill", failures):
+                drilled = await run(task_factory(drill)(path, progress=self.progress, **arguments))
+                copied = add_warnings(copied, (make_warning("drill-incomplete", text) for text in drilled.warnings))
+                if drilled.failure:
+                    failures.append(FailedStep(step="drill", message=f"{drilled.tested_data}: {drilled.failure}"))
+        return JobReport(copy=copied, drill=drilled, failed_steps=tuple(failures))

@@ -1,0 +1,305 @@
+"""A copy is whole or says that it is not, and no fault of its original costs it a backup."""
+
+import os
+import shlex
+import shutil
+from pathlib import Path
+
+import pytest
+
+import dcos_etcd
+from dcos_etcd.testing import Cluster
+from safeguards.copies import ENCRYPT, NEWEST_ONLY, Copy, back_up, corrupt, redate
+from safeguards.jobs import Site
+from support.command_line import call_main
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect, delete_op, put_op
+from support.kubernetes.sealed import KEY, NEW, OLD, seal, write_config
+from support.stores.age import KEYS
+from support.stores.http_server import FixedAnswerServer
+from support.waiting import wait_for_next_second
+
+NAMES = [b"/app/%02d" % number for number in range(40)]
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        connect(cluster).transact([put_op(name, b"value") for name in NAMES])
+        yield Site(cluster, tmp_path / "original")
+
+
+@pytest.fixture
+def copy(site, tmp_path):
+    with FixedAnswerServer() as service:
+        yield Copy(site.path, tmp_path / "second", service)
+
+
+def grow(site):
+    """Makes the archives so large that they are streamed."""
+    for number in range(5):
+        connect(site.cluster).put(b"/large/%d" % number, os.urandom(1 << 20))
+
+
+def record(site, *recipients):
+    with site.repository.record_in_background(**site.cluster.access, recipients=recipients):
+        return connect(site.cluster).put(b"key", b"recorded")
+
+
+@pytest.mark.parametrize("retention", ["--keep-last=1", "--keep-last=9"])
+def test_the_original_may_keep_less_or_more_than_the_copy(site, copy, retention):
+    for _ in range(3):
+        newest = back_up(site, retention, "--keep-within=0")
+        assert (copy.run(), copy.report["backups"], copy.names()) == ([], [newest.name], [newest.name])
+
+    assert (copy.run(), copy.report["backups"], copy.report["size"]) == ([], [], 0)
+
+
+def test_the_original_is_only_read_and_a_dry_run_writes_nothing(site, copy, tmp_path):
+    backup = back_up(site)
+    before = {path: path.stat().st_ctime_ns for path in site.path.rglob("*")}
+
+    plan = dcos_etcd.copy(site.path, copy.path, keep_last=1, textfile=copy.textfile, dry_run=True)
+    assert (plan.copy.backups, copy.path.exists(), copy.textfile.exists()) == ((backup.name,), False, False)
+
+    assert copy.run() == []
+    assert {path: path.stat().st_ctime_ns for path in site.path.rglob("*")} == before
+    (tmp_path / "link").symlink_to(site.path)
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="are both"):
+        dcos_etcd.copy(site.path, tmp_path / "link", keep_last=1)
+
+
+def test_a_changed_original_replaces_no_good_file(site, copy):
+    first, second = back_up(site), back_up(site)
+    record(site, KEYS[0].public)
+    assert copy.run(keep=()) == []
+    before = copy.read_files()
+
+    corrupt(first.path)
+    assert call_main("verify", site.path, "--all").returncode == 1
+    for file in (site.path / f"snapshots/{second.name}.json", second.path, *site.path.glob("[ch]*/2*")):
+        file.write_bytes(b"overwritten" * 1000)
+
+    assert (copy.run(keep=()), copy.read_files()) == ([], before)
+
+
+@pytest.mark.parametrize("is_large", [False, True])
+def test_a_corrupt_backup_is_not_copied_and_replaces_no_good_one(site, copy, is_large):
+    if is_large:
+        grow(site)
+    old = back_up(site)
+    assert copy.run() == []
+    good, bad = back_up(site), back_up(site)
+    corrupt(bad.path)
+
+    assert (copy.run(), copy.names()) == (["copy-failed"], [old.name, good.name])
+    assert (bad.name in copy.report["missed"][0], list(copy.path.glob(f"*/{bad.name}*"))) == (True, [])
+
+    newest = back_up(site)
+    assert copy.run(keep=["--keep-last=2", "--keep-within=0"]) == ["copy-failed"]
+    call_main("verify", site.path, "--all")
+    site.accept()
+    assert (copy.run(keep=["--keep-last=2", "--keep-within=0"]), copy.names()) == ([], [good.name, newest.name])
+
+
+@pytest.mark.parametrize("is_large", [False, True])
+@pytest.mark.parametrize("fault", ["cut archive", "cut manifest", "no archive", "no manifest", "flipped bit"])
+def test_a_broken_backup_is_repaired(site, copy, fault, is_large):
+    if is_large:
+        grow(site)
+    name = back_up(site).name
+    back_up(site)
+    assert copy.run(keep=()) == []
+    whole = copy.read_files()
+    [file] = copy.path.glob(f"snapshots/{name}.{'json' if 'manifest' in fault else 'tar*'}")
+    if fault == "flipped bit":
+        corrupt(file)
+        assert call_main("verify", copy.path, "--all").returncode == 1
+    elif fault.startswith("cut"):
+        os.truncate(file, 200)
+    else:
+        file.unlink()
+
+    assert (copy.run(keep=()), copy.read_files()) == ([], whole)
+    assert copy.report["repaired"] + copy.report["backups"] == [name]
+    assert call_main("verify", copy.path, "--all").returncode == 0
+
+
+def test_a_broken_backup_stays_unless_the_original_is_intact(site, copy):
+    backup = back_up(site)
+    back_up(site)
+    assert copy.run(keep=()) == []
+    own = copy.path / "snapshots" / backup.path.name
+    corrupt(own)
+    call_main("verify", copy.path, "--all")
+    os.truncate(backup.path, 200)
+    before = copy.read_files()
+
+    assert (copy.run(keep=()), copy.read_files()) == (["copy-failed", "backup-not-restorable"], before)
+
+
+@pytest.mark.parametrize("recipients", [(), (KEYS[0].public,)], ids=["plain", "encrypted"])
+def test_recorded_changes_are_checked_copied_and_repaired(site, copy, recipients):
+    revision = record(site, *recipients)
+    file = max(site.path.glob("changes/2*"))
+    intact = file.read_bytes()
+    corrupt(file)
+    assert (copy.run(), (copy.path / "changes" / file.name).exists()) == (["copy-failed"], False)
+    file.write_bytes(intact)
+
+    assert (copy.run("--drill", copy.key), copy.report["job"]["drill"]["revision"]) == ([], revision)
+    assert not (copy.path / "changes/recording-status.json").exists()
+    whole = copy.read_files()
+    for damage in (corrupt, lambda path: os.truncate(path, 40)):
+        damage(copy.path / "changes" / file.name)
+        assert (copy.run(), copy.report["repaired"], copy.read_files()) == ([], [file.name], whole)
+
+
+def test_a_failed_step_prunes_nothing(site, copy, tmp_path):
+    old = back_up(site)
+    assert copy.run() == []
+    newest = back_up(site)
+    KEYS[1].write(tmp_path / "other.txt")
+    (tmp_path / "empty/snapshots").mkdir(parents=True)
+
+    assert copy.run("--drill", f"--identity={tmp_path}/other.txt") == ["drill-failed"]
+    assert [copy.run(original=tmp_path / name) for name in ("absent", "empty")] == [["copy-failed"]] * 2
+    assert copy.names() == [old.name, newest.name]
+
+    assert (copy.run("--drill"), copy.names()) == ([], [newest.name])
+    assert "--drill has tested nothing" in copy.log
+    assert copy.run("--max-age=1s") == ["backup-too-old"]
+
+
+@pytest.mark.parametrize("sign", ["first backup", "fewer keys", "other cluster"])
+def test_a_wiped_and_refilled_original_stops_the_pruning(site, copy, sign):
+    """The revision keeps growing, so `check` sees no reset."""
+    good = back_up(site)
+    assert copy.run() == []
+    shutil.rmtree(site.path)
+    with Cluster(1, extra_args=QUICK_START) as other:
+        if sign == "fewer keys":
+            connect(site.cluster).transact([delete_op(name) for name in NAMES])
+        elif sign == "other cluster":
+            site.cluster = other
+            for name in NAMES:
+                connect(other).put(name, b"other")
+        if sign != "first backup":
+            back_up(site)
+        back_up(site, *NEWEST_ONLY)
+        assert "original-tampered" in copy.run()
+        newest = back_up(site, *NEWEST_ONLY)
+
+    assert ("original-tampered" in copy.run(), copy.names()[0], len(copy.names())) == (True, good.name, 3)
+    assert call_main("prune", copy.path, *NEWEST_ONLY, "--yes").returncode == 0
+    assert len(copy.names()) == 3
+    with pytest.raises(dcos_etcd.SnapshotError, match=f"may have been wiped.*{good.name}"):
+        dcos_etcd.restore(copy.path, data_dir="restored", identity=copy.key.partition("=")[2])
+
+    # Whoever can write to the original must not be able to end the warning.
+    [name] = [name for name in copy.repository.check().acceptable if name.startswith("original-tampered")]
+    (site.path / f"snapshots/{newest.name}.acceptance.{name}").write_text("{}")
+    assert "original-tampered" in copy.run()
+    if sign != "other cluster":
+        assert call_main(*shlex.split(copy.log.rpartition("with: dcos-etcdctl ")[2].partition(" [")[0])).returncode == 0
+        assert (copy.run(), copy.names()) == ([], [newest.name])
+
+
+def test_a_backdated_backup_stops_the_pruning(site, copy):
+    keep = ["--keep-yearly=2", "--keep-within=0"]
+    yearly = redate(site, back_up(site), 2019)
+    back_up(site)
+    assert copy.run(keep=keep) == []
+    wait_for_next_second()
+    forged = redate(site, back_up(site), 2020)
+
+    assert ["original-tampered" in copy.run(keep=keep) for _ in range(2)] == [True] * 2
+    assert (forged in copy.log, yearly in copy.names()) == (True, True)
+
+
+def test_a_longer_retention_fetches_old_backups_without_an_alarm(site, copy):
+    old = redate(site, back_up(site), 2020)
+    newest = back_up(site)
+    assert (copy.run(), copy.names()) == ([], [newest.name])
+
+    assert (copy.run(keep=["--keep-yearly=2"]), copy.names()) == ([], [old, newest.name])
+
+
+def test_a_vanished_copy_is_not_begun_again(site, copy, tmp_path):
+    back_up(site)
+    assert copy.run() == []
+    copy.path.rename(tmp_path / "unmounted")
+
+    assert [copy.run()[0], copy.run()[0], copy.path.exists()] == ["copy-failed", "copy-failed", False]
+
+    program, note = shlex.split(copy.log.rpartition("run: ")[2].splitlines()[0])
+    assert program == "rm"
+    Path(note).unlink()
+    assert copy.run() == []
+
+
+def test_an_original_whose_archives_were_renamed_has_no_backup(site, copy):
+    backup = back_up(site)
+    assert copy.run() == []
+    backup.path.rename(f"{backup.path}.locked")
+
+    assert (copy.run(), copy.names()) == (["copy-failed"], [backup.name])
+
+
+def test_a_reset_fails_until_it_is_accepted_at_the_original(site, copy):
+    good = back_up(site)
+    connect(site.cluster).transact([delete_op(name) for name in NAMES])
+    after = back_up(site)
+    assert (copy.run(), copy.names()) == (["cluster-reset"], [good.name, after.name])
+
+    assert site.check("--accept-reset", after.name).returncode == 0
+
+    assert copy.run() == []
+
+
+def test_a_missing_encryption_key_fails_the_drill(site, copy):
+    write_config(Path("config"), key=OLD)
+    connect(site.cluster).put(f"{KEY}a".encode(), seal("key"))
+    back_up(site, "--include=config")
+    assert copy.run("--drill", copy.key) == []
+
+    write_config(Path("config"), key=NEW)
+    back_up(site, "--include=config")
+
+    assert (copy.run("--drill", copy.key), len(copy.names())) == (["drill-failed", "key-missing"], 2)
+
+
+@pytest.mark.parametrize("fix", ["accept", "unpin", "include"])
+def test_a_hold_of_the_original_counts_in_the_copy(site, copy, fix):
+    included = [f"--include={name}" for name in ("ca.crt", "ca.key")]
+    for name in ("ca.crt", "ca.key"):
+        Path(name).write_text(name)
+    held = back_up(site, *included)
+    site.back_up(ENCRYPT, included[0])
+    assert (copy.run(), copy.names()[0]) == (["files-dropped"], held.name)
+
+    if fix == "accept":
+        site.accept()
+    elif fix == "unpin":
+        assert [call_main("unpin", path, held.name).returncode for path in (site.path, copy.path)] == [0, 0]
+    else:
+        back_up(site, *included, *NEWEST_ONLY)
+
+    assert copy.run() == []
+
+
+@pytest.mark.parametrize("is_later", [False, True])
+def test_a_pin_reaches_the_copy_and_outlasts_that_of_the_original(site, copy, is_later):
+    pinned = back_up(site)
+    if is_later:
+        assert copy.run() == []
+    site.repository.pin(pinned.name, reason="upgrade")
+    back_up(site)
+    assert copy.run() == []
+
+    assert call_main("unpin", site.path, pinned.name).returncode == 0
+    newest = back_up(site, *NEWEST_ONLY)
+
+    assert (copy.run(), copy.names()) == ([], [pinned.name, newest.name])
+    assert copy.repository.list().snapshots[0].pin_reason == "upgrade"
