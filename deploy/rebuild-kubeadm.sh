@@ -2,6 +2,7 @@
 # Rebuilds the first control-plane node of a kubeadm cluster from its backups.
 # The runbook "All hosts are gone" (docs/guide/total-loss.md) explains the steps, and sets the variables.
 #
+#   rebuild-kubeadm.sh version            prints the version of Kubernetes to install
 #   rebuild-kubeadm.sh configure          writes kubeadm.yaml, and notes what the backup holds
 #   rebuild-kubeadm.sh files              puts the saved certificates and manifests back
 #   rebuild-kubeadm.sh restore [FLAG...]  restores etcd's data; the flags go to dcos-etcdctl restore
@@ -26,15 +27,37 @@ stop() {
 
 read_backup() { dcos-etcdctl "$1" --env-file rescue.env --at "$RESTORE_AT" "${@:2}"; }
 
-# Prints a top-level value of kubeadm.yaml.
-setting() { sed -n "s/^$1: //p" kubeadm.yaml; }
+# kubectl is the parser for all YAML. With --local, it needs no cluster.
+convert() { kubectl patch --local --filename "$1" --type merge --patch '{}' --output "$2"; }
+as_json() { convert "$1" json; }
 
-has_external_etcd() { grep -q '^  external:' kubeadm.yaml; }
+# edit FILE [JQ_FLAG...] FILTER: changes a file of YAML. If nothing changes, it keeps its comments.
+edit() {
+    local old new
+    old=$(as_json "$1" | jq .)
+    new=$(jq "${@:2}" <<<"$old")
+    [ "$new" != "$old" ] || return 0
+    new=$(convert - yaml <<<"$new")
+    echo "$new" >"$1"
+}
+
+# Prints a value of the ClusterConfiguration in kubeadm.yaml, or nothing.
+setting() { as_json kubeadm.yaml | jq -r "select(.kind == \"ClusterConfiguration\").$1 // empty"; }
+
+has_external_etcd() { [ -n "$(setting etcd.external)" ]; }
 
 # flag FILE NAME: prints the value of a flag in a manifest, or nothing.
-flag() { [ ! -f "$1" ] || sed -n "s/^ *- [\"']\?--$2=\([^\"' ]*\).*/\1/p" "$1" | tail -n 1; }
+flag() {
+    [ ! -f "$1" ] || as_json "$1" | jq -r --arg flag "--$2=" '.spec.containers[0] | .command + .args
+        | map(select(startswith($flag)) | ltrimstr($flag)) | last // empty'
+}
 
-as_json() { kubectl patch --local --filename "$1" --type merge --patch '{}' --output json; }
+# set_flag FILE NAME VALUE
+# shellcheck disable=SC2016 # the variables are those of jq
+set_flag() {
+    edit "$1" --arg flag "--$2=" --arg value "$3" \
+        '(.spec.containers[0] | .command[]?, .args[]? | select(startswith($flag))) = $flag + $value'
+}
 
 # host_path FILE PATH: prints where the node has a path of the manifest's container, or nothing if no volume has it.
 host_path() {
@@ -46,8 +69,14 @@ host_path() {
         | rtrimstr("/") + ($path | ltrimstr($mount.mountPath))'
 }
 
-# replace_address OLD FILE...: changes 10.0.0.1, but not 10.0.0.10, to the new node's address.
-replace_address() { sed -i "s/\b${1//./\\.}\b/$NEW_ADDRESS/g" "${@:2}"; }
+# replace_addresses FILE OLD...: changes 10.0.0.1, but not 10.0.0.10, to the new node's address in each text.
+replace_addresses() {
+    local IFS='|'
+    local old=${*:2}
+    # shellcheck disable=SC2016 # the variable is that of jq
+    [ -z "$old" ] || edit "$1" --arg old "\\b(${old//./\\.})\\b" \
+        'walk(if type == "string" then gsub($old; env.NEW_ADDRESS) else . end)'
+}
 
 find_encryption_configs() { grep -rlE 'kind"?: *"?EncryptionConfiguration' saved || true; }
 
@@ -63,7 +92,7 @@ require_new_node() {
         "if this is the new node and you want to start over, run 'kubeadm reset', and start again at '$0 configure'"
 }
 
-# Step: configure
+# Steps: version and configure
 
 # Objects other than Secrets are seldom encrypted, so a saved configuration is only the second try.
 read_objects() {
@@ -99,20 +128,30 @@ move_endpoint() {
         echo "Endpoint:    $endpoint, which must lead to $NEW_ADDRESS"
         return
     fi
-    sed -i "/^controlPlaneEndpoint:/s/: [^:]*/: $NEW_ADDRESS/" kubeadm.yaml
+    edit kubeadm.yaml '(.controlPlaneEndpoint | strings) |= sub("^[^:]*"; env.NEW_ADDRESS)'
     echo "Endpoint:    $NEW_ADDRESS, because clients used a lost node's own address"
 }
 
 move_external_etcd() {
     local endpoints
     endpoints=$(sed -E 's/[^,=]*=//g; s/:2380/:2379/g' <<<"${NEW_MEMBERS:?paste the block that sets it again}")
-    sed -i -e "/^    endpoints:/,/^    [a-z]/{/^    - /d}" -e "s|^    endpoints:.*|    endpoints: [$endpoints]|" kubeadm.yaml
+    # Since Kubernetes 1.35, kubeadm stores a second list. It fills that one from the first.
+    # shellcheck disable=SC2016 # the variable is that of jq
+    edit kubeadm.yaml --arg endpoints "$endpoints" '.etcd.external |= (.endpoints = ($endpoints | split(",")) | del(.httpEndpoints))'
     echo "etcd:        external, at $endpoints"
 }
 
+# kubectl is not installed yet.
+version() {
+    mkdir -p "$NOTES"
+    read_objects -n kube-system configmap kubeadm-config | jq -r '(.items[0] // .).data.ClusterConfiguration' |
+        grep '^kubernetesVersion:'
+}
+
 configure() {
-    local api_server=saved$MANIFESTS/kube-apiserver.yaml port taints version
+    local api_server=saved$MANIFESTS/kube-apiserver.yaml port taints version addresses
     require_new_node
+    command -v kubectl >/dev/null || stop "kubectl is not installed" "install it in the version that '$0 version' prints"
     rm -rf "$NOTES"
     mkdir -m 700 "$NOTES"
     read_objects -n kube-system configmap kubeadm-config kubelet-config >"$NOTES/settings.json"
@@ -127,8 +166,16 @@ configure() {
         (.items | map(select(any(.status.addresses[]?; .address == $address))) + .)[0].spec.taints // []
         | map(select(.key | test("^node\\.(cloudprovider\\.)?kubernetes\\.io/") | not))' "$NOTES/planes.json")
     port=$(flag "$api_server" secure-port)
-    jq -r '.items[].data[] + "---"' "$NOTES/settings.json" >kubeadm.yaml
-    version=$(setting apiVersion | grep '^kubeadm\.')
+    # The ConfigMap can have further entries, such as the ClusterStatus of kubeadm 1.21 and older.
+    jq -er '.items[].data.ClusterConfiguration // empty' "$NOTES/settings.json" >kubeadm.yaml
+    version=$(setting apiVersion)
+    echo "Kubernetes:  $(setting kubernetesVersion)"
+    move_endpoint
+    # The next upgrade writes these settings into the manifests.
+    mapfile -t addresses < <(jq -r '.items[].status.addresses[]? | select(.type == "InternalIP").address' "$NOTES/planes.json")
+    replace_addresses kubeadm.yaml "${addresses[@]}"
+    if has_external_etcd; then move_external_etcd; fi
+    jq -er '"---", (.items[].data.kubelet // empty), "---"' "$NOTES/settings.json" >>kubeadm.yaml
     cat >>kubeadm.yaml <<END
 apiVersion: $version
 kind: InitConfiguration
@@ -139,9 +186,6 @@ nodeRegistration:
   name: $NEW_NAME
   taints: $taints
 END
-    echo "Kubernetes:  $(setting kubernetesVersion)"
-    move_endpoint
-    if has_external_etcd; then move_external_etcd; fi
     echo "Old nodes:   $(jq -r '.items | map(.metadata.name) | join(" ")' "$NOTES/planes.json"), which $NEW_NAME replaces"
     if [ -f "$api_server" ]; then
         echo "Manifests:   saved"
@@ -197,14 +241,14 @@ put_back_certificates() {
 }
 
 adapt_manifests() {
-    local api_server=$MANIFESTS/kube-apiserver.yaml endpoints
-    replace_address "$(flag $api_server advertise-address | grep .)" $MANIFESTS/*
+    local api_server=$MANIFESTS/kube-apiserver.yaml etcd=$MANIFESTS/etcd.yaml address manifest
+    address=$(flag $api_server advertise-address | grep .)
+    for manifest in "$MANIFESTS"/*; do replace_addresses "$manifest" "$address"; done
     if has_external_etcd; then
-        endpoints=$(sed -n 's/^    endpoints: \[\(.*\)\]/\1/p' kubeadm.yaml)
-        sed -i "s|--etcd-servers=[^\"' ]*|--etcd-servers=$endpoints|" $api_server
+        set_flag $api_server etcd-servers "$(setting 'etcd.external.endpoints | join(",")')"
     else
-        sed -i -e "s|--name=[^\"' ]*|--name=$NEW_NAME|" -e "s|--initial-cluster=[^\"' ]*|--initial-cluster=$NEW_NAME=$(
-            flag $MANIFESTS/etcd.yaml initial-advertise-peer-urls)|" $MANIFESTS/etcd.yaml
+        set_flag $etcd name "$NEW_NAME"
+        set_flag $etcd initial-cluster "$NEW_NAME=$(flag $etcd initial-advertise-peer-urls)"
     fi
 }
 
@@ -290,11 +334,25 @@ require_api_server_files() {
     done < <(grep -oE -- "--[a-z-]*(file|config)=/[^\"' ]*" $api_server)
 }
 
+# A webhook that must pass each write has lost its pods too. kubeadm would only report that its writes time out.
+explain_webhook() {
+    local probe=(--dry-run=server --request-timeout 40s) errors name found
+    errors=$({ kubectl -n kube-system create secret generic rebuild-probe "${probe[@]}"
+        kubectl -n kube-system create configmap rebuild-probe "${probe[@]}"
+        kubectl label node "$NEW_NAME" rebuild-probe=true "${probe[@]}"; } 2>&1) || true
+    name=$(grep -oPm 1 'failed calling webhook "\K[^"]+' <<<"$errors") || return 0
+    found=$(kubectl get mutatingwebhookconfigurations,validatingwebhookconfigurations --output json | jq -r --arg name "$name" \
+        '[.items[] | select(any(.webhooks[]?; .name == $name)) | "\(.kind | ascii_downcase)/\(.metadata.name)"] | join(" ")')
+    stop "the admission webhook $name does not answer, and blocks the writes of kubeadm" "save and delete it with: \
+export KUBECONFIG=$KUBECONFIG; kubectl get $found -o yaml > $name.yaml && kubectl delete $found. Then repeat this step. \
+When its pods run again, put it back with: kubectl create -f $name.yaml"
+}
+
 start() {
     local ignored data name
     require_step restore
     require_api_server_files
-    data=$(sed -n 's/^    dataDir: //p' kubeadm.yaml)
+    data=$(setting etcd.local.dataDir)
     ignored=DirAvailable-${data//\//-}$(printf ',FileAvailable--etc-kubernetes-manifests-%s.yaml' \
         etcd kube-apiserver kube-controller-manager kube-scheduler)
     # The cluster ran with its etcd's version, even if this patch release of kubeadm asks for a newer one.
@@ -312,9 +370,11 @@ start() {
     # The data has the add-ons with their settings. If `init` uploaded its configuration, it would store the skipped
     # add-ons as disabled, and `kubeadm upgrade` would leave them out.
     kubeadm init --config kubeadm.yaml --ignore-preflight-errors "$ignored" \
-        --skip-phases control-plane,etcd,upload-config/kubeadm,addon,show-join-command ||
+        --skip-phases control-plane,etcd,upload-config/kubeadm,addon,show-join-command || {
+        explain_webhook
         stop "kubeadm init has failed" "fix the error above, and repeat this step. After a timeout, check that the \
 endpoint leads to $NEW_ADDRESS, and read 'journalctl -u kubelet' and the logs in /var/log/pods"
+    }
     kubeadm init phase upload-config kubeadm --config kubeadm.yaml
     # A backup Job that seems to run on a lost node would block the CronJob.
     for name in $(jq -r '.items[].metadata.name' "$NOTES/planes.json"); do
@@ -380,8 +440,8 @@ prove() {
 }
 
 case ${1:-} in
-    configure | files | restore | start | prove) ;;
-    *) sed -n '2,11s/^# \?//p' "$0" >&2 && exit 2 ;;
+    version | configure | files | restore | start | prove) ;;
+    *) sed -n '2,12s/^# \?//p' "$0" >&2 && exit 2 ;;
 esac
 for name in NEW_NAME NEW_ADDRESS RESTORE_AT; do
     [ -n "${!name:-}" ] || stop "$name is not set in this shell" "paste the first block of the runbook again, with your values"
@@ -390,6 +450,9 @@ command -v jq >/dev/null || stop "jq is not installed" "install it, and repeat t
 [[ -f rescue.env && -d saved ]] || stop "$PWD needs the file rescue.env and the folder saved" "run 'cd /root', and finish 'Open the backups' first"
 [[ $(ip -oneline address) == *" $NEW_ADDRESS/"* ]] ||
     stop "this host does not have the address $NEW_ADDRESS" "set NEW_ADDRESS to its own, and start again with '$0 configure'"
+
+# Kubernetes names a node in lower case. With capitals, the new node would count as a lost one.
+export NEW_NAME=${NEW_NAME,,} NEW_ADDRESS
 
 step=$1
 VALUES="NEW_NAME=$NEW_NAME NEW_ADDRESS=$NEW_ADDRESS RESTORE_AT=$RESTORE_AT"

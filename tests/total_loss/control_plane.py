@@ -12,7 +12,7 @@ MANIFESTS = "/etc/kubernetes/manifests"
 API_SERVER = f"{MANIFESTS}/kube-apiserver.yaml"
 FOLDER = "/etc/kubernetes/enc"
 SECRET = "only-in-the-secret"
-CONFIGURE, IMPORT, FILES, RESTORE, START, PROVE, TAKE_OVER = steps.RUNBOOK["kubeadm"]
+VERSION, IMPORT, CONFIGURE, FILES, RESTORE, START, PROVE, TAKE_OVER = steps.RUNBOOK["kubeadm"]
 
 # A test machine has no registry or default route, is slow, and fails kubeadm's checks of the kernel.
 REGISTRATION = """\
@@ -81,4 +81,5 @@ def configure(node, members=()):
 def rebuild(node, members=()):
     """Follow all steps, and return their output."""
     steps.bring_image(node)
-    return configure(node, members) + steps.follow(node, IMPORT, FILES, RESTORE, START, PROVE, members=members)
+    assert "kubernetesVersion: v1." in steps.follow(node, VERSION, IMPORT)
+    return configure(node, members) + steps.follow(node, FILES, RESTORE, START, PROVE, members=members)
