@@ -2,7 +2,7 @@
 # EtcdBackupNotChecked looks back 30 days, or less if Prometheus keeps less data. It also misses a job whose metrics
 # vanish without a target that is down, if another job has the same path. So if you monitor several clusters, copy
 # EtcdBackupMetricsMissing for each of them, and add a selector that only its job matches, such as {job="NAME"}.
-# The rules also cover keep-etcd-copy.service, whose metrics have the label repository="keep-etcd-copy".
+# The rules also cover keep-etcd-copy.service, whose metrics have the label role="copy".
 groups:
   - name: backup-etcd
     rules:
@@ -51,7 +51,7 @@ groups:
           summary: "The etcd backups in {{ $labels.repository }} were not checked for two hours"
           description: "Check that the backup job runs"
       - alert: EtcdBackupMetricsMissing
-        expr: absent_over_time(dcos_etcd_repository_check_timestamp_seconds{repository!="keep-etcd-copy"}[1d])
+        expr: absent_over_time(dcos_etcd_repository_check_timestamp_seconds{role!="copy"}[1d])
         for: 5m
         labels: {severity: critical}
         annotations:

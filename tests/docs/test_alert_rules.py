@@ -21,7 +21,8 @@ HALVED, KEYS, UNLEASED = "EtcdBackupKeysHalved", "newest_backup_keys", "newest_b
 
 def checks(repository: str, hours: int, host: str = "x") -> dict[str, str]:
     """Returns the metric of a repository that is checked every hour, until its machine is gone."""
-    series = f'dcos_etcd_repository_check_timestamp_seconds{{repository="{repository}",instance="{host}"}}'
+    role = ',role="copy"' * (repository == "keep-etcd-copy")
+    series = f'dcos_etcd_repository_check_timestamp_seconds{{repository="{repository}",instance="{host}"{role}}}'
     return {"series": series, "values": f"0+3600x{hours}"}
 
 

@@ -67,7 +67,7 @@ def delete_everything(client: Any, bucket: str) -> str:
 
 
 def test_the_commands_of_the_guide(store: S3Server, tmp_path: Path) -> None:
-    """`tests/total_loss/check_keeper.py` runs the steps for the off-site copy."""
+    """`tests/total_loss/check_copy.py` runs the steps for the off-site copy."""
     policy, backup = SECTIONS["Back up with a write-only key"]
     remote, versioning, *rescue = SECTIONS["Restore after everything was deleted"]
     with closing(PageRunner(tmp_path, find_etcd("3.6"))) as runner:
