@@ -313,13 +313,14 @@ stored-cluster: $(TOOLS) $(MODULE) etcd-binaries target/kubernetes ## Write the 
 
 ##@ Benchmarks
 
-# Each benchmark is a program in benches/, and some need more than etcd.
+# Each benchmark is a program in benches/, and some need more than etcd. A `copy.py` would hide Python's module.
 NAME := bench
-BENCHMARKS := bench change_log compose control_plane event_loop find_change job kubernetes_objects memory object_store \
+BENCHMARKS := bench change_log compose control_plane copy event_loop find_change job kubernetes_objects memory object_store \
 	old_python reading recovery revert salvage upkeep
 NEEDS_change_log := target/stores
 NEEDS_compose := nodes target/docker $(TEST_IMAGE)
 NEEDS_control_plane := nodes target/kubernetes
+NEEDS_copy := target/stores
 NEEDS_kubernetes_objects := target/kubernetes
 NEEDS_memory := large-database
 NEEDS_object_store := target/stores
@@ -334,7 +335,7 @@ endif
 bench: $(TOOLS) $(RELEASE_MODULE) etcd-binaries $(NEEDS_$(NAME)) ## Compare with etcd's tools, or run the benchmark NAME
 	@# pip compiles an installed package too. With PYTHONDONTWRITEBYTECODE, each measured command would do it again.
 	@$(BIN)/python -m compileall -q python
-	PYTHONPATH=tests $(BIN)/python benches/$(NAME).py $(ARGS)
+	PYTHONPATH=tests $(BIN)/python benches/$(patsubst copy,second_copy,$(NAME)).py $(ARGS)
 
 large-database:
 	cargo build --release --quiet --no-default-features --example large_database

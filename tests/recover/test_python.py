@@ -60,7 +60,7 @@ def test_plan_keeps_its_data_and_is_applied_once(site: Site) -> None:
     revision, cluster_id, steps, second_outcome = run_python(site, BLOCKING)
 
     assert (revision, cluster_id) == (site.saved_revision, site.check_new().cluster_id)
-    order = ["receiving", "staging", "stopping", "exchanging", "starting", "proving"]
+    order = ["checking", "receiving", "staging", "stopping", "exchanging", "starting", "proving"]
     assert steps == {"m1": order, "m2": order, "m3": order}
     assert second_outcome == "unchanged"
 

@@ -3,7 +3,10 @@
 import asyncio
 import json
 import os
+import random
 import shutil
+import subprocess
+import sys
 from uuid import uuid4
 
 import pytest
@@ -13,10 +16,11 @@ from dcos_etcd import aio
 from dcos_etcd._commands.job.upkeep import Upkeep
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main
+from support.docs.documents import group_code_blocks
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 from support.faults.faulty_servers import FaultyHttpProxy
-from support.paths import TESTS
+from support.paths import ROOT, TESTS
 from support.stores.age import KEYS
 
 STORED = sorted(path.parent for path in TESTS.glob("project/releases/*/*/snapshots"))
@@ -184,3 +188,44 @@ def test_the_repositories_of_all_releases_are_copied(stored, tmp_path):
     intact = [one for one in before if not any(one.name in message for message in report.copy.missed)]
     assert (len(report.copy.missed), after.spans) == (stored.name == "marks", before.spans)
     assert [(one.name, one.pinned, one.holds) for one in after] == [(one.name, one.pinned, one.holds) for one in intact]
+
+
+def test_the_run_after_a_kill_at_any_time_completes_the_copy(tmp_path):
+    original, dice = dcos_etcd.Repository(tmp_path / "original"), random.Random(1)
+    with Cluster(1, extra_args=QUICK_START) as cluster, original.record_in_background(**cluster.access):
+        for number in range(8):
+            connect(cluster).put(b"%d" % number, dice.randbytes(1 << 20))
+            original.backup(**cluster.access)
+    total, interrupted = dcos_etcd.copy(original, tmp_path / "whole").copy.size, 0
+
+    for number in range(100):
+        copy, limit = tmp_path / str(number), dice.randrange(total)
+        code = f"""
+import os, time, dcos_etcd
+def kill(event):
+    if event.done >= {limit}:
+        time.sleep({dice.random() / 100})
+        os.kill(os.getpid(), 9)
+dcos_etcd.copy({original.path!r}, {str(copy)!r}, progress=kill)"""
+        subprocess.run([sys.executable, "-c", code], check=False)
+        interrupted += dcos_etcd.copy(original, copy).copy.size > 0
+
+        assert read_files(copy) == read_files(tmp_path / "whole")
+        assert call_main("verify", copy).returncode == 0
+        shutil.rmtree(copy)
+    assert interrupted > 30
+
+
+@pytest.mark.parametrize("page", ["kubernetes", "systemd", "dcos"])
+def test_each_runbook_tries_the_keys_of_an_encrypted_bucket(member, object_store, tmp_path, page):
+    settings, trial = group_code_blocks(ROOT / f"docs/guide/{page}.md")["Restore from a bucket"]
+    values = dict(line.split("=") for line in settings.text.splitlines()[1:]) | object_store.environment
+    values |= {"DCOS_ETCD_REPOSITORY": f"{object_store.url}/{uuid4()}/", "DCOS_ETCD_IDENTITY": tmp_path / "key"}
+    dcos_etcd.backup(values["DCOS_ETCD_REPOSITORY"], recipients=KEYS[0].public, **member.access)
+    write_settings(tmp_path / "rescue.env", values)
+    words = trial.text.replace("/root/", f"{tmp_path}/").replace("\\\n", "").partition("dcos-etcdctl")[2].split()
+
+    for key, is_right in ((KEYS[1], False), (KEYS[0], True)):
+        (tmp_path / "key").unlink(missing_ok=True)
+        key.write(tmp_path / "key")
+        assert (call_main(*words).returncode == 0, (tmp_path / "trial").exists()) == (is_right, False)
