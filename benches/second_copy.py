@@ -23,6 +23,7 @@ from support.stores.object_stores import BUCKET, PROGRAMS, S3Server, run_minio
 LARGE_MIB, LARGE_BACKUPS = 100, 20
 SMALL_FILES, MANY_BACKUPS = 5000, 5000
 ROUTES = (("disk", "disk"), ("disk", "S3"), ("S3", "disk"), ("S3", "S3"))
+RCLONE = PROGRAMS / "bin/rclone"
 NUMBERS = itertools.count()
 
 
@@ -61,7 +62,7 @@ def compare(bench: Benchmark, work: str, repository: Path) -> list[tuple[str, st
 
     for source, target in ROUTES:
         ours, theirs = (f"`{program} copy` of {work}, {source} to {target}" for program in ("dcos-etcdctl", "rclone"))
-        runs = [(ours, OURS, source, target), (theirs, PROGRAMS / "bin/rclone", source, target)]
+        runs: list[tuple[str, str | Path, str, str]] = [(ours, OURS, source, target), (theirs, RCLONE, source, target)]
         bench.repeat([partial(measure, *run) for run in runs])
         pairs.append((ours, theirs))
     return pairs

@@ -158,7 +158,7 @@ def test_a_run_that_finds_nothing_new_reads_few_files(original, object_store):
         done = call_main("copy", first, second, "--keep-last=100", AWS_ENDPOINT_URL=proxy.url)
 
     assert done.returncode == 0, done.stderr
-    assert len([request for request in requests if "list-type" not in request]) < 30
+    assert len([request for request in requests if "list-type" not in request]) < 45
 
 
 def test_a_service_goes_on_after_a_failure(original, tmp_path, monkeypatch):

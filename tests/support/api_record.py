@@ -196,6 +196,9 @@ def list_repository_situations(cluster, damaged, directory):
         wait_until(lambda: repository.list().snapshots)
         gateway.put(b"/text", b"recorded")
     yield "restorable", "drill", repository.path, "--members=1"
+    yield "planned", "copy", repository.path, directory / "second", "--dry-run"
+    yield "copied", "copy", repository.path, directory / "second", "--keep-last=9"
+    yield "no original", "copy", directory / "missing", directory / "third"
     yield "damaged", "drill", damaged, "--members=1"
     yield "planned", "drill", repository.path, "--dry-run"
     yield "planned", "drill", directory / "missing.db", "--dry-run"

@@ -188,9 +188,9 @@ class CopyJob:
         elif self.drill is not None:
             from dcos_etcd._commands.drill.api import drill  # noqa: PLC0415 - a plain copy starts faster
 
-            arguments = {"identity": self.drill.identity or None, "encryption_config": self.drill.encryption_config}
+            identity, config = self.drill.identity or None, self.drill.encryption_config
             with noting_failure("drill", failures):
-                drilled = await run(task_factory(drill)(path, progress=self.progress, **arguments))
+                drilled = await run(task_factory(drill)(path, identity=identity, encryption_config=config, progress=self.progress))
                 copied = add_warnings(copied, (make_warning("drill-incomplete", text) for text in drilled.warnings))
                 if drilled.failure:
                     failures.append(FailedStep(step="drill", message=f"{drilled.tested_data}: {drilled.failure}"))
