@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use rustix::io::Errno;
 use serde::Serialize;
 
 use super::prune::{KeepRules, choose_kept};
@@ -48,7 +49,7 @@ impl CopyReport {
         self.size += item.size();
         match item {
             _ if is_repair => self.repaired.extend([item.name()]),
-            Item::Backup { .. } => self.backups.extend([item.name()]),
+            Item::Backup(_) => self.backups.extend([item.name()]),
             Item::Change { .. } => self.change_files += 1,
             Item::Note(..) => {}
         }
@@ -104,6 +105,9 @@ pub fn copy(
 }
 
 fn check_sides(original: &Repository, theirs: &Stock, own: &Stock) -> Result<()> {
+    if original.is_missing() {
+        return Err(Error::io("opening", &original.location().to_path())(Errno::NOENT.into()));
+    }
     if !theirs.has_backup() {
         let reason = "it has no backup of dcos-etcdctl, so nothing was copied. Check the order of the two paths, and \
                       whether its files were deleted";

@@ -197,6 +197,8 @@ def test_the_plan_of_a_backup_is_the_dry_run_of_the_command(cluster, call):
     }
     assert printed["plan"] == expected
     others = {"is_repository": False, "include_error": None, "is_job": False, "prunes": False, "ok": True}
+    others |= {"named_warnings": [], "notes": plan.to_dict()["notes"]}
+    assert [note["message"] for note in others["notes"]] == expected["warnings"]
     assert plan.to_dict() == expected | others
     assert not any(Path().iterdir())
     assert asyncio.run(aio.apply(plan)).manifest.size == plan.size

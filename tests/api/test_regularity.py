@@ -148,6 +148,7 @@ def repository(recorded, tmp_path):
 CALLS = {
     "backup": ({}, lambda report: report.path.parent.name == "snapshots"),
     "compare": ({}, lambda found: found.equal),
+    "copy": ({"destination": "second"}, lambda report: report.copy.change_files > 0),
     "drill": ({"members": 1}, lambda result: result.revision == 6),
     "export": ({"file": "new.db"}, lambda report: report.revision == 6),
     "files": ({}, lambda report: report.path.parent.name == "snapshots"),
@@ -259,11 +260,13 @@ def build_with_verdict(name, *, ok):
     diagnosis = build(dcos_etcd.Diagnosis, healthy=ok)
     values = {
         "Comparison": {"equal": ok},
+        "CopyReport": {"missed": () if ok else ("corrupt",)},
         "Diagnosis": {"healthy": ok},
         "DrillResult": {"failure": None if ok else "damaged"},
         "FilesReport": {"files": (), "directory": None, "missed": () if ok else ("/key: denied",)},
         "JobReport": {
             "backup": None,
+            "copy": None,
             "prune": None,
             "check": None,
             "earlier_events": (),
@@ -390,6 +393,7 @@ def test_each_table_has_its_columns_even_without_rows(name, table):
 COUNTERPARTS = {
     "backup": "open_tunnel backup dcos.backup",
     "check": "Repository.check",
+    "copy": "copy",
     "defrag": "defrag",
     "diagnostic": "diagnose diagnose_member diagnose_all_members dcos.diagnostic",
     "diff": "compare",
@@ -424,6 +428,7 @@ OTHER_NAMES = {
     "all_namespaces": "namespace",
     **dict.fromkeys(("cacert", "cert", "key", "server_name"), "client_tls"),
     "expect": "expected_members",
+    "from_env_file": "from_env",
     "history": "Snapshot.history",
     "html": "Diagnosis.to_html",
     "id": "recovery_id",

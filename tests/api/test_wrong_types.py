@@ -78,6 +78,7 @@ def usual(tmp_path, monkeypatch):
         **dict.fromkeys(("prefix", "key"), "/"),
         "root": tmp_path,
         "data_dir": "data",
+        "destination": "second",
         "file": "new.db",
         "ssh": "false",
         "hosts": "m1.invalid",

@@ -19,6 +19,7 @@ from support.kubernetes.values import config_map
 CASES = {
     "backup": "new.tar.zst CLUSTER --ping-url http://127.0.0.1:1/",
     "record": "new CLUSTER",
+    "copy": "repo/ new/ --textfile new.prom",
     "list": "repo/",
     "prune": "repo/ --keep-last 1 --yes",
     "pin": "repo/ NEWEST --reason upgrade",

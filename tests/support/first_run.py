@@ -30,6 +30,7 @@ SERVICES = ("record", "serve")
 OUTCOMES = {
     "backup": (0, "endpoint:      http://127.0.0.1:2379"),
     "record": (0, "backup: backups/snapshots/"),
+    "copy": (2, "ORIGINAL and COPY are required"),
     "list": (0, "-r3-"),
     "prune": (2, "--dry-run or --yes is needed"),
     "pin": (2, "for the names, run: dcos-etcdctl list backups/"),

@@ -36,8 +36,8 @@ if TYPE_CHECKING:
 
 @make_blocking
 def copy(
-    original: StrPath,
     path: StrPath,
+    destination: StrPath,
     *,
     from_env: Mapping[str, str] | None = None,
     drill: bool = False,
@@ -74,8 +74,8 @@ def copy(
     pruned until you accept the warning `original-tampered` there.
 
     Args:
-        original: The repository to read.
-        path: The copy, which is created if it does not exist. Its store uses the variables of this process.
+        path: The original repository.
+        destination: The copy, which is created if it does not exist. Its store uses the variables of this process.
         from_env: The variables for the store of the original, such as `{"AWS_PROFILE": "production"}`. It then gets no
             other key or endpoint. `None` gives it the variables of this process.
         drill: Also test a restore of the newest data in the copy. Encrypted data is tested only with `identity`.
@@ -108,7 +108,7 @@ def copy(
     job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report, bool(strict))
     variables = dict(os.environ) if from_env is None else replace_store(os.environ, _check_variables(from_env))
     proof = DrillSettings(list_identities(identity), encryption_config) if drill else None
-    return CopyJob(original, path, lambda: variables, job, proof, progress).to_task(every, dry_run=dry_run)
+    return CopyJob(path, destination, lambda: variables, job, proof, progress).to_task(every, dry_run=dry_run)
 
 
 def _check_variables(variables: object) -> dict[str, str]:
@@ -190,7 +190,9 @@ class CopyJob:
 
             identity, config = self.drill.identity or None, self.drill.encryption_config
             with noting_failure("drill", failures):
-                drilled = await run(task_factory(drill)(path, identity=identity, encryption_config=config, progress=self.progress))
+                drilled = await run(
+                    task_factory(drill)(path, identity=identity, encryption_config=config, progress=self.progress)
+                )
                 copied = add_warnings(copied, (make_warning("drill-incomplete", text) for text in drilled.warnings))
                 if drilled.failure:
                     failures.append(FailedStep(step="drill", message=f"{drilled.tested_data}: {drilled.failure}"))

@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use bbolt::Defect;
 use serde::de::IgnoredAny;
 
-use super::plan::{Item, Plan};
+use super::plan::{BackupItem, Item, Plan};
 use super::stock::{Folder, Stock};
 use crate::base::error::{Error, Result};
 use crate::base::progress::{NoProgress, Progress, ProgressStage};
@@ -147,7 +147,7 @@ impl<'a> Courier<'a> {
         let (mut parcel, mut outcomes) = (Parcel::new(), Vec::new());
         for &item in items {
             let moved = match item {
-                Item::Backup { backup, marks, verdicts } => self.move_backup(backup, marks, verdicts, &mut parcel),
+                Item::Backup(backup) => self.move_backup(backup, &mut parcel),
                 Item::Change { name, .. } => self.move_change(name, &mut parcel),
                 Item::Note(folder, file) => self.move_note(*folder, file, &mut parcel),
             };
@@ -155,7 +155,7 @@ impl<'a> Courier<'a> {
                 Ok(outcome) | Err(Stop::Item(outcome)) => outcomes.push((item, outcome)),
                 Err(Stop::Run(error)) => return Err(error),
             }
-            let is_streamed = matches!(item, Item::Backup { backup, .. } if backup.size > MAX_SMALL_LEN);
+            let is_streamed = matches!(item, Item::Backup(_)) && item.size() > MAX_SMALL_LEN;
             self.advance(if is_streamed { 0 } else { item.size() })?;
         }
         self.store(&mut parcel).map(|()| outcomes)
@@ -200,62 +200,66 @@ impl<'a> Courier<'a> {
         Ok(self.put(folder, &file.name, self.fetch(folder, &file.name)?, parcel)?)
     }
 
-    fn move_backup(
-        &self,
-        backup: &StoredBackup,
-        marks: &[String],
-        verdicts: &[String],
-        parcel: &mut Parcel,
-    ) -> Step<Outcome> {
-        let (manifest, archive) = (manifest_name(&backup.name), backup.location.file_name().unwrap_or_default());
-        let snapshots = self.copy.dir(Folder::Snapshots);
+    fn move_backup(&self, item: &BackupItem, parcel: &mut Parcel) -> Step<Outcome> {
+        let (snapshots, manifest) = (self.copy.dir(Folder::Snapshots), manifest_name(&item.backup.name));
         let own = self.read_own(Folder::Snapshots, &manifest)?.and_then(Label::parse);
-        let stored = self.copy.find(Folder::Snapshots, archive);
-        let stored = stored.map(|file| hash_file(&snapshots.join(archive), &NoProgress).map(|hash| (file.size, hash)));
-        let stored = stored.transpose()?;
-        let describes_stored = |label: &Label| stored.as_ref().is_some_and(|(size, hash)| label.fits(*size, hash));
-        if own.as_ref().is_some_and(describes_stored) {
+        let hash_own =
+            |file: &ListedFile| hash_file(&snapshots.join(&file.name), &NoProgress).map(|it| (file.size, it));
+        let stored = self.copy.find(Folder::Snapshots, item.archive()).map(hash_own).transpose()?;
+        let fits_stored = |label: &Label| stored.as_ref().is_some_and(|(size, hash)| label.fits(*size, hash));
+        if own.as_ref().is_some_and(fits_stored) {
             return Ok(Outcome::Intact);
         }
         let theirs = Label::parse(self.fetch(Folder::Snapshots, &manifest)?);
-        let drop_verdicts = || self.copy.repository.drills.delete_all(verdicts.iter().cloned());
         let mut files = Parcel::new();
-        for mark in marks {
+        for mark in &item.marks {
             files.push((Folder::Snapshots, mark.clone(), self.fetch(Folder::Snapshots, mark)?));
         }
-        let is_manifest_broken = theirs.as_ref().is_some_and(describes_stored);
-        // A manifest that the copy has got earlier outranks that of the original, which may have been overwritten since.
-        let (label, is_new) = match (own.filter(|_| !is_manifest_broken), theirs) {
-            (Some(own), _) => (own, false),
-            (None, Some(theirs)) => (theirs, true),
+        match (own, theirs) {
+            // Only the manifest is broken.
+            (_, Some(theirs)) if fits_stored(&theirs) => {
+                self.withdraw(item, &manifest)?;
+                parcel.extend(files.into_iter().chain([(Folder::Snapshots, manifest, theirs.text)]));
+            }
+            // A manifest of the copy outranks that of the original, which may have been overwritten since.
+            (Some(label), _) | (None, Some(label)) => {
+                // A broken archive may still be the best that is left, so it goes only for an intact one.
+                if stored.is_some() {
+                    self.stream(&item.backup, &label, &mut std::io::sink())?;
+                }
+                self.withdraw(item, item.archive())?;
+                self.move_archive(item, &label, files, parcel)?;
+            }
             (None, None) => {
                 let file = self.original.dir(Folder::Snapshots).join(&manifest);
                 return Err(Stop::corrupt(&file, "it is not a valid manifest"));
             }
-        };
-        // The broken file may still be the best that is left, so it goes only for an intact one. The verdicts go
-        // while the backup is not listed: a kill must leave neither a corrupt file without them, nor a good one with them.
-        if is_manifest_broken {
-            snapshots.delete(&manifest)?;
-        } else if stored.is_some() {
-            self.stream(backup, &label, &mut std::io::sink())?;
-            snapshots.delete(archive)?;
-        }
-        drop_verdicts()?;
-        if is_new && !is_manifest_broken && self.copy.find(Folder::Snapshots, &manifest).is_some() {
-            snapshots.delete(&manifest)?;
-        }
-        files.extend(is_new.then(|| (Folder::Snapshots, manifest, label.text.clone())));
-        if is_manifest_broken {
-            parcel.append(&mut files);
-        } else if backup.size > MAX_SMALL_LEN {
-            self.stream_archive(backup, &label, &snapshots.join(archive), files)?;
-        } else {
-            let content = self.fetch(Folder::Snapshots, archive)?;
-            check_archive(backup, &label, content.len() as u64, &blake3::hash(&content).to_string())?;
-            parcel.extend(files.into_iter().chain([(Folder::Snapshots, archive.to_owned(), content)]));
         }
         Ok(if stored.is_some() { Outcome::Repaired } else { Outcome::Copied })
+    }
+
+    /// Deletes a broken file of a backup, and then the verdicts about it. So a kill leaves neither a corrupt backup without
+    /// its verdict, nor a good one with it.
+    fn withdraw(&self, item: &BackupItem, name: &str) -> Result<()> {
+        if self.copy.find(Folder::Snapshots, name).is_some() {
+            self.copy.dir(Folder::Snapshots).delete(name)?;
+        }
+        self.copy.repository.drills.delete_all(item.verdicts.iter().cloned())
+    }
+
+    /// Moves an archive that the copy lacks. The `files` and its manifest appear before it.
+    fn move_archive(&self, item: &BackupItem, label: &Label, mut files: Parcel, parcel: &mut Parcel) -> Step<()> {
+        let (backup, manifest) = (&item.backup, manifest_name(&item.backup.name));
+        if self.read_own(Folder::Snapshots, &manifest)?.is_none_or(|own| own != label.text) {
+            self.put(Folder::Snapshots, &manifest, label.text.clone(), &mut files)?;
+        }
+        if backup.size > MAX_SMALL_LEN {
+            return self.stream_archive(backup, label, &self.copy.dir(Folder::Snapshots).join(item.archive()), files);
+        }
+        let content = self.fetch(Folder::Snapshots, item.archive())?;
+        check_archive(backup, label, content.len() as u64, &blake3::hash(&content).to_string())?;
+        parcel.extend(files.into_iter().chain([(Folder::Snapshots, item.archive().to_owned(), content)]));
+        Ok(())
     }
 
     /// Copies a large archive, and stores the `files` just before it appears.

@@ -18,5 +18,5 @@ mod stock;
 mod tampering;
 
 pub use self::courier::{Courier, Outcome};
-pub use self::plan::{Item, Plan, Policy};
+pub use self::plan::{BackupItem, Item, Plan, Policy};
 pub use self::stock::Stock;

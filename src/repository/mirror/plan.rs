@@ -21,14 +21,7 @@ pub type Policy<'a> = &'a dyn Fn(&Timeline) -> Result<BTreeSet<usize>>;
 #[derive(Debug, Clone)]
 pub enum Item {
     /// An archive with its manifest.
-    Backup {
-        /// The backup in the original.
-        backup: Box<StoredBackup>,
-        /// The file names of its pin and its mark `no-quorum`. Without their backup, they would raise an alert.
-        marks: Vec<String>,
-        /// The files in the copy's `drills/` which say that it is corrupt.
-        verdicts: Vec<String>,
-    },
+    Backup(Box<BackupItem>),
     /// A change file with its hash.
     Change {
         /// Its name.
@@ -40,11 +33,29 @@ pub enum Item {
     Note(Folder, ListedFile),
 }
 
+/// A backup, with what belongs to it alone.
+#[derive(Debug, Clone)]
+pub struct BackupItem {
+    /// The backup in the original.
+    pub(super) backup: StoredBackup,
+    /// The file names of its pin and its mark `no-quorum`. Without their backup, they would raise an alert.
+    pub(super) marks: Vec<String>,
+    /// The files in the copy's `drills/` which say that it is corrupt.
+    pub(super) verdicts: Vec<String>,
+}
+
+impl BackupItem {
+    /// Returns the file name of the archive.
+    pub(super) fn archive(&self) -> &str {
+        self.backup.location.file_name().unwrap_or_default()
+    }
+}
+
 impl Item {
     /// Returns the name of the backup or of the file.
     pub fn name(&self) -> String {
         match self {
-            Self::Backup { backup, .. } => backup.name.clone(),
+            Self::Backup(item) => item.backup.name.clone(),
             Self::Change { name, .. } => name.to_string(),
             Self::Note(_, file) => file.name.clone(),
         }
@@ -53,7 +64,7 @@ impl Item {
     /// Returns its size in bytes.
     pub fn size(&self) -> u64 {
         match self {
-            Self::Backup { backup, .. } => backup.size,
+            Self::Backup(item) => item.backup.size,
             Self::Change { size, .. } => *size,
             Self::Note(_, file) => file.size,
         }
@@ -106,10 +117,9 @@ impl Plan {
         let is_unknown = |backup: &&StoredBackup| copy.find(Folder::Snapshots, &manifest_name(&backup.name)).is_none();
         let unknown: Vec<_> = wanted.backups.iter().copied().filter(is_unknown).collect();
         let hold = if unknown.is_empty() { None } else { tampering::find_hold(original, copy, &mut own, &unknown)? };
-        let describe = |backup: &&StoredBackup| Item::Backup {
-            backup: Box::new((*backup).clone()),
-            marks: sides.find_own_marks(backup),
-            verdicts: own.drill_files().failures_of(&backup.name),
+        let describe = |backup: &&StoredBackup| {
+            let (marks, verdicts) = (sides.find_own_marks(backup), own.drill_files().failures_of(&backup.name));
+            Item::Backup(Box::new(BackupItem { backup: (*backup).clone(), marks, verdicts }))
         };
         let changes = wanted.changes.iter().map(|(name, size)| Item::Change { name: *name, size: *size });
         Ok(Self {

@@ -59,9 +59,7 @@ impl Stock {
     /// Returns whether the repository has the main file of an item, whole or not.
     pub fn has(&self, item: &Item) -> bool {
         match item {
-            Item::Backup { backup, .. } => {
-                self.find(Folder::Snapshots, backup.location.file_name().unwrap_or_default())
-            }
+            Item::Backup(backup) => self.find(Folder::Snapshots, backup.archive()),
             Item::Change { name, .. } => self.find(Folder::Changes, &name.to_string()),
             Item::Note(folder, file) => self.find(*folder, &file.name),
         }

@@ -75,6 +75,7 @@ NOT_CALLED = {
     "undo_recovery",
     # `Repository.drill` calls this function.
     "drill",
+    "copy",  # it runs the steps of the job of `backup`
     # It needs a monitoring service.
     "ping",
     "install_etcd",  # it needs a mirror

@@ -23,6 +23,7 @@ from dcos_etcd.exceptions import InvalidArgumentError
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
+    parser.usage = f"{parser.prog} ORIGINAL COPY [flags]"
     parser.add_argument("original", metavar="ORIGINAL", nargs="?", help="repository to read: a directory or a URL")
     parser.add_argument(
         "path",
@@ -125,6 +126,7 @@ SPEC = Spec(
     _add_args,
     _run,
     has_repository=False,
+    has_stores=True,
     is_service=_is_service,
     dry_run="say what would be copied, and write nothing",
 )

@@ -61,7 +61,7 @@ EXAMPLES = {
         "backup backups/ --every 1h --keep-daily 14",
     ),
     "record": ("record backups/ --keep-daily 14",),
-    "copy": ("copy backups/ /mnt/second/", "copy s3://backups/etcd/ second/ --from-env-file s3.env --keep-daily 14"),
+    "copy": ("copy backups/ /mnt/second/", "copy s3://backups/etcd/ second/ --from-env-file s3.env"),
     "list": ("list backups/",),
     "prune": ("prune backups/ --keep-daily 7 --keep-weekly 4 --dry-run",),
     "pin": ("pin backups/ 20261217T060000Z-r12345-4f2a9c --reason audit",),

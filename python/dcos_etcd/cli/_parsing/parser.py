@@ -65,7 +65,9 @@ class CommandLineParser(argparse.ArgumentParser):
     def format_help(self) -> str:
         """Add `--env-file` where variables apply, and the examples. They are not wrapped, so they can be pasted."""
         spec: Spec | None = self.get_default("spec")
-        reads_variables = spec is not None and (spec.has_repository or spec.ignores_endpoints is None)
+        reads_variables = spec is not None and (
+            spec.has_repository or spec.has_stores or spec.ignores_endpoints is None
+        )
         variables = ["\nvariables:\n", f"{ENV_FILE_HELP}\n"] if reads_variables else []
         examples = EXAMPLES.get(self.prog.removeprefix(f"{PROGRAM} "), ())
         lines = [f"  {PROGRAM} {example}\n" for example in examples]

@@ -14,6 +14,7 @@ class Spec(NamedTuple):
         add_args: Adds the arguments and the flags. A flag with the metavar `FILE` or `DIR` is a local path.
         run: Runs the command, and returns the exit status.
         has_repository: True if the first argument can be a repository, so that a variable is its default.
+        has_stores: True if variables apply to its stores, although it has no such argument.
         without_backup: The flags with which the command reads no backup, so that no variable is used.
         substitutes: For a required argument, the flags with which it can be left out.
         rest: The list of arguments that may continue after a flag.
@@ -31,6 +32,7 @@ class Spec(NamedTuple):
     add_args: Callable[[argparse.ArgumentParser], None]
     run: Callable[[argparse.Namespace], int]
     has_repository: bool = True
+    has_stores: bool = False
     without_backup: tuple[str, ...] = ()
     substitutes: Mapping[str, tuple[str, ...]] = {}
     rest: str | None = None
