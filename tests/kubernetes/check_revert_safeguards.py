@@ -144,6 +144,22 @@ def test_the_disk_of_a_dying_claim_is_retained_if_etcd_is_out_of_reach(plane, pl
     assert plane.api.get("/api/v1/persistentvolumes/dying")["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
 
 
+def test_the_disk_of_a_dying_claim_is_retained_if_it_can_not_be_read(plane, plan, monkeypatch):
+    storage = (make.volume("unread", "unread", "Delete"), make.claim("unread/claim", "unread"))
+    start, get = prepare(plane, "unread", *storage, make.workload("Deployment", "unread/web", claim="claim")), Api.get
+    plane.kubectl("delete", "pvc/claim", "--namespace=unread", "--wait=false")
+
+    def refuse_volumes(api, ref):
+        if ref.plural == "persistentvolumes":
+            raise kubectl.RefusedError(503, "the storage is being initialized")
+        return get(api, ref)
+
+    monkeypatch.setattr(Api, "get", refuse_volumes)
+    plan(start, namespace="unread", endpoints="http://127.0.0.1:1", timeout=1).apply()
+
+    assert plane.api.get("/api/v1/persistentvolumes/unread")["spec"]["persistentVolumeReclaimPolicy"] == "Retain"
+
+
 def test_another_cluster_gets_no_write(plane, other, plan, tmp_path):
     start, kubeconfig = prepare(plane, "ours", make.config_map("default/ours")), tmp_path / "current"
     plane.kubectl("delete", "configmap/ours", "--namespace=default")

@@ -1,6 +1,7 @@
 """Tests that a job with a wrong or a missing public key is noticed."""
 
 import hashlib
+from datetime import timedelta
 
 import pytest
 
@@ -8,6 +9,7 @@ import dcos_etcd
 from support.command_line import call_main, cluster_flags
 from support.stores.age import KEYS
 from support.stores.backups import save
+from support.stores.fake_backups import add_drill_result
 
 OWN, OTHER = KEYS[:2]
 
@@ -41,6 +43,19 @@ def test_the_last_backup_for_a_dropped_key_stays_until_the_key_is_back(repositor
 
     assert run_job(OTHER, OWN) == ()
     assert (len(repository.list().snapshots), repository.check(identity=identity).ok) == (1, True)
+
+
+def test_a_bad_backup_for_a_dropped_key_does_not_end_the_hold(repository, small_cluster, tmp_path):
+    for keys in ([OWN], [OTHER], [OWN], [OTHER]):
+        small_cluster.put("key", "value")
+        save(repository, recipients=[key.public for key in keys], **small_cluster.access)
+    held, _, bad, _ = repository.list().snapshots
+
+    add_drill_result(tmp_path / "backups", timedelta(0), bad.name, "etcd did not start")
+    repository.prune(keep_last=1, keep_within=0)
+
+    oldest = repository.list().snapshots[0]
+    assert (oldest.name, oldest.held) == (held.name, "recipient-dropped")
 
 
 def test_the_last_encrypted_backup_stays(repository, run_job):

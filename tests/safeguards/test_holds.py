@@ -2,11 +2,14 @@
 
 import random
 from datetime import timedelta
+from uuid import uuid4
 
 import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import make_snapshot
+from support.command_line import call_main
+from support.faults.faulty_servers import FaultyHttpProxy
 from support.file_trees import read_tree
 from support.stores.fake_backups import add_drill_result, add_fake_backup
 
@@ -110,3 +113,19 @@ def test_a_misspelt_name_is_not_reported_as_pinned(tmp_path):
         dcos_etcd.Repository(tmp_path).pin(name.replace("-r2-", "-r3-"), "audit")
 
     assert read_tree(tmp_path) == before
+
+
+def test_a_backup_that_is_deleted_during_its_pin_is_not_reported_as_pinned(single, object_store):
+    repository, client = dcos_etcd.Repository(f"{object_store.url}/{uuid4()}/"), object_store.connect()
+    dcos_etcd.backup(repository, **single.cluster.access)
+    [backup] = repository.list().snapshots
+    bucket, key = str(backup.path).removeprefix("s3://").split("/", 1)
+
+    def delete_before_a_write(request):
+        if request.startswith("PUT"):
+            client.delete_object(Bucket=bucket, Key=key)
+
+    with FaultyHttpProxy(object_store.endpoint, delete_before_a_write) as proxy:
+        done = call_main("pin", repository.path, backup.name, "--reason=audit", AWS_ENDPOINT_URL=proxy.url)
+
+    assert (done.returncode, "has no backup" in done.stderr) == (2, True), done.stderr

@@ -14,6 +14,7 @@ from dcos_etcd._cluster.examine.survey import check_setup
 from dcos_etcd._machine import system
 from dcos_etcd._machine.platforms.kubeadm import StaticPod
 from dcos_etcd._machine.platforms.systemd import Unit
+from dcos_etcd._machine.service import halt
 from support.file_trees import read_tree
 
 SETUP = MemberSetup(
@@ -98,3 +99,10 @@ def test_a_distribution_that_hides_its_settings_is_not_examined(monkeypatch):
 
     with pytest.raises(RecoveryError, match="k0s manages this etcd"):
         agent.Agent(Mock(), ExitStack()).on_examine(None, ())
+
+
+def test_an_etcd_between_two_restarts_does_not_count_as_stopped():
+    service = Mock(**{"list_users.return_value": [], "is_started.return_value": True})
+
+    with pytest.raises(RecoveryError, match="it is still being started"):
+        halt(service, SETUP.data_dir, Mock(), timeout=0)

@@ -1,4 +1,4 @@
-"""A separate WAL is copied only as a whole, and only from files that no etcd uses."""
+"""A separate WAL is copied only as a whole, from files that no etcd uses. Data is synced before it counts."""
 
 import os
 import pickle
@@ -8,6 +8,7 @@ import pytest
 
 from dcos_etcd import MemberSetup, RecoveryError
 from dcos_etcd._machine import separate_wal
+from dcos_etcd._machine.journal import SIDE_PREFIX
 from dcos_etcd.testing import Cluster
 from support.etcd.flags import QUICK_START
 from support.faults.kill_points import TracedCommand
@@ -81,3 +82,17 @@ def test_the_copy_of_a_wal_is_synced_before_it_counts(tmp_path, step, target):
         last_write = max(number for number, call in enumerate(calls) if call == f"write {copy}")
         assert {f"fsync {copy}", f"fsync {copy.parent}"} <= set(calls[last_write:switch]), calls
     assert f"fsync {setup.wal_dir}" in calls[switch:]
+
+
+def test_both_directories_are_synced_after_an_exchange(tmp_path):
+    """The journal moves on next. After a power failure, it must not be ahead of the data."""
+    side = tmp_path / f"{SIDE_PREFIX}20270101T000000Z-0123abcd"
+    for directory in (tmp_path, side):
+        (directory / "member").mkdir(parents=True)
+    program = "import sys; from dcos_etcd import _core; _core.place_member(*sys.argv[1:3], int(sys.argv[3]))"
+    words = [tmp_path, side.name, str((side / "member").stat().st_ino)]
+
+    calls = TracedCommand(tmp_path, [sys.executable, "-c", program, *words]).list_points()
+
+    [exchange] = [number for number, call in enumerate(calls) if call.startswith("exchange ")]
+    assert {f"fsync {tmp_path}", f"fsync {side}"} <= set(calls[exchange:]), calls

@@ -96,6 +96,13 @@ def test_a_failure_is_not_undone_if_writes_can_not_be_ruled_out(single):
     assert single.read() == ["saved"]
 
 
+def test_a_failure_is_not_undone_if_a_quorum_can_not_be_asked(site):
+    with failing("start"), failing("halt", ["b", "c"]), fails("start has failed", "unfinished"):
+        site.plan().apply()
+
+    assert (site.plan_resume().apply().outcome, site.read()) == ("recovered", ["saved"] * 3)
+
+
 @pytest.mark.parametrize("call", ["stop", "exchange", "start"])
 def test_a_failure_before_the_first_leader_is_undone(single, call):
     def fail():

@@ -81,6 +81,21 @@ def test_a_recovery_that_never_served_gets_no_raise(single):
     assert write(single) == old + 1
 
 
+def test_a_recovery_that_first_serves_during_its_undo_gets_the_raise(single):
+    plan = single.plan()
+    kill_at("start", plan)
+
+    def serve():
+        single.cluster.start()
+        assert single.read() == ["saved"]
+
+    with before("reverse", serve):
+        single.plan_undo().apply()
+
+    assert single.read() == ["live"]
+    assert write(single) > plan.new_revision
+
+
 @pytest.mark.parametrize("call", ["export", "stage", "begin"])
 def test_the_old_data_serves_as_it_was_if_the_raise_fails(single, call):
     recovery = single.plan().apply()

@@ -172,6 +172,9 @@ def test_each_field_of_a_survey_is_compared_or_has_a_reason(single):
     for name in {field.name for field in fields(survey.setup)} - {"drift"}:
         changed = replace(survey, setup=replace(survey.setup, **{name: object()}))
         assert find_changed_fact(survey, changed) == f"its settings have changed ({name})"
+    [member] = survey.members
+    for name in ("id", "peer_urls", "is_learner"):
+        assert find_changed_fact(survey, replace(survey, members=(replace(member, **{name: object()}),))), name
 
 
 def test_each_risk_needs_its_own_code(single):
