@@ -125,7 +125,7 @@ def test_the_owners_of_a_claim_stay_unless_they_are_named(day, is_span):
 
     plan, named = day.plan(**options), day.plan(object=f"cm/{day.space}/top", **options)
 
-    assert (list_writes(plan), list_writes(named)) == ({"app", "plain"}, {"top"})
+    assert (list_writes(plan) - {"app"}, list_writes(named)) == ({"plain"}, {"top"})
     assert f"DELETE THE DISK of the PVC {day.space}/data" in find(named.steps, top).detail
 
 

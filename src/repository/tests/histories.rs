@@ -187,7 +187,7 @@ fn a_cluster_is_a_second_one_only_if_it_writes_after_the_second_in_which_the_oth
         add_recorded_cluster(dir.path(), "a1", 10, old_seconds);
         add_recorded_cluster(dir.path(), "b2", 20, &[0, 5]);
 
-        let warnings = list(dir.path()).warnings.concat();
+        let warnings = list(dir.path()).warnings.messages().concat();
 
         assert_eq!(warnings.contains("two clusters have written"), is_shared, "{old_seconds:?}: {warnings}");
     }
