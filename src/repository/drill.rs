@@ -7,12 +7,16 @@ use serde::{Deserialize, Serialize};
 use super::Repository;
 use super::catalog::{new_stamped_name, parse_stamped_name, serialize_rfc3339};
 use crate::base::error::{Error, Result};
+use crate::base::threads::share_work;
 use crate::storage::{Dir, ListedFile};
 
 /// Directory of the results of test restores.
 pub(super) const DRILL_DIR: &str = "drills";
 
 const EXTENSION: &str = ".json";
+
+/// Number of results that are read at the same time. An hourly drill leaves 720.
+const READERS: usize = 16;
 
 /// Minimum age of a result in seconds before it is deleted (30 days).
 const MIN_DELETED_RESULT_AGE: u64 = 30 * 24 * 60 * 60;
@@ -74,6 +78,14 @@ impl Repository {
     }
 }
 
+/// Returns `None` for a file that is of no use, or that another program has deleted since the directory was listed.
+fn read_result(dir: &Dir, (name, finished_at): &(String, u64)) -> Result<Option<DrillResult>> {
+    let Some(Ok(result)) = dir.read_json::<DrillResult>(name)? else { return Ok(None) };
+    let is_failed_read = result.failure.as_ref().is_some_and(|failure| failure.contains(FAILED_READ));
+    let backup = result.backup.as_deref().map(bbolt::shorten);
+    Ok((!is_failed_read).then_some(DrillResult { backup, finished_at: *finished_at, ..result }))
+}
+
 /// The files in `drills/`. The directory is listed once, and each file is read once.
 #[derive(Debug, Default)]
 pub struct DrillFiles {
@@ -94,24 +106,15 @@ impl DrillFiles {
             self.unread = Some(dir.list()?.into_iter().filter_map(parse).collect());
         }
         let unread = self.unread.get_or_insert_default();
-        while let Some((name, finished_at)) = unread.last().filter(|(_, finished_at)| *finished_at >= since).cloned() {
-            // Another program may have deleted the file since the directory was listed.
-            if let Some(Ok(result)) = dir.read_json::<DrillResult>(&name)?
-                && !result.failure.as_ref().is_some_and(|failure| failure.contains(FAILED_READ))
-            {
-                let backup = result.backup.as_deref().map(bbolt::shorten);
-                self.read.push_front((name, DrillResult { backup, finished_at, ..result }));
-            }
-            unread.pop();
+        let due = &unread[unread.partition_point(|(_, finished_at)| *finished_at < since)..];
+        let (mut found, failure) = share_work(due, READERS, |file| Ok((file.clone(), read_result(dir, file)?)));
+        failure?;
+        unread.truncate(unread.len() - found.len());
+        found.sort_by(|(a, _), (b, _)| b.cmp(a));
+        for file in found.into_iter().filter_map(|((name, _), result)| Some((name, result?))) {
+            self.read.push_front(file);
         }
         Ok(self.read.iter().map(|(_, result)| result.clone()).collect())
-    }
-
-    /// Returns the names of the files that were read, and which say that the backup `name` can't be restored.
-    #[cfg(feature = "client")]
-    pub(super) fn failures_of(&self, name: &str) -> Vec<String> {
-        let is_failure = |result: &DrillResult| result.failure.is_some() && result.backup.as_deref() == Some(name);
-        self.read.iter().filter(|(_, result)| is_failure(result)).map(|(file, _)| file.clone()).collect()
     }
 
     /// Deletes the results that are more than 30 days old, unless `check` needs them. It needs the last successful
@@ -134,6 +137,29 @@ impl DrillFiles {
             }
         }
         Ok(())
+    }
+}
+
+/// Questions about the results that were read.
+#[cfg(feature = "client")]
+impl DrillFiles {
+    fn results_of(&self, name: &str) -> impl DoubleEndedIterator<Item = &(String, DrillResult)> {
+        self.read.iter().filter(move |(_, result)| result.backup.as_deref() == Some(name))
+    }
+
+    /// Returns the names of the files which say that the backup `name` can't be restored.
+    pub(super) fn failures_of(&self, name: &str) -> Vec<String> {
+        self.results_of(name).filter(|(_, result)| result.failure.is_some()).map(|(file, _)| file.clone()).collect()
+    }
+
+    /// Returns the name of the last file about the backup `name`, if it is a failure.
+    pub(super) fn last_failure_of(&self, name: &str) -> Option<String> {
+        self.results_of(name).next_back().filter(|(_, result)| result.failure.is_some()).map(|(file, _)| file.clone())
+    }
+
+    /// Returns whether there is a [`DrillResult::mark`] of the backup `name`.
+    pub(super) fn has_mark_of(&self, name: &str) -> bool {
+        self.results_of(name).any(|(_, result)| result.failure.is_some() && result.members == 0)
     }
 }
 

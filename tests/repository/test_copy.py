@@ -161,6 +161,52 @@ def test_a_run_that_finds_nothing_new_reads_few_files(original, object_store):
     assert len([request for request in requests if "list-type" not in request]) < 45
 
 
+def test_an_unreadable_manifest_stops_no_other_backup(member, object_store, tmp_path):
+    url = f"{object_store.url}/{uuid4()}/"
+    for _ in range(3):
+        connect(member).put(b"key", b"value")
+        dcos_etcd.backup(url, **member.access)
+    _, hidden, newest = dcos_etcd.Repository(url).list()
+
+    def deny(request):
+        return "403 AccessDenied" if f"{hidden.name}.json" in request else None
+
+    with FaultyHttpProxy(object_store.endpoint, deny) as proxy:
+        flags = ["--keep-last=2", "--keep-within=0", "--json"]
+        done = call_main("copy", url, tmp_path / "copy", *flags, AWS_ENDPOINT_URL=proxy.url)
+
+    assert (done.returncode, newest.name in json.loads(done.stdout)["backups"]) == (1, True)
+
+
+def test_rejected_settings_do_not_bring_the_endpoint_of_the_original(tmp_path, monkeypatch):
+    settings, finish, endpoints = write_settings(tmp_path / "copy.env", {"AWS_REGION": "north"}), Upkeep.finish, []
+
+    async def finish_round(*arguments):
+        endpoints.append(os.environ.get("AWS_ENDPOINT_URL"))
+        if len(endpoints) == 2:
+            raise KeyboardInterrupt
+        settings.write_text("a typo")
+        return await finish(*arguments)
+
+    monkeypatch.setattr(Upkeep, "finish", finish_round)
+    flags = [tmp_path / "absent", tmp_path / "copy", "--every=10ms", "--env-file", settings]
+    call_main("copy", *flags, AWS_ENDPOINT_URL="http://127.0.0.1:1")
+
+    assert endpoints == [None, None]
+
+
+def test_the_login_of_az_for_the_copy_is_not_used_for_the_original(tmp_path):
+    variables = {
+        "AZURE_STORAGE_ACCOUNT_NAME": "original",
+        "AZURE_STORAGE_ENDPOINT": "https://127.0.0.1:1",
+        "AZURE_USE_AZURE_CLI": "true",
+        "AZURE_CONFIG_DIR": str(tmp_path),
+    }
+
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="another login of 'az'"):
+        dcos_etcd.copy("az://backups/", tmp_path / "copy", from_env=variables)
+
+
 def test_a_service_goes_on_after_a_failure(original, tmp_path, monkeypatch):
     hidden, finish, runs = original.rename(tmp_path / "hidden"), Upkeep.finish, []
 

@@ -1,8 +1,10 @@
 """A copy is whole or says that it is not, and no fault of its original costs it a backup."""
 
+import json
 import os
 import shlex
 import shutil
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -16,6 +18,8 @@ from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect, delete_op, put_op
 from support.kubernetes.sealed import KEY, NEW, OLD, seal, write_config
 from support.stores.age import KEYS
+from support.stores.corruption import manifest_of
+from support.stores.fake_backups import add_drill_result
 from support.stores.http_server import FixedAnswerServer
 from support.waiting import wait_for_next_second
 
@@ -204,6 +208,60 @@ def test_a_wiped_and_refilled_original_stops_the_pruning(site, copy, sign):
     if sign != "other cluster":
         assert call_main(*shlex.split(copy.log.rpartition("with: dcos-etcdctl ")[2].partition(" [")[0])).returncode == 0
         assert (copy.run(), copy.names()) == ([], [newest.name])
+
+
+def test_a_wipe_is_noticed_if_the_manifests_have_no_comparison(site, copy):
+    good = back_up(site)
+    assert copy.run() == []
+    shutil.rmtree(site.path)
+    manifest = manifest_of(back_up(site))
+    manifest.write_text(json.dumps(json.loads(manifest.read_text()) | {"continuity": None}))
+
+    assert ("original-tampered" in copy.run(), copy.names()[0]) == (True, good.name)
+
+
+def test_a_loss_that_the_original_has_judged_is_no_wipe(site, copy):
+    """The copy was off until the original had pruned the last backup that it has."""
+    site.repository.pin(back_up(site).name, reason="older")
+    last = back_up(site)
+    assert copy.run() == []
+    connect(site.cluster).transact([delete_op(name) for name in NAMES[:25]])
+    back_up(site)
+    for file in site.path.glob(f"snapshots/{last.name}.*"):
+        file.unlink()
+
+    assert copy.run() == []
+
+
+def test_a_backup_that_has_failed_its_drill_replaces_no_good_one(site, copy):
+    old = back_up(site)
+    assert copy.run() == []
+    good, bad = back_up(site), back_up(site)
+    add_drill_result(site.path, timedelta(0), bad.name, "etcd did not start")
+    add_drill_result(site.path, timedelta(seconds=1), old.name, "forged")
+
+    assert copy.run() == ["backup-not-restorable"]
+    problems = {backup.name: backup.problem for backup in copy.repository.list()}
+    assert (problems[good.name], problems[bad.name], problems.get(old.name)) == (None, "not-restorable", None)
+
+
+def test_with_its_key_a_forged_merged_file_replaces_no_changes(site, copy):
+    for _ in range(2):
+        record(site, KEYS[0].public)
+    back_up(site)
+    keep, (first, *_, last) = ["--keep-last=9"], sorted(site.path.glob("changes/2*"))
+    assert copy.run(keep=keep) == []
+    parts = zip(first.name.split(".")[:3], last.name.split(".")[:3], strict=True)
+    forged = ".".join(f"{start.split('-')[0]}-{end.split('-')[1]}" for start, end in parts)
+    for file in site.path.glob(f"[ch]*/{first.name}*"):
+        shutil.copy(file, file.with_name(f"{forged}.{file.name.split('.', 3)[3]}"))
+    copy.run(keep=keep)
+    for file in copy.path.glob("changes/2*"):
+        os.utime(file, (0, 0))
+
+    copy.run("--drill", copy.key, keep=keep)
+
+    assert (copy.path / "changes" / last.name).exists()
 
 
 def test_a_backdated_backup_stops_the_pruning(site, copy):

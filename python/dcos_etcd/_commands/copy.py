@@ -148,6 +148,8 @@ class CopyJob:
         """Check the arguments, and return the whole job."""
         # The interval of a copy says nothing about that of the backups.
         job = self.job if every is None or self.job.max_age is not None else self.job._replace(max_age=MAX_AGE)
+        if self.drill is not None and job.prunes:
+            job = job._replace(identity=self.drill.identity or None)
         step = replace(self, original=clean_repository_path(self.original), path=clean_repository_path(self.path))
         check_schedule(step.path, job, every)
         return Steps(step._plan) if dry_run else schedule(step, job, every, before_retry, "copy")

@@ -267,12 +267,17 @@ fn check_group(
 }
 
 /// Returns the positions of the backups that the rules and the holds keep.
-pub fn choose_kept(timeline: &Timeline, rules: &KeepRules) -> Result<BTreeSet<usize>> {
-    let decisions = decide(timeline, rules)?.into_iter().enumerate();
-    Ok(decisions.filter(|(_, decision)| !decision.keep.is_empty()).map(|(position, _)| position).collect())
+pub fn choose_kept(timeline: &Timeline, rules: &KeepRules) -> BTreeSet<usize> {
+    let decisions = apply_rules(timeline, rules).into_iter().enumerate();
+    decisions.filter(|(_, decision)| !decision.keep.is_empty()).map(|(position, _)| position).collect()
 }
 
 fn decide(timeline: &Timeline, rules: &KeepRules) -> Result<Vec<PruneDecision>> {
+    let decisions = apply_rules(timeline, rules);
+    timeline.check_all_readable().map(|()| decisions)
+}
+
+fn apply_rules(timeline: &Timeline, rules: &KeepRules) -> Vec<PruneDecision> {
     let _wanted = timeline.drills();
     let backups: Vec<_> = timeline.positions().map(|backup| timeline.described(backup)).collect();
     let mut keep = rules.reasons(&backups);
@@ -313,8 +318,7 @@ fn decide(timeline: &Timeline, rules: &KeepRules) -> Result<Vec<PruneDecision>> 
     for (backup, _) in backups.iter().enumerate().filter(|(_, one)| one.problem == Some(BackupProblem::Incomplete)) {
         add(backup, "incomplete");
     }
-    timeline.check_all_readable()?;
-    Ok(backups.into_iter().zip(keep).map(|(backup, keep)| PruneDecision { backup, keep }).collect())
+    backups.into_iter().zip(keep).map(|(backup, keep)| PruneDecision { backup, keep }).collect()
 }
 
 /// Returns the file names of the archives of unfinished backups that would be deleted even if they were complete.

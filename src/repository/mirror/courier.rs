@@ -168,7 +168,7 @@ impl<'a> Courier<'a> {
     }
 
     fn store(&self, parcel: &mut Parcel) -> Result<()> {
-        for folder in [Folder::Hashes, Folder::Changes, Folder::Reverts, Folder::Snapshots] {
+        for folder in [Folder::Hashes, Folder::Changes, Folder::Reverts, Folder::Drills, Folder::Snapshots] {
             let files = parcel.iter().filter(|file| file.0 == folder);
             self.copy.dir(folder).create_all(&Vec::from_iter(files.map(|(_, name, content)| (&**name, &**content))))?;
         }
@@ -212,8 +212,9 @@ impl<'a> Courier<'a> {
         }
         let theirs = Label::parse(self.fetch(Folder::Snapshots, &manifest)?);
         let mut files = Parcel::new();
-        for mark in &item.marks {
-            files.push((Folder::Snapshots, mark.clone(), self.fetch(Folder::Snapshots, mark)?));
+        let marks = item.marks.iter().map(|mark| (Folder::Snapshots, mark));
+        for (folder, name) in marks.chain(item.failure.iter().map(|failure| (Folder::Drills, failure))) {
+            files.push((folder, name.clone(), self.fetch(folder, name)?));
         }
         match (own, theirs) {
             // Only the manifest is broken.
@@ -304,9 +305,8 @@ impl<'a> Courier<'a> {
             |stock: &Stock, content: &[u8]| stock.repository.changes.check_content(file, content, hash.as_deref());
         let own = self.read_own(Folder::Changes, &name)?;
         let own_flaw = own.as_ref().map(|own| check(self.copy, own).is_err());
-        let has_proof = !file.is_encrypted || hash.is_some();
         let mut outcome = Outcome::Intact;
-        if own_flaw != Some(false) || !has_proof {
+        if own_flaw != Some(false) {
             let content = self.fetch(Folder::Changes, &name)?;
             // Without a hash of its own, an encrypted file of the copy counts as broken only if it is cut short.
             let is_cut = |own: &Vec<u8>| own.len() < content.len() && content.starts_with(own);

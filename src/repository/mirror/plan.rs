@@ -8,14 +8,15 @@ use crate::base::error::Result;
 use crate::base::progress::Progress;
 use crate::repository::catalog::{Catalog, manifest_name, parse_stamped_name};
 use crate::repository::changes::{ChangeFileList, ChangeFileName, hash_name};
+use crate::repository::drill::DrillFiles;
 use crate::repository::marks::{HoldReason, Mark, MarkKind};
-use crate::repository::timeline::Timeline;
-use crate::repository::{AlertId, Budget, Repository, StoredBackup, Survey};
+use crate::repository::timeline::{BackupProblem, MAX_CLOCK_DIFFERENCE, Timeline};
+use crate::repository::{AlertId, Budget, Repository, StoredBackup, Survey, is_refusal};
 use crate::storage::ListedFile;
 use crate::storage::encryption::Identities;
 
 /// Returns the positions of the backups that a retention keeps.
-pub type Policy<'a> = &'a dyn Fn(&Timeline) -> Result<BTreeSet<usize>>;
+pub type Policy<'a> = &'a dyn Fn(&Timeline) -> BTreeSet<usize>;
 
 /// What is copied or repaired as a whole.
 #[derive(Debug, Clone)]
@@ -42,6 +43,9 @@ pub struct BackupItem {
     pub(super) marks: Vec<String>,
     /// The files in the copy's `drills/` which say that it is corrupt.
     pub(super) verdicts: Vec<String>,
+    /// The file in the original's `drills/` which says that a new backup can't be restored. Without it, the backup could
+    /// take the place of a good one.
+    pub(super) failure: Option<String>,
 }
 
 impl BackupItem {
@@ -117,9 +121,11 @@ impl Plan {
         let is_unknown = |backup: &&StoredBackup| copy.find(Folder::Snapshots, &manifest_name(&backup.name)).is_none();
         let unknown: Vec<_> = wanted.backups.iter().copied().filter(is_unknown).collect();
         let hold = if unknown.is_empty() { None } else { tampering::find_hold(original, copy, &mut own, &unknown)? };
+        let failures = sides.find_failures(&wanted.backups)?;
         let describe = |backup: &&StoredBackup| {
             let (marks, verdicts) = (sides.find_own_marks(backup), own.drill_files().failures_of(&backup.name));
-            Item::Backup(Box::new(BackupItem { backup: (*backup).clone(), marks, verdicts }))
+            let failure = failures.get(&backup.name).cloned();
+            Item::Backup(Box::new(BackupItem { backup: (*backup).clone(), marks, verdicts, failure }))
         };
         let changes = wanted.changes.iter().map(|(name, size)| Item::Change { name: *name, size: *size });
         Ok(Self {
@@ -149,8 +155,13 @@ impl Wanted<'_> {
         if self.backups.is_empty() && self.changes.is_empty() && !lacks_history {
             return Ok(());
         }
-        let kept = survey.ask(policy)??;
-        let names: BTreeSet<_> = kept.iter().map(|backup| survey.timeline().stored(*backup).name.clone()).collect();
+        let kept = survey.ask(policy)?;
+        // The rules have passed over a backup that can't be read. The attempt to copy it will name the cause.
+        let described = survey.timeline().positions().map(|backup| (backup, survey.timeline().described(backup)));
+        let names: BTreeSet<_> = described
+            .filter(|(position, backup)| kept.contains(position) || backup.problem == Some(BackupProblem::Unreadable))
+            .map(|(_, backup)| backup.name)
+            .collect();
         self.backups.retain(|backup| names.contains(&backup.name));
         if !self.changes.is_empty() {
             for file in survey.ask(|timeline| timeline.unneeded_files(&kept))? {
@@ -213,12 +224,27 @@ impl Sides<'_> {
             };
             let differs = own.timeline().stored(position).size != backup.size
                 || self.differs(Folder::Snapshots, &manifest_name(&backup.name));
+            // A drill can fail for a lasting reason. To read all such backups in each run would cost ever more.
+            let is_suspect = own.timeline().is_marked(position)
+                && (position + 1 == positions.len() || own.drill_files().has_mark_of(&backup.name));
             // If only the sizes differ, it may be the original that has changed.
-            if own.timeline().is_marked(position) || (differs && own.ask(|it| it.problem(position))?.is_some()) {
+            if is_suspect || (differs && own.ask(|it| it.problem(position))?.is_some()) {
                 broken.push(backup);
             }
         }
         Ok((broken, new))
+    }
+
+    /// Returns the result for each `new` backup whose last drill has failed. The original can't condemn an older one.
+    fn find_failures(&self, new: &[&StoredBackup]) -> Result<BTreeMap<String, String>> {
+        let Some(oldest) = new.iter().map(|backup| backup.created_at).min() else { return Ok(BTreeMap::new()) };
+        let mut files = DrillFiles::default();
+        match files.read_since(&self.original.dir(Folder::Drills), oldest.saturating_sub(MAX_CLOCK_DIFFERENCE)) {
+            Err(error) if !is_refusal(&error) => return Err(error),
+            _ => {}
+        }
+        let find = |backup: &&StoredBackup| Some((backup.name.clone(), files.last_failure_of(&backup.name)?));
+        Ok(new.iter().filter_map(find).collect())
     }
 
     /// Returns the change files that the copy lacks, or has without their hash, or that may be broken there.

@@ -4,6 +4,7 @@ use super::plan::Item;
 use crate::base::error::Result;
 use crate::repository::catalog::Catalog;
 use crate::repository::changes::{CHANGES_DIR, HASH_DIR, ListedChangeFile};
+use crate::repository::drill::DRILL_DIR;
 use crate::repository::{Repository, SNAPSHOT_DIR, is_refusal, reverts};
 use crate::storage::{Dir, ListedFile};
 
@@ -11,6 +12,8 @@ use crate::storage::{Dir, ListedFile};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Folder {
     Changes,
+    /// It is not listed, because few of its files are copied.
+    Drills,
     Hashes,
     Reverts,
     Snapshots,
@@ -74,6 +77,7 @@ impl Stock {
     pub(super) fn files(&self, folder: Folder) -> &[ListedFile] {
         match folder {
             Folder::Changes => &self.changes,
+            Folder::Drills => &[],
             Folder::Hashes => &self.hashes,
             Folder::Reverts => &self.reverts,
             Folder::Snapshots => &self.snapshots,
@@ -97,6 +101,7 @@ impl Stock {
 fn dir_of(repository: &Repository, folder: Folder) -> Dir {
     Dir::new(repository.location().join(match folder {
         Folder::Changes => CHANGES_DIR,
+        Folder::Drills => DRILL_DIR,
         Folder::Hashes => HASH_DIR,
         Folder::Reverts => reverts::DIR,
         Folder::Snapshots => SNAPSHOT_DIR,

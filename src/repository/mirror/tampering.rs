@@ -61,12 +61,15 @@ fn find_stranger(original: &Stock, copy: &Stock, last: &StoredBackup) -> Result<
         counts.is_some_and(|(old, new)| new <= old / 2 && old - new >= MIN_LOST_KEYS)
     };
     let mut later = original.catalog().backups;
+    // If one of them is old enough to be in the copy, the original was not wiped, and its job has compared the others.
+    let is_shared = later.iter().any(|backup| find_archive(copy, backup).is_some());
     later.retain(|backup| backup.place() >= last.place() && find_archive(copy, backup).is_none());
     for backup in later.iter().take(MAX_COMPARED).chain(later.iter().skip(MAX_COMPARED).last()) {
         let Some(Ok(manifest)) = original.repository.read_manifest(&backup.name)? else { continue };
-        let Some(continuity) = manifest.continuity else { continue };
         // The first backup after a wipe had nothing to compare with. If it is pruned already, only the others show a loss.
-        if continuity.earlier_revision == 0 || !continuity.has_turn(&own.cluster_id) || is_halved(&continuity) {
+        let is_first = manifest.continuity.as_ref().is_some_and(|continuity| continuity.earlier_revision == 0);
+        let continues = manifest.continuity.is_some_and(|it| it.has_turn(&own.cluster_id) && !is_halved(&it));
+        if is_first || !(is_shared || continues) {
             return Ok(Some(backup.name.clone()));
         }
     }

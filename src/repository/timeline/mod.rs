@@ -98,7 +98,7 @@ use crate::storage::Location;
 pub const LATEST: u64 = u64::MAX;
 
 /// Seconds by which the clocks of two machines can differ without an alarm.
-const MAX_CLOCK_DIFFERENCE: u64 = 10 * 60;
+pub(super) const MAX_CLOCK_DIFFERENCE: u64 = 10 * 60;
 
 /// What is known about a repository at one moment. All times are Unix times in seconds.
 #[derive(Debug)]

@@ -204,7 +204,8 @@ class Upkeep:
         failures: list[FailedStep] = []
         name = None if report.backup is None else _name_backup(report.backup)
         with noting_failure("prune", failures):
-            report = replace(report, prune=await run(prune_task(self._store, self._settings.retention, confirmed=name)))
+            task = prune_task(self._store, self._settings.retention, identity=self._settings.identity, confirmed=name)
+            report = replace(report, prune=await run(task))
         return replace(report, failed_steps=tuple(failures))
 
     async def _add_events(self, run: Runner, report: JobReport) -> tuple[JobReport, list[str]]:

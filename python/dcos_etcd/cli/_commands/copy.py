@@ -20,6 +20,7 @@ from dcos_etcd.cli._ping import pinging_errors, with_ping
 from dcos_etcd.cli._reload import are_files, reload_settings
 from dcos_etcd.cli._report import print_result
 from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import Problem
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -80,14 +81,15 @@ def _run(flags: argparse.Namespace) -> int:
     with suppress(KeyboardInterrupt, SystemExit), pinging_errors(flags.ping_url), _job.counting_errors(flags, "copy"):
         step = _create_step(flags)
         job = step.job._replace(ping_url=flags.ping_url, on_report=partial(_job.print_line, flags=flags))
-        reload = partial(reload_settings, flags, partial(_renew, step), backs_up=False)
-        replace(step, job=job).to_task(flags.every, dry_run=False, before_retry=reload).run()
+        replace(step, job=job).to_task(flags.every, dry_run=False, before_retry=partial(_reload, flags, step)).run()
     return DONE
 
 
-def _renew(step: CopyJob, _flags: argparse.Namespace) -> CopyJob:
+def _reload(flags: argparse.Namespace, step: CopyJob) -> CopyJob | Problem | None:
+    """Rejected settings bring the outer variables back too, and those can be the original's."""
+    result = reload_settings(flags, lambda _: step, backs_up=False)
     env_file.drop_outer_store()
-    return step
+    return result
 
 
 def _create_step(flags: argparse.Namespace) -> CopyJob:

@@ -17,6 +17,7 @@ use crate::base::error::{Error, Result};
 use crate::storage::cloud::http::HttpsClient;
 use crate::storage::cloud::setting::{Setting, home_path};
 use crate::storage::cloud::tags::TagReader;
+use crate::storage::cloud::variables;
 
 /// Variables of other tools that mean the same as an option.
 const ALIASES: [(&str, Key); 8] = [
@@ -46,6 +47,10 @@ pub(super) fn connect(container: &str) -> Result<Bucket> {
         options.fill(key, Setting::var(variable));
     }
     let (kind, origin) = complete(&mut options)?;
+    // The crate starts `az` with the variables of the process, which has the login for the other store.
+    if kind == "azure_cli" && variables::var("AZURE_CONFIG_DIR") != std::env::var_os("AZURE_CONFIG_DIR") {
+        return Err(unsupported("another login of 'az' for the original", "give it AZURE_STORAGE_SAS_TOKEN"));
+    }
     options.check(&[Key::Endpoint], Setting::base_url)?;
     options.check(&[Key::AccountName], Setting::label)?;
     options.check(&[Key::Token], Setting::ascii)?;
