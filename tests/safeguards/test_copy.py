@@ -21,7 +21,7 @@ from support.stores.age import KEYS
 from support.stores.corruption import manifest_of
 from support.stores.fake_backups import add_drill_result
 from support.stores.http_server import FixedAnswerServer
-from support.waiting import wait_for_next_second
+from support.waiting import wait_for_next_second, wait_until
 
 NAMES = [b"/app/%02d" % number for number in range(40)]
 
@@ -246,10 +246,10 @@ def test_a_backup_that_has_failed_its_drill_replaces_no_good_one(site, copy):
 
 
 def test_with_its_key_a_forged_merged_file_replaces_no_changes(site, copy):
-    for _ in range(2):
-        record(site, KEYS[0].public)
+    with site.repository.record_in_background(**site.cluster.access, recipients=[KEYS[0].public]):
+        wait_until(lambda: connect(site.cluster).put(b"key", b"") and len([*site.path.glob("changes/2*")]) > 1)
     back_up(site)
-    keep, (first, *_, last) = ["--keep-last=9"], sorted(site.path.glob("changes/2*"))
+    keep, (first, last, *_) = ["--keep-last=9"], sorted(site.path.glob("changes/2*"))
     assert copy.run(keep=keep) == []
     parts = zip(first.name.split(".")[:3], last.name.split(".")[:3], strict=True)
     forged = ".".join(f"{start.split('-')[0]}-{end.split('-')[1]}" for start, end in parts)
