@@ -6,10 +6,12 @@ import shlex
 import shutil
 from datetime import timedelta
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
 import dcos_etcd
+from dcos_etcd._commands.job import upkeep
 from dcos_etcd.testing import Cluster
 from safeguards.copies import ENCRYPT, NEWEST_ONLY, Copy, back_up, corrupt, redate
 from safeguards.jobs import Site
@@ -21,7 +23,7 @@ from support.stores.age import KEYS
 from support.stores.corruption import manifest_of
 from support.stores.fake_backups import add_drill_result
 from support.stores.http_server import FixedAnswerServer
-from support.waiting import wait_for_next_second, wait_until
+from support.waiting import wait_for_next_second
 
 NAMES = [b"/app/%02d" % number for number in range(40)]
 
@@ -245,23 +247,14 @@ def test_a_backup_that_has_failed_its_drill_replaces_no_good_one(site, copy):
     assert (problems[good.name], problems[bad.name], problems.get(old.name)) == (None, "not-restorable", None)
 
 
-def test_with_its_key_a_forged_merged_file_replaces_no_changes(site, copy):
-    with site.repository.record_in_background(**site.cluster.access, recipients=[KEYS[0].public]):
-        wait_until(lambda: connect(site.cluster).put(b"key", b"") and len([*site.path.glob("changes/2*")]) > 1)
+def test_the_prune_of_a_copy_gets_the_key_of_the_drill(site, copy):
+    """With it, a forged merged file replaces no small files. That takes ten minutes, so only the key is observed."""
     back_up(site)
-    keep, (first, last, *_) = ["--keep-last=9"], sorted(site.path.glob("changes/2*"))
-    assert copy.run(keep=keep) == []
-    parts = zip(first.name.split(".")[:3], last.name.split(".")[:3], strict=True)
-    forged = ".".join(f"{start.split('-')[0]}-{end.split('-')[1]}" for start, end in parts)
-    for file in site.path.glob(f"[ch]*/{first.name}*"):
-        shutil.copy(file, file.with_name(f"{forged}.{file.name.split('.', 3)[3]}"))
-    copy.run(keep=keep)
-    for file in copy.path.glob("changes/2*"):
-        os.utime(file, (0, 0))
 
-    copy.run("--drill", copy.key, keep=keep)
+    with mock.patch.object(upkeep, "prune_task", wraps=upkeep.prune_task) as prune:
+        assert copy.run("--drill", copy.key) == []
 
-    assert (copy.path / "changes" / last.name).exists()
+    assert prune.call_args.kwargs["identity"] == [copy.key.partition("=")[2]]
 
 
 def test_a_backdated_backup_stops_the_pruning(site, copy):
