@@ -23,6 +23,8 @@ pub struct CopyOptions {
     pub rules: KeepRules,
     /// True if nothing is written.
     pub dry_run: bool,
+    /// True if the target is known to be a copy, from an earlier run.
+    pub is_known: bool,
 }
 
 /// What [`copy`] has moved, or would move.
@@ -59,7 +61,7 @@ impl CopyReport {
 /// Gives `target` the files of `original` that it lacks, and repairs its broken ones. `now` is a Unix time in seconds.
 ///
 /// # Errors
-/// [`Error::InvalidArgument`] if both are the same repository. [`Error::NotASnapshot`] if the original has no backup.
+/// [`Error::InvalidArgument`] if both are the same repository, or are unrelated. [`Error::NotASnapshot`] if the original has no backup.
 pub fn copy(
     original: &Repository,
     target: &Repository,
@@ -70,11 +72,15 @@ pub fn copy(
     let (started, mut report) = (Instant::now(), CopyReport::default());
     let choose = |timeline: &Timeline| choose_kept(timeline, &options.rules);
     let policy = (options.rules != KeepRules::default()).then_some(&choose as Policy<'_>);
-    let (mut refused, mut vanished) = (BTreeMap::new(), Vec::new());
+    let (mut refused, mut vanished, mut is_ahead) = (BTreeMap::new(), Vec::new(), false);
     for round in 0..MAX_ROUNDS {
         let (theirs, own) = (Stock::list(original)?, Stock::list(target)?);
         check_sides(original, &theirs, &own)?;
         let plan = Plan::make(&theirs, &own, policy, &refused, now + started.elapsed().as_secs(), progress)?;
+        if plan.is_suspect() && !options.is_known && !theirs.shares_backup(&own) {
+            return Err(refuse_target(original, target));
+        }
+        is_ahead = own.newest_time(now) > theirs.newest_time(now);
         report.encrypted = plan.is_encrypted;
         if options.dry_run {
             for item in plan.marks.iter().chain(&plan.backups).chain(&plan.changes) {
@@ -100,6 +106,15 @@ pub fn copy(
         }
     }
     report.missed = refused.into_values().chain(vanished).collect();
+    // With swapped paths, the retention of the copy would prune the original.
+    report.missed.extend((is_ahead && policy.is_some()).then(|| {
+        format!(
+            "{} has a newer backup than {}, so it is not pruned. Check the order of the two paths, and whether the original \
+             has lost backups",
+            target.location(),
+            original.location()
+        )
+    }));
     report.duration_seconds = started.elapsed().as_secs_f64();
     Ok(report)
 }
@@ -119,6 +134,15 @@ fn check_sides(original: &Repository, theirs: &Stock, own: &Stock) -> Result<()>
         return Err(Error::invalid_argument(message));
     }
     Ok(())
+}
+
+fn refuse_target(original: &Repository, target: &Repository) -> Error {
+    Error::invalid_argument(format!(
+        "{} has backups that those of {} do not continue, so nothing was copied. It belongs to another cluster, or the \
+         original was wiped. Leave it as it is, and give the copy another place",
+        target.location(),
+        original.location()
+    ))
 }
 
 fn explain(original: &Repository, error: &Error) -> String {

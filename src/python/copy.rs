@@ -17,15 +17,17 @@ use crate::storage::cloud::Variables;
 
 /// Creates a task that brings a copy up to date. The store of the original gets only the `variables`.
 #[pyfunction]
-#[pyo3(signature = (original, target, rules, *, variables, dry_run))]
+#[pyo3(signature = (original, target, rules, *, variables, dry_run, is_known))]
 pub(super) fn copy_repository(
     original: PathBuf,
     target: PyLocation,
     rules: PyKeepRules,
     variables: HashMap<OsString, OsString>,
     dry_run: bool,
+    is_known: bool,
 ) -> PyStartableTask {
-    let (options, variables) = (CopyOptions { rules: rules.into(), dry_run }, Variables::from_iter(variables));
+    let (options, variables) =
+        (CopyOptions { rules: rules.into(), dry_run, is_known }, Variables::from_iter(variables));
     PyStartableTask::blocking(move |progress| {
         let original = variables.scope(|| Location::parse(&original))?.outlasting_outages();
         copy(&Repository::open(&original), &target.open()?, options, now_seconds(), progress)

@@ -232,7 +232,8 @@ impl Danger {
             ),
             Self::OriginalTampered { held, suspect } => format!(
                 "the original has lost the backup {0}, and its backup {1} does not continue that one. It may have been \
-                 wiped, so the copy is not pruned. If the cluster has lost its data too, restore {0} from the copy",
+                 wiped, so the copy is not pruned. If the cluster has lost its data too, a restore from the copy offers \
+                 {0} and the changes after it",
                 held.name, suspect.name
             ),
             Self::RecipientDropped { held, current, dropped } => format!(

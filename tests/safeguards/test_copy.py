@@ -209,7 +209,45 @@ def test_a_wiped_and_refilled_original_stops_the_pruning(site, copy, sign):
     assert "original-tampered" in copy.run()
     if sign != "other cluster":
         assert call_main(*shlex.split(copy.log.rpartition("with: dcos-etcdctl ")[2].partition(" [")[0])).returncode == 0
-        assert (copy.run(), copy.names()) == ([], [newest.name])
+        assert (copy.run(), copy.names()) == ([], [good.name, newest.name])
+
+
+def test_a_restore_after_a_wipe_offers_the_recorded_changes(site, copy):
+    revision = record(site)
+    assert copy.run() == []
+    shutil.rmtree(site.path)
+    wait_for_next_second()
+    connect(site.cluster).put(b"key", b"after the wipe")
+    site.back_up()
+    assert "original-tampered" in copy.run()
+
+    with pytest.raises(dcos_etcd.SnapshotError, match=f"may have been wiped.*recorded after it.*revision={revision}"):
+        dcos_etcd.restore(copy.path, data_dir="restored")
+
+
+def test_swapped_paths_do_not_prune_the_original(site, copy):
+    for _ in range(2):
+        back_up(site)
+    assert copy.run(keep=()) == []
+    wait_for_next_second()
+    back_up(site)
+
+    done = call_main("copy", copy.path, site.path, *NEWEST_ONLY)
+
+    assert (done.returncode, "order of the two paths" in done.stderr) == (1, True)
+    assert len(site.repository.list().snapshots) == 3
+
+
+def test_the_repository_of_another_cluster_is_not_taken_for_a_copy(site, copy):
+    with Cluster(1, extra_args=QUICK_START) as other:
+        dcos_etcd.backup(f"{copy.path}/", **other.access)
+    before = copy.read_files()
+    back_up(site)
+
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match="belongs to another cluster"):
+        dcos_etcd.copy(site.path, copy.path, keep_last=1)
+
+    assert copy.read_files() == before
 
 
 def test_a_wipe_is_noticed_if_the_manifests_have_no_comparison(site, copy):

@@ -173,7 +173,7 @@ class CopyJob:
             raise known.describe_loss()
         rules, fields = self.job.retention.to_rules(), {"original": self.original, "path": path, "dry_run": dry_run}
         core_task = _core.copy_repository(
-            core_path(self.original), store, rules, variables=self.read_variables(), dry_run=dry_run
+            core_path(self.original), store, rules, variables=self.read_variables(), dry_run=dry_run, is_known=is_noted
         )
         report = await run(
             StartableTask(core_task, lambda found: build_model(CopyReport, found | fields), self.progress)

@@ -91,6 +91,11 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Returns whether a new backup does not fit those of the copy.
+    pub fn is_suspect(&self) -> bool {
+        self.hold.is_some()
+    }
+
     /// Compares two listings. Without a `policy`, everything is wanted. `refused` has the names of the items that the
     /// original can't deliver, so that others take their place.
     pub fn make(

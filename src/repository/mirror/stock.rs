@@ -59,6 +59,17 @@ impl Stock {
         !self.catalog().backups.is_empty()
     }
 
+    /// Returns whether a backup is in both repositories.
+    pub fn shares_backup(&self, other: &Self) -> bool {
+        let is_there = |name: &str| other.find(Folder::Snapshots, name).is_some();
+        self.catalog().backups.iter().any(|backup| backup.location.file_name().is_some_and(is_there))
+    }
+
+    /// Returns the time of the newest backup that is not from the future.
+    pub fn newest_time(&self, now: u64) -> Option<u64> {
+        self.catalog().backups.iter().map(|backup| backup.created_at).filter(|time| *time <= now).max()
+    }
+
     /// Returns whether the repository has the main file of an item, whole or not.
     pub fn has(&self, item: &Item) -> bool {
         match item {

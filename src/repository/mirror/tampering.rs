@@ -62,7 +62,7 @@ fn find_stranger(original: &Stock, copy: &Stock, last: &StoredBackup) -> Result<
     };
     let mut later = original.catalog().backups;
     // If one of them is old enough to be in the copy, the original was not wiped, and its job has compared the others.
-    let is_shared = later.iter().any(|backup| find_archive(copy, backup).is_some());
+    let is_shared = original.shares_backup(copy);
     later.retain(|backup| backup.place() >= last.place() && find_archive(copy, backup).is_none());
     for backup in later.iter().take(MAX_COMPARED).chain(later.iter().skip(MAX_COMPARED).last()) {
         let Some(Ok(manifest)) = original.repository.read_manifest(&backup.name)? else { continue };

@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Timeline;
-use crate::repository::Danger;
 use crate::repository::marks::{HoldReason, Mark, MarkKind};
 
 /// Number of the newest holds that count for each reason.
@@ -44,13 +43,6 @@ impl Timeline {
         if reason == HoldReason::RecipientDropped && !held.is_empty() {
             let staying: Vec<_> = held.iter().copied().chain(self.newest_with_quorum()).collect();
             held.retain(|old| !staying.iter().any(|later| later > old && self.has_recipients_of(*later, *old)));
-        }
-        if reason == HoldReason::OriginalTampered {
-            let is_open = |name: &String| {
-                self.tamperings().any(|it| matches!(it, Danger::OriginalTampered { held, .. } if held.name == *name))
-            };
-            held.retain(|backup| is_open(&self.stored(*backup).name));
-            return held;
         }
         let (older, newest) = held.split_at(held.len().saturating_sub(NEWEST_HOLDS));
         let rank = |backup: &usize| lost_keys.get(backup).copied().flatten();

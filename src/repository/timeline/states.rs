@@ -128,10 +128,17 @@ impl Timeline {
             _ => None,
         };
         let Some(held) = self.tamperings().find_map(find_held) else { return Ok(()) };
+        let recorded = Some(self.plan_end(held)).filter(|end| end.changes.is_some()).map(|end| {
+            format!(
+                " For the changes that were recorded after it too, a mistake included, {}.",
+                self.advise_fixed(&end, verb)
+            )
+        });
         let message = format!(
-            "the original of this copy may have been wiped, so its newest data may be wrong. For the data before that, {}. \
-             For the newest data, {}",
+            "the original of this copy may have been wiped, so its newest data may be wrong. For the last backup before \
+             that, {}.{} For the newest data, {}",
             self.advise_fixed(&Plan::whole(held), verb),
+            recorded.unwrap_or_default(),
             self.advise_fixed(plan, verb)
         );
         Err(Error::NeedsChoice { path: self.repository.to_path(), message })
