@@ -55,9 +55,9 @@ def compare(bench: Benchmark, work: str, repository: Path) -> list[tuple[str, st
         number = next(NUMBERS)
         paths = [str(repository) if source == "disk" else stored]
         paths.append(f"{bench.directory}/copy-{number}/" if target == "disk" else f"s3://{BUCKET}/copy-{number}/")
-        bench.measure(
-            title, [program, "copy", *(it if program == OURS else it.replace("s3://", "s3:") for it in paths)]
-        )
+        if program == RCLONE:
+            paths = [path.replace("s3://", remote) for path, remote in zip(paths, ("ORIGINAL:", "COPY:"), strict=True)]
+        bench.measure(title, [program, "copy", *paths])
         remove_path(bench.directory / ("" if target == "disk" else f"minio/{BUCKET}") / f"copy-{number}")
 
     for source, target in ROUTES:
@@ -78,7 +78,7 @@ def measure_memory(bench: Benchmark, repository: Path) -> int:
 
 def count_idle_requests(server: S3Server, repository: Path) -> int:
     """Return the requests to both stores of a job that finds nothing new, and keeps all backups."""
-    first, second = (f"s3://{BUCKET}/{name}/" for name in (repository.name, "idle"))
+    first, second = (f"s3://{BUCKET}/{name}/" for name in ("many", "idle"))
     dcos_etcd.copy(repository, first)
     dcos_etcd.copy(first, second)
     requests: list[str] = []
@@ -97,7 +97,10 @@ def main() -> None:
         take_backups(bench.directory)
         with run_minio(store) as server:
             remote = {"TYPE": "s3", "PROVIDER": "Minio", "ENV_AUTH": "true", "ENDPOINT": server.endpoint}
-            os.environ.update(server.environment | {f"RCLONE_CONFIG_S3_{name}": it for name, it in remote.items()})
+            # Each side has its own remote, as two accounts would. Within one, rclone would let the server copy.
+            for side in ("ORIGINAL", "COPY"):
+                os.environ.update({f"RCLONE_CONFIG_{side}_{name}": value for name, value in remote.items()})
+            os.environ.update(server.environment)
             peaks = [measure_memory(bench, repository) for repository in (large, huge)]
             shutil.rmtree(huge)
             multiply(large, LARGE_BACKUPS)
