@@ -7,7 +7,7 @@ use etcd_client::proto::PbKeyValue;
 
 use super::access::{ClusterAccess, EndpointUrl};
 use super::connect::Connection;
-use super::failure::RequestFailure;
+use super::failure::{FailureKind, RequestFailure};
 use super::requests::{ClusterMetadata, SMALLEST_KEY, connect_any};
 use crate::base::error::{Error, Result};
 use crate::snapshot::schema::KeyVersion;
@@ -19,6 +19,8 @@ const FIRST_PAGE_KEYS: i64 = 64;
 /// Maximum number of keys in a page. The size of the next keys is estimated from the keys in the last page. The maximum
 /// limits the size of a page if this estimate is far too low.
 const MAX_PAGE_KEYS: i64 = 16384;
+/// Number of single keys in a request. It is the default of etcd's `--max-txn-ops`.
+const MAX_SINGLE_KEYS: usize = 128;
 
 /// Reads the keys of a range in key order, one page at a time. All pages show the keys at the same revision.
 ///
@@ -37,6 +39,7 @@ pub struct ClusterKeyReader {
     next: Option<Vec<u8>>,
     end: Vec<u8>,
     limit: i64,
+    single_keys: usize,
     is_behind_proxy: bool,
 }
 
@@ -84,6 +87,7 @@ impl ClusterKeyReader {
             next: Some(SMALLEST_KEY.to_vec()),
             end: SMALLEST_KEY.to_vec(),
             limit: FIRST_PAGE_KEYS,
+            single_keys: MAX_SINGLE_KEYS,
             is_behind_proxy: false,
         }
     }
@@ -168,11 +172,7 @@ impl ClusterKeyReader {
                 *page_end_hint > start.as_slice() && (self.end == SMALLEST_KEY || **page_end_hint < *self.end)
             };
             let page_end_hint = page_end_hint.filter(is_inside);
-            let options = GetOptions::new()
-                .with_range(page_end_hint.unwrap_or(&self.end))
-                .with_revision(self.revision)
-                .with_limit(self.limit);
-            let options = if self.is_behind_proxy { options } else { options.with_serializable() };
+            let options = self.options().with_range(page_end_hint.unwrap_or(&self.end)).with_limit(self.limit);
             let page = match self.connection.range("Range", &start, options).await {
                 Ok(page) => page.0,
                 Err(failure) if failure.is_oversized() && self.limit > 1 => {
@@ -199,6 +199,36 @@ impl ClusterKeyReader {
             return Ok(keys);
         }
         Ok(Vec::new())
+    }
+
+    /// Reads some of the first `keys`, and removes these. Returns those that exist. It ends the present range.
+    ///
+    /// A range around the keys could have some that the user may not read. A server refuses a transaction for many
+    /// reasons: its limits, a proxy, a full database. So it gets smaller ones, and at last a plain read.
+    ///
+    /// # Errors
+    /// Those of [`Self::next_page`].
+    pub async fn take_keys(&mut self, keys: &mut &[&[u8]]) -> Result<Vec<KeyVersion>> {
+        while let batch @ [_, _, ..] = &keys[..self.single_keys.min(keys.len())] {
+            match self.connection.get_all(batch, &self.options()).await {
+                Ok(found) => {
+                    *keys = &keys[batch.len()..];
+                    return Ok(found.into_iter().map(KeyVersion::from).collect());
+                }
+                Err(failure) if matches!(failure.kind, FailureKind::Unreachable | FailureKind::TimedOut) => {
+                    return Err(failure.into_error(self.endpoint()));
+                }
+                Err(_) => self.single_keys = batch.len() / 2,
+            }
+        }
+        let Some(key) = keys.split_off_first() else { return Ok(Vec::new()) };
+        self.switch_range(key, Some(&[key, SMALLEST_KEY].concat()));
+        self.next_page(None).await
+    }
+
+    fn options(&self) -> GetOptions {
+        let options = GetOptions::new().with_revision(self.revision);
+        if self.is_behind_proxy { options } else { options.with_serializable() }
     }
 
     /// Checks that the keys of a page are sorted, and that no key is before `page_start`. A server that repeats pages

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 
-use etcd_client::{AlarmAction, AlarmType, Client, GetOptions, GetResponse, KvClient, WatchStream};
+use etcd_client::proto::{PbKeyValue, PbTxnOpResponse};
+use etcd_client::{AlarmAction, AlarmType, Client, GetOptions, GetResponse, KvClient, Txn, TxnOp, WatchStream};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use tokio::time::{Instant, timeout};
 
@@ -192,6 +193,17 @@ impl Connection {
             async move { client.max_decoding_message_size(MAX_MESSAGE_BYTES).get(key, Some(options)).await }
         };
         Box::pin(self.send_kv(request_name, get)).await
+    }
+
+    /// Reads single keys with one `KV.Txn`. Returns those that exist.
+    pub(super) async fn get_all(&self, keys: &[&[u8]], options: &GetOptions) -> RequestResult<Vec<PbKeyValue>> {
+        let get = |client: KvClient| {
+            let reads: Vec<_> = keys.iter().map(|key| TxnOp::get(*key, Some(options.clone()))).collect();
+            async move { client.max_decoding_message_size(MAX_MESSAGE_BYTES).txn(Txn::new().and_then(reads)).await }
+        };
+        let answers = Box::pin(self.send_kv("Txn", get)).await?.0.responses.into_iter();
+        let read = |answer| if let PbTxnOpResponse::ResponseRange(range) = answer { range.kvs } else { Vec::new() };
+        Ok(answers.filter_map(|answer| answer.response).flat_map(read).collect())
     }
 
     /// Returns the newest revision of the cluster, with a linearizable read of `readable_key`. From now on, the

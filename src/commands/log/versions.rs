@@ -60,6 +60,26 @@ impl Versions {
         self.open(revision, progress)?.get_key(key, Some(revision), progress)
     }
 
+    /// Converts each key as it was at its own revision, with one pass through each snapshot.
+    pub fn get_all<T: Clone>(
+        &self,
+        wanted: &[(&[u8], i64)],
+        progress: &dyn Progress,
+        convert: impl Fn(KeyVersion) -> T,
+    ) -> Result<Vec<Option<T>>> {
+        let readers = wanted.iter().map(|(_, revision)| self.open(*revision, progress)).collect::<Result<Vec<_>>>()?;
+        let mut found = vec![None; wanted.len()];
+        for reader in self.readers() {
+            let is_its = |place: &usize| Arc::ptr_eq(&readers[*place], &reader);
+            let places: Vec<_> = (0..wanted.len()).filter(is_its).collect();
+            let own: Vec<_> = places.iter().map(|place| wanted[*place]).collect();
+            for (place, version) in places.into_iter().zip(reader.get_versions(&own, progress, &convert)?) {
+                found[place] = version;
+            }
+        }
+        Ok(found)
+    }
+
     /// Opens the data for reads at these revisions, one for each.
     pub fn prepare(&self, revisions: impl Iterator<Item = i64>, progress: &dyn Progress) -> Result<()> {
         let mut revisions: Vec<_> = revisions.collect();

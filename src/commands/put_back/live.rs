@@ -9,9 +9,6 @@ use crate::client::ClusterKeyReader;
 use crate::snapshot::read::KeyRange;
 use crate::snapshot::schema::KeyVersion;
 
-/// Maximum number of keys that one request asks for.
-const MAX_NEIGHBORS: usize = 64;
-
 /// The keys of the running cluster. Memory holds one page of them.
 pub struct Live<'a> {
     plan: &'a PutBackPlan,
@@ -36,28 +33,20 @@ impl<'a> Live<'a> {
         let range = KeyRange::with_prefix(prefix);
         self.reader().await?.switch_range(range.start(), range.end_key());
         loop {
-            let page = self.next_page().await?;
+            let page = self.reader().await?.next_page(None).await?;
+            self.count(&page)?;
             if page.is_empty() || visit(&page)?.is_break() {
                 return Ok(());
             }
         }
     }
 
-    /// Calls `visit` for those of the sorted `keys` that exist.
-    ///
-    /// Neighbors with the same parent are read with one request. A wider range could have keys that the user may not
-    /// read.
-    pub async fn get(&mut self, keys: &[&[u8]], mut visit: impl FnMut(&KeyVersion)) -> Result<()> {
-        for mut rest in keys.chunk_by(|one, next| parent(one) == parent(next)) {
-            while let Some(first) = rest.first() {
-                let wanted = rest.get(..MAX_NEIGHBORS).unwrap_or(rest);
-                let last = wanted.last().unwrap_or(first);
-                self.reader().await?.switch_range(first, KeyRange::single_key(last).end_key());
-                let page = self.next_page().await?;
-                page.iter().filter(|one| wanted.binary_search(&one.key.as_slice()).is_ok()).for_each(&mut visit);
-                let covered = page.last().map_or(*last, |one| &one.key);
-                rest = rest.get(rest.partition_point(|key| *key <= covered)..).unwrap_or_default();
-            }
+    /// Calls `visit` for those of the `keys` that exist.
+    pub async fn get(&mut self, mut keys: &[&[u8]], mut visit: impl FnMut(&KeyVersion)) -> Result<()> {
+        while !keys.is_empty() {
+            let page = self.reader().await?.take_keys(&mut keys).await?;
+            self.count(&page)?;
+            page.iter().for_each(&mut visit);
         }
         Ok(())
     }
@@ -70,14 +59,8 @@ impl<'a> Live<'a> {
         Ok(self.reader.insert(reader))
     }
 
-    async fn next_page(&mut self) -> Result<Vec<KeyVersion>> {
-        let page = self.reader().await?.next_page(None).await?;
+    fn count(&mut self, page: &[KeyVersion]) -> Result<()> {
         self.received += page.iter().map(|one| (one.key.len() + one.value.len()) as u64).sum::<u64>();
-        self.progress.report_progress(ProgressStage::Read, self.received, None)?;
-        Ok(page)
+        self.progress.report_progress(ProgressStage::Read, self.received, None)
     }
-}
-
-fn parent(key: &[u8]) -> Option<&[u8]> {
-    key.get(..key.iter().rposition(|byte| *byte == b'/')?)
 }

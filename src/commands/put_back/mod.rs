@@ -24,6 +24,7 @@ pub use live::Live;
 pub use selection::{Exemption, Expected, Selection, Wanted};
 
 use std::collections::{HashMap, HashSet};
+use std::convert::identity;
 use std::sync::Arc;
 
 use self::deleted::Deletion;
@@ -264,12 +265,15 @@ impl PutBackPlan {
 
     /// Returns the versions that `keys` would get. Keys without one are left out.
     pub fn read<'k>(&self, keys: impl Iterator<Item = &'k [u8]>, progress: &dyn Progress) -> Result<Vec<KeyVersion>> {
-        let (mut found, mut others) = (Vec::new(), Vec::new());
+        let (mut found, mut selected, mut others) = (Vec::new(), Vec::new(), Vec::new());
         for key in keys {
-            match self.selection.as_ref().and_then(|selection| selection.read(key, progress)) {
-                Some(version) => found.extend(version?),
+            match self.selection.as_ref().and_then(|selection| selection.find(key)) {
+                Some(wanted) => selected.push(wanted),
                 None => others.push(key),
             }
+        }
+        if let Some(selection) = &self.selection {
+            found.extend(selection.read(&selected, progress, identity)?.into_iter().flatten());
         }
         found.extend(self.store.get_keys(others.into_iter(), Some(self.snapshot_revision), progress)?);
         Ok(found)

@@ -125,18 +125,48 @@ pub struct Selection {
     pub edited: HashMap<Vec<u8>, KeyVersion>,
 }
 
+/// The versions of a key: the one that it gets, the one that the mistake has left, and the one in the cluster.
+#[derive(Clone, Copy)]
+struct Sides {
+    old: Option<VersionDigest>,
+    left: Option<VersionDigest>,
+    live: Option<VersionDigest>,
+}
+
 impl Selection {
-    /// Returns the version that a key gets, or `None` if the key is not selected.
-    pub(super) fn read(&self, key: &[u8], progress: &dyn Progress) -> Option<Result<Option<KeyVersion>>> {
-        let position = self.keys.binary_search_by(|one| one.key.as_slice().cmp(key)).ok()?;
-        Some(self.read_wanted(self.keys.get(position)?, progress))
+    pub(super) fn find(&self, key: &[u8]) -> Option<&Wanted> {
+        self.keys.get(self.keys.binary_search_by(|one| one.key.as_slice().cmp(key)).ok()?)
     }
 
-    fn read_wanted(&self, wanted: &Wanted, progress: &dyn Progress) -> Result<Option<KeyVersion>> {
-        match self.edited.get(&wanted.key) {
-            Some(edited) => Ok(Some(edited.clone())),
-            None => self.versions.get(&wanted.key, wanted.revision, progress),
-        }
+    /// Converts the version that each key gets.
+    pub(super) fn read<T: Clone>(
+        &self,
+        keys: &[&Wanted],
+        progress: &dyn Progress,
+        convert: impl Fn(KeyVersion) -> T,
+    ) -> Result<Vec<Option<T>>> {
+        let wanted: Vec<_> = keys.iter().map(|one| (one.key.as_slice(), one.revision)).collect();
+        let stored = keys.iter().zip(self.versions.get_all(&wanted, progress, &convert)?);
+        Ok(stored.map(|(one, stored)| self.edited.get(&one.key).cloned().map(&convert).or(stored)).collect())
+    }
+
+    /// Returns what is to be compared for each key. `live` has their versions in the cluster.
+    fn compare(&self, live: &[Option<VersionDigest>], progress: &dyn Progress) -> Result<Vec<Sides>> {
+        let digest = |version: KeyVersion| VersionDigest::from(&version);
+        let old = self.read(&Vec::from_iter(&self.keys), progress, digest)?;
+        let left_at = |one: &Wanted, live: Option<VersionDigest>| match one.expected {
+            Expected::Stored(revision) => live.map(|_| revision),
+            _ => None,
+        };
+        let pairs = || self.keys.iter().zip(live);
+        let wanted = pairs().filter_map(|(one, live)| Some((one.key.as_slice(), left_at(one, *live)?)));
+        let mut left = self.versions.get_all(&Vec::from_iter(wanted), progress, digest)?.into_iter();
+        let join = |((one, live), old): ((_, &Option<_>), _)| Sides {
+            old,
+            left: left_at(one, *live).and_then(|_| left.next()?),
+            live: *live,
+        };
+        Ok(pairs().zip(old).map(join).collect())
     }
 
     /// Returns whether a key has the value again that it had before its wanted one, as after a `revert`.
@@ -151,17 +181,16 @@ impl Selection {
     fn decide(
         &self,
         wanted: &Wanted,
-        live: Option<VersionDigest>,
+        Sides { old, left, live }: Sides,
         progress: &dyn Progress,
     ) -> Result<Option<std::result::Result<Leased, Exemption>>> {
         let read = |revision| self.versions.get(&wanted.key, revision, progress);
-        let old = self.read_wanted(wanted, progress)?.as_ref().map(VersionDigest::from);
         let is_expected = match (wanted.expected, live) {
             (Expected::Absent, None) | (Expected::Anything, _) => true,
             (Expected::Written(revision), Some(live)) => live.mod_revision == revision,
-            (Expected::Stored(revision), Some(live)) => read(revision)?.is_some_and(|left| {
-                (left.mod_revision, VersionDigest::from(&left).hash) == (live.mod_revision, live.hash)
-            }),
+            (Expected::Stored(_), Some(live)) => {
+                left.is_some_and(|left| (left.mod_revision, left.hash) == (live.mod_revision, live.hash))
+            }
             _ => false,
         };
         let (old_lease, lease) = (old.map_or(0, |old| old.lease), live.map_or(0, |live| live.lease));
@@ -184,7 +213,7 @@ impl Selection {
                 Err(Exemption::Unchanged)
             }
             (Some(_), None) if old_lease != 0 && !is_expected => Err(Exemption::Renewed),
-            (Some(_), None) if last_lease()?.is_some_and(|last| old_lease != 0 && last != old_lease) => {
+            (Some(_), None) if old_lease != 0 && last_lease()?.is_some_and(|last| last != old_lease) => {
                 Err(Exemption::Passed)
             }
             (Some(_), Some(_)) if old_lease != 0 && lease != 0 && lease != old_lease => {
@@ -261,9 +290,9 @@ impl PutBackPlan {
         };
         Live::new(&plan, progress).get(&keys, keep).await?;
         let (mut exempt, mut leased, mut returned) = (Vec::new(), Vec::new(), 0);
-        for (wanted, live) in selection.keys.iter().zip(digests) {
-            let decision = selection.decide(wanted, live, progress)?;
-            if let (Some(Ok(_)), Some(live), true) = (&decision, live, selection.is_moving) {
+        for (wanted, sides) in selection.keys.iter().zip(selection.compare(&digests, progress)?) {
+            let decision = selection.decide(wanted, sides, progress)?;
+            if let (Some(Ok(_)), Some(live), true) = (&decision, sides.live, selection.is_moving) {
                 returned += u64::from(selection.has_returned(wanted, live, progress)?);
             }
             match decision {

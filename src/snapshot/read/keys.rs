@@ -239,6 +239,31 @@ impl SnapshotReader {
         read_entries(self, &index, &entries.collect::<Vec<_>>(), progress, identity)
     }
 
+    /// Converts each key as it was at its own revision, in one pass. A key that did not exist then gives `None`.
+    ///
+    /// # Errors
+    /// The errors of [`SnapshotReader::get_key`].
+    pub fn get_versions<T: Clone>(
+        &self,
+        wanted: &[(&[u8], i64)],
+        progress: &dyn Progress,
+        convert: impl Fn(KeyVersion) -> T,
+    ) -> Result<Vec<Option<T>>> {
+        if self.built_index().is_none() && wanted.len() <= MAX_LOOKUPS as usize {
+            let get = |(key, revision): &(&[u8], i64)| Ok(self.get_key(key, Some(*revision), progress)?.map(&convert));
+            return wanted.iter().map(get).collect();
+        }
+        let index = self.ensure_index(progress)?;
+        let mut entries = Vec::new();
+        for (key, revision) in wanted {
+            let revision = self.resolve_revision(Some(*revision))?;
+            entries.push(index.find_key_id(key).and_then(|id| index.live_entry(id, revision)));
+        }
+        let existing: Vec<_> = entries.iter().flatten().copied().collect();
+        let mut found = read_entries(self, &index, &existing, progress, |row| Some(convert(row)))?.into_iter();
+        Ok(entries.iter().map(|entry| entry.and_then(|_| found.next()?)).collect())
+    }
+
     /// Returns whether `key` existed at `revision`. If the index is complete, the value of the key is not read.
     ///
     /// # Errors

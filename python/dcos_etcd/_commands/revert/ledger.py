@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from dcos_etcd.models import RevertReport
@@ -25,14 +26,14 @@ class Ledger:
     """
 
     def __init__(self, planned: Iterable[RevertStep]) -> None:
-        self._entries: dict[bytes, RevertStep] = {}
+        self._entries: dict[bytes, tuple[RevertStep, State | None]] = {}
         self.written: dict[bytes, RevertStep] = {}
         self.revisions: list[int] = []
         self.warnings: list[str] = []
         # What the plan has found comes first, because other steps can fail for it.
         for step in sorted(planned, key=lambda one: one.action not in FAULTS):
-            if step.action in (*WRITES, "unchanged"):
-                self.refuse(step, "it was not read back")
+            if step.action in WRITES or step.action == "unchanged":
+                self._entries[step.key] = step, None
             else:
                 self.enter(step)
 
@@ -42,14 +43,15 @@ class Ledger:
             return self.refuse(step, "it was changed while it was written")
         if step.action == "unchanged":
             step, state = self.written.get(step.key, step), "back"
-        self._entries[step.key] = replace(step, state=state or ("not-back" if step.action in FAULTS else "left-alone"))
+        self._entries[step.key] = step, state or ("not-back" if step.action in FAULTS else "left-alone")
         return None
 
     def refuse(self, step: RevertStep, detail: str, code: Code = "") -> None:
         self.enter(replace(step, action="blocked", detail=detail, code=code))
 
     def report(self, span: tuple[int, int]) -> RevertReport:
-        entries = tuple(self._entries.values())
+        unread = partial(replace, action="blocked", detail="it was not read back", code="", state="not-back")
+        entries = tuple(replace(step, state=state) if state else unread(step) for step, state in self._entries.values())
         left = tuple(one for one in entries if one.state == "not-back")
         return RevertReport(
             complete=not left,
