@@ -6,8 +6,10 @@ Kubernetes can also keep what the mistake has caused: a StatefulSet's bad pod, o
 
 from __future__ import annotations
 
+from collections import defaultdict
 from dataclasses import replace
 from functools import cache
+from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd._base.output.commands import Command
@@ -17,11 +19,14 @@ from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
 from dcos_etcd.kubernetes._field import Field
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
+    from collections.abc import Callable, Collection, Iterable, Iterator
 
     from dcos_etcd._commands.revert.cases import Case
     from dcos_etcd._commands.revert.kubectl import Api, Kubectl
     from dcos_etcd.models.revert import State
+
+    ListOwned = Callable[[Ref], dict[str, list[Field]]]
+    """Returns the objects of a list by the UIDs of their owners."""
 
 # The owners that always have dependents. A Job or a CronJob has none at times, and a Pod takes its own along.
 _OWNERS = {
@@ -106,19 +111,29 @@ def observe(
             )
 
 
-def find_leftovers(api: Api, kubectl: Kubectl, case: Case) -> Sight:
-    """Look for what the bad version of an object has caused, and Kubernetes does not remove."""
-    find = {"statefulsets.apps": _find_stuck_pods, "services": _find_stale_backends}.get(case.resource.name)
-    return find(api, kubectl, case) if find and case.old is not None else Sight("renewed")
+def find_leftovers(api: Api, kubectl: Kubectl, cases: Iterable[Case]) -> Iterator[tuple[Case, Sight]]:
+    """Look once for what the bad versions of objects have caused, and Kubernetes does not remove."""
+
+    @cache
+    def list_owned(folder: Ref) -> dict[str, list[Field]]:
+        owned = defaultdict(list)
+        for found in map(Field, api.list(folder)):
+            for uid in found["metadata.ownerReferences"].texts("uid"):
+                owned[uid].append(found)
+        return owned
+
+    for case in cases:
+        find = {"statefulsets.apps": _find_stuck_pods, "services": _find_stale_backends}.get(case.resource.name)
+        yield case, find(api, list_owned, kubectl, case) if find and case.old is not None else Sight("renewed")
 
 
-def _find_stale_backends(api: Api, kubectl: Kubectl, case: Case) -> Sight:
+def _find_stale_backends(api: Api, list_owned: ListOwned, kubectl: Kubectl, case: Case) -> Sight:
     """Look for the backends that a selector has added to a Service that has none again."""
     if Field(case.read(case.old))["spec.selector"] or not Field(case.read(case.new))["spec.selector"]:
         return Sight("renewed")
     _, _, namespace, name = case.ref
     try:
-        slices = list(map(Field, api.list(Ref("discovery.k8s.io/v1", "endpointslices", namespace, None))))
+        slices = chain(*list_owned(Ref("discovery.k8s.io/v1", "endpointslices", namespace, None)).values())
         endpoints = Field(api.get(Ref("v1", "endpoints", namespace, name)))
     except RefusedError as error:
         return Sight("not-back", f"its backends can't be seen: {error}. Use a login that may read them")
@@ -144,13 +159,14 @@ def _list_owners(found: Field) -> list[tuple[str, str]]:
     return [(owner["kind"].text, owner["name"].text) for owner in found["metadata.ownerReferences"]]
 
 
-def _find_stuck_pods(api: Api, kubectl: Kubectl, case: Case) -> Sight:
+def _find_stuck_pods(api: Api, list_owned: ListOwned, kubectl: Kubectl, case: Case) -> Sight:
     """Look for the pods of a StatefulSet that have a revision from after its old version, and are not ready.
 
     Its controller waits until they are ready before it replaces them, which a bad revision never allows.
     """
     try:
-        live, pods = Field(api.get(case.ref)), list(map(Field, api.list(Ref("v1", "pods", case.ref.namespace, None))))
+        live = Field(api.get(case.ref))
+        pods = list_owned(Ref("v1", "pods", case.ref.namespace, None)).get(live["metadata.uid"].text, [])
     except RefusedError:
         return Sight("renewed")  # `observe` reports that the pods can't be seen
     old = Field(case.read(case.old))
@@ -161,9 +177,7 @@ def _find_stuck_pods(api: Api, kubectl: Kubectl, case: Case) -> Sight:
     stuck = [
         pod
         for pod in map(_unless_dying, pods)
-        if live["metadata.uid"].text in pod["metadata.ownerReferences"].texts("uid")
-        and pod["metadata.labels.controller-revision-hash"].text not in good
-        and not pod.has_condition("Ready")
+        if pod and pod["metadata.labels.controller-revision-hash"].text not in good and not pod.has_condition("Ready")
     ]
     if not stuck:
         return Sight("renewed")

@@ -292,7 +292,7 @@ class Run:
         cases = [case for case in self._cases if case not in self._failures and not self._idle.get(case)]
         deadline = clock.monotonic() + self._scene.request.timeout
         while cases:
-            sights = {case: find_leftovers(self._api, self._scene.request.kubectl, case) for case in cases}
+            sights = dict(find_leftovers(self._api, self._scene.request.kubectl, cases))
             self._idle.update((case, sight.detail) for case, sight in sights.items())
             cases = [case for case, sight in sights.items() if sight.may_come and clock.monotonic() < deadline]
             if cases:
