@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from functools import reduce
 from typing import TYPE_CHECKING, Any, cast
 
 from dcos_etcd.exceptions import InvalidArgumentError
@@ -128,6 +129,17 @@ def parse_fields(text: str, resource: Resource | None = None) -> Predicate:
         return readers[path](field) if path in readers else field[path].text
 
     return lambda found: all((read(Field(found), path) == value) == is_equal for path, is_equal, value in tests)
+
+
+def keep_selectable(found: dict[str, Any], resource: Resource) -> dict[str, Any]:
+    """Return the small part of an object that its selectors can read."""
+    part: dict[str, Any] = {}
+    whole = Field(found)
+    for path in ("metadata.labels", "status.succeeded", *_selectable(resource)):
+        if (value := whole[path].value) is not None:
+            *parents, name = path.split(".")
+            reduce(lambda outer, parent: outer.setdefault(parent, {}), parents, part)[name] = value
+    return part
 
 
 def _selectable(resource: Resource) -> list[str]:

@@ -44,9 +44,14 @@ _STABLE_GROUPS = ("", "apps", "apiextensions.k8s.io", "rbac.authorization.k8s.io
 
 
 class Catalog:
-    """The resources of a cluster. Each version of a resource is a `Resource` of its own."""
+    """The resources of a cluster. Each version of a resource is a `Resource` of its own.
+
+    Attributes:
+        selectable: For the name and the API version of a resource, what selectors can read of each key's object.
+    """
 
     def __init__(self, store: Store) -> None:
+        self.selectable: dict[tuple[str, str], dict[bytes, Object]] = {}
         self._groups: dict[str, dict[str, dict[str, Resource]]] = {"": {"v1": {}}}
         for resource in store.select(None):
             # The kind and the version are unknown if all objects are encrypted, and no CRD describes them.

@@ -1,7 +1,7 @@
 """Answers get, list and watch.
 
 Errors and warnings must be known before the first byte of a reply. So a list is read twice: first to choose the keys,
-and then to send one object after the other. Only the keys are in memory.
+and then to send one object after the other. Only the keys are in memory, and what selectors have read.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.formats import format_count
 from dcos_etcd.exceptions import InvalidArgumentError, ObjectDecodeError
-from dcos_etcd.kubernetes._selectors import parse_fields, parse_labels
+from dcos_etcd.kubernetes._selectors import keep_selectable, parse_fields, parse_selectors
 from dcos_etcd.kubernetes._server.catalog import Catalog, can_convert, convert
 from dcos_etcd.kubernetes._server.messages import Reply, Request, StatusError
 from dcos_etcd.kubernetes._server.views import View
@@ -35,6 +35,7 @@ class Query:
     def __init__(
         self, store: Store, catalog: Catalog, request: Request, resource: Resource, namespace: str | None
     ) -> None:
+        self._selectable = catalog.selectable.setdefault((resource.name, resource.api_version), {})
         self._store = store
         self._catalog = catalog
         self._request = request
@@ -46,8 +47,8 @@ class Query:
         terms = [] if "\\" in fields else [term for term in fields.split(",") if term.startswith("metadata.")]
         try:
             self._prefix = store.prefix(resource, namespace)
-            self._tests = [parse_labels(labels), parse_fields(fields, resource)]
-            self._key_test = parse_fields(",".join(terms))
+            self._tests = parse_selectors(labels, fields, resource)
+            self._key_test = parse_fields(",".join(terms)) if terms else None
         except InvalidArgumentError as error:
             raise StatusError(400, error.message) from None
         self._needs_content = bool(labels.strip()) or fields != ",".join(terms)
@@ -116,12 +117,15 @@ class Query:
             self._request.check_client()
             if limit and len(keys) == limit:
                 return keys, True
-            if self._key_test(self._outline(entry)) and self._admit(entry):
+            if (self._key_test is None or self._key_test(self._outline(entry))) and self._admit(entry):
                 keys.append(entry.key)
         return keys, False
 
     def _admit(self, entry: Entry) -> bool:
         """Return whether an object is part of the reply, and count the reasons for warnings."""
+        known = self._selectable.get(entry.key) if self._needs_content else None
+        if known is not None and not self._matches(known):
+            return False
         try:
             found = self._store.decode(entry)
         except ObjectDecodeError as error:
@@ -131,15 +135,19 @@ class Query:
             self._unread[error.reason] += 1
             self._examples.setdefault(error.reason, text)
             return True
-        if self._needs_content:
+        if self._needs_content and known is None:
             content = convert(self._resource, found.to_dict(managed_fields=False))
-            if not all(test(content) for test in self._tests):
+            known = self._selectable[entry.key] = keep_selectable(content, self._resource)
+            if not self._matches(known):
                 return False
         if not can_convert(self._resource, found.api_version):
             self._left_out[found.api_version] += 1
             return False
         self._unknown.update(set(found.unknown))
         return True
+
+    def _matches(self, selectable: Object) -> bool:
+        return all(test(selectable) for test in self._tests)
 
     def _objects(self, keys: Iterable[bytes]) -> Iterator[Object]:
         return (self._read(self._store.snapshot[key]) for key in keys)
