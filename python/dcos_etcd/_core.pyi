@@ -3,7 +3,7 @@
 `StartableTask` is generic only in this stub, so an annotation with its result must not be evaluated at run time.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Generic, Literal, TypeAlias, TypeVar, final, overload
 
 from dcos_etcd import models
@@ -40,6 +40,7 @@ __all__ = [
     "USUAL_BUMP",
     "Bridge",
     "ChosenData",
+    "Differences",
     "Gate",
     "Identities",
     "KeyCursor",
@@ -96,6 +97,7 @@ __all__ = [
     "hash_file",
     "inspect_member_dir",
     "is_bare_url",
+    "is_kubernetes_value",
     "is_mount_point",
     "is_object_url",
     "is_recorded",
@@ -163,6 +165,7 @@ __all__ = [
     "verify_backups",
     "verify_snapshot",
     "warning_classes",
+    "write_entries",
 ]
 
 __version__: str
@@ -320,6 +323,19 @@ def verify_backups(
     path: str, *, identities: Identities, skip_hash_check: bool, all_backups: bool, mark_bad: bool
 ) -> StartableTask[Data[models.RepositoryVerification]]: ...
 def snapshot_status(path: str, *, identities: Identities) -> StartableTask[StatusReport]: ...
+
+@final
+class Differences:
+    def to_list(self) -> list[Data[models.KeyDifference]]: ...
+    def write(self, describe: Callable[[EntryFields], str] | None, write: Callable[[str], object]) -> None: ...
+
+def is_kubernetes_value(key: bytes, value: bytes) -> bool: ...
+def write_entries(
+    entries: Iterable[EntryFields],
+    ending: Literal["size", "value", "described", "nothing"],
+    describe: Callable[[EntryFields], str] | None,
+    write: Callable[[str], object],
+) -> None: ...
 def compare_key_spaces(
     a: SnapshotReader | _PathTimeAndIdentities | ClusterAccess,
     b: SnapshotReader | _PathTimeAndIdentities | ClusterAccess,
@@ -507,7 +523,13 @@ def prune_backups(
     shown: list[str] | None = None,
 ) -> StartableTask[Data[models.PruneReport]]: ...
 def copy_repository(
-    original: str, target: str | Store, rules: dict[str, int], *, variables: dict[str, str], dry_run: bool, is_known: bool
+    original: str,
+    target: str | Store,
+    rules: dict[str, int],
+    *,
+    variables: dict[str, str],
+    dry_run: bool,
+    is_known: bool,
 ) -> StartableTask[dict[str, object]]: ...
 def confirm_backup(path: str | Store, name: str) -> StartableTask[bool]: ...
 def list_logins(access: ClusterAccess) -> StartableTask[tuple[str, list[str], list[str]]]: ...

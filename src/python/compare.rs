@@ -6,6 +6,7 @@ use std::time::Duration;
 use pyo3::prelude::*;
 
 use super::access::PyAccess;
+use super::json_lines::PyDifferences;
 use super::read::{PySnapshotInput, SnapshotArgument};
 use super::work::{PyStartableTask, TaskReporter};
 use crate::base::error::Result;
@@ -79,7 +80,7 @@ pub(super) fn compare_key_spaces(
     };
     let (a, b) = (a.into_argument(py)?, b.into_argument(py)?);
     let work = |reporter: Arc<TaskReporter>| async move {
-        let send = |found| reporter.emit("found", (found,));
+        let send = |found| reporter.emit("found", (PyDifferences(found),));
         compare(a.parse(&*reporter)?, b.parse(&*reporter)?, &options, &*reporter, send).await
     };
     Ok(PyStartableTask::with_runtime(Duration::ZERO, work))

@@ -23,6 +23,7 @@ mod drill;
 mod error;
 mod files;
 mod included;
+mod json_lines;
 mod kubernetes;
 mod location;
 mod log;
@@ -80,6 +81,8 @@ mod _core {
     };
     #[pymodule_export]
     use super::included::{list_included, read_included};
+    #[pymodule_export]
+    use super::json_lines::{PyDifferences, is_kubernetes_value, write_entries};
     #[pymodule_export]
     use super::kubernetes::{
         PyDecoder, PyObject, find_kubernetes_roots, format_kubernetes, kubernetes_form, kubernetes_resources,

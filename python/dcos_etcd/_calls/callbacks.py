@@ -61,6 +61,7 @@ def _wrap(name: str, callback: Callable[..., object], loop: AbstractEventLoop | 
             "call", f"warning: `{name}` is async, so it does not run: pass a plain function, or use dcos_etcd.aio"
         )
 
+    @wraps(callback, assigned=(), updated=())
     def call(*args: object) -> None:
         result = callback(*args)
         if not isinstance(result, Coroutine):

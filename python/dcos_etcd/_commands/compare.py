@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, ProgressArgument
     from dcos_etcd._calls.moments import Revision, Source, Time
-    from dcos_etcd._core_types import ComparisonResult, Data
+    from dcos_etcd._core_types import ComparisonResult
     from dcos_etcd.models import Tls
 
     _CoreSide: TypeAlias = _core.SnapshotReader | tuple[Source, int | None, _core.Identities] | ClusterAccess
@@ -48,6 +48,10 @@ Side: TypeAlias = StrPath | SnapshotAtRevision | list[str] | tuple[str, ...]
 
 
 _HIDDEN_MEMBERS_WARNING = "the members were not compared, because etcd grpc-proxy hides them; pass the URL of a member"
+
+
+class BatchHandler(partial[None]):
+    """An `on_difference` that takes the batches of the core. A model for each key costs more than the comparison."""
 
 
 @make_blocking
@@ -147,8 +151,11 @@ def compare(
     keys: list[KeyDifference] = []
     handle_difference = on_difference or keys.append
 
-    def on_differences(core_differences: list[Data[KeyDifference]]) -> None:
-        for difference in core_differences:
+    def on_differences(batch: _core.Differences) -> None:
+        if isinstance(given_handler := getattr(on_difference, "__wrapped__", None), BatchHandler):
+            given_handler(batch)
+            return
+        for difference in batch.to_list():
             handle_difference(build_model(KeyDifference, difference))
 
     def build_comparison(core_result: ComparisonResult) -> Comparison:

@@ -6,16 +6,16 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.formats import escape_bytes, escape_line
+from dcos_etcd._base.output.formats import dump_json, escape_bytes, escape_line
 from dcos_etcd.cli._objects import add_encryption_flag, add_secrets_flag
 from dcos_etcd.cli._output import UsageError, print_stderr
+from dcos_etcd.models import Entry
 
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterable, Iterator
 
     from dcos_etcd.kubernetes._values import Value, Values
-    from dcos_etcd.models import Entry
 
 _HIDDEN_WARNING = "the values of Secrets are hidden; --show-secrets shows them"
 
@@ -51,6 +51,10 @@ class ValuePrinter:
         value = self._decode(entry)
         stored = {} if self._hides_bytes(value) else {"value": entry.value}
         return stored | ({"object": self._values.show(value.content)} if value and value.content else {})
+
+    def dump_fields(self, fields: Iterable[object]) -> str:
+        """Return `json_fields` as JSON, for the fields of an entry."""
+        return dump_json(self.json_fields(Entry._make(fields)))
 
     def read_bytes(self, entry: Entry) -> bytes:
         """Return the stored bytes for `--print-value-only`, which has no way to mark a value as hidden."""
@@ -107,10 +111,7 @@ class ValuePrinter:
         return value is not None and _core.kubernetes_form(value.entry.value) != "encrypted" and self._is_masked(value)
 
     def _read(self, entry: Entry) -> Value | None:
-        form = _core.kubernetes_form(entry.value)
-        if form is None or (form == "json" and _core.parse_kubernetes_key(entry.key) is None):
-            return None
-        return self._values.decode(entry)
+        return self._values.decode(entry) if _core.is_kubernetes_value(entry.key, entry.value) else None
 
     def _decode(self, entry: Entry) -> Value | None:
         value = self._read(entry)

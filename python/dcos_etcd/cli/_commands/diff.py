@@ -7,10 +7,11 @@ from collections.abc import Generator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
+from dcos_etcd import _core
 from dcos_etcd._base.output.formats import dump_json, escape_bytes
 from dcos_etcd._calls.progress import open_progress
 from dcos_etcd._commands import compare
-from dcos_etcd.cli._entries import entry_json
+from dcos_etcd.cli._entries import write_lines
 from dcos_etcd.cli._output import DONE, FAILED, USAGE, UsageError, print_json, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
@@ -20,7 +21,7 @@ from dcos_etcd.cli._report import hide_warnings, print_report
 from dcos_etcd.cli._risks import add_accept_flag
 from dcos_etcd.cli._values import ValuePrinter, add_value_flags
 from dcos_etcd.exceptions import CompactedError, FutureRevisionError, InvalidArgumentError, NoEndpointAvailableError
-from dcos_etcd.models import ClusterStateDifference, Entry, KeyDifference, Lease
+from dcos_etcd.models import ClusterStateDifference, KeyDifference, Lease
 from dcos_etcd.models.comparison import KEY_DIFFERENCE_COLUMNS, difference_cells
 
 _KEY_ROW = "{:10} {:>10} {:>10} {:>10} {:>10}  {}"
@@ -84,21 +85,25 @@ def _run(flags: argparse.Namespace) -> int:
     as_json = flags.write_out == "json"
     has_printed = False
 
+    def close_bar() -> None:
+        # The progress bar is removed before the first difference is printed, because the terminal shows both.
+        if not has_printed and sys.stdout is not None and sys.stdout.isatty():
+            progress_bar.close()
+
+    def print_batch(batch: _core.Differences) -> None:
+        close_bar()
+        batch.write(objects.dump_fields if flags.values else None, write_lines)
+
     def print_difference(difference: KeyDifference) -> None:
         nonlocal has_printed
-        if not has_printed and sys.stdout is not None and sys.stdout.isatty():
-            # The progress bar is removed before the first difference is printed, because the terminal shows both.
-            progress_bar.close()
-        if flags.quiet and not as_json:
+        close_bar()
+        if flags.quiet:
             return
-        if as_json:
-            print(dump_json(_key_json(difference, objects if flags.values else None)))
-        else:
-            if not has_printed:
-                print(_KEY_ROW.format(*KEY_DIFFERENCE_COLUMNS))
-            print(_KEY_ROW.format(*difference_cells(difference)))
-            if flags.values:
-                _print_values(difference, objects)
+        if not has_printed:
+            print(_KEY_ROW.format(*KEY_DIFFERENCE_COLUMNS))
+        print(_KEY_ROW.format(*difference_cells(difference)))
+        if flags.values:
+            _print_values(difference, objects)
         has_printed = True
 
     snapshots = [
@@ -119,7 +124,7 @@ def _run(flags: argparse.Namespace) -> int:
             only_keys=flags.only_keys,
             ignore_rewritten=flags.ignore_rewritten,
             accept=flags.accept,
-            on_difference=print_difference,
+            on_difference=compare.BatchHandler(print_batch) if as_json else print_difference,
             identity=identity,
             progress=update_bar and (lambda event: update_bar(event.stage, event.done, event.total)),
             **connection,
@@ -151,23 +156,6 @@ def _print_values(difference: KeyDifference, objects: ValuePrinter) -> None:
     for sign, entry in (("-", difference.a), ("+", difference.b)):
         if entry is not None:
             print(f"  {sign} {escape_bytes(entry.value)}")
-
-
-def _key_json(difference: KeyDifference, values: ValuePrinter | None) -> dict[str, Any]:
-    def side_json(entry: Entry | None, value_size: int | None) -> dict[str, Any] | None:
-        if entry is None:
-            return None
-        fields = entry_json(entry, size=value_size)
-        del fields["key"]
-        return fields | values.json_fields(entry) if values else fields
-
-    return {
-        "part": "keys",
-        "key": difference.key,
-        "change": difference.change,
-        "a": side_json(difference.a, difference.size_a),
-        "b": side_json(difference.b, difference.size_b),
-    }
 
 
 def _state_json(difference: ClusterStateDifference) -> dict[str, Any]:

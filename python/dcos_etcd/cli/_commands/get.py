@@ -3,13 +3,17 @@
 import argparse
 import os
 import sys
+from collections.abc import Iterable
 from datetime import datetime, timezone
+from itertools import chain
+from typing import Literal
 
+from dcos_etcd import _core
 from dcos_etcd._base.output.formats import dump_json, escape_bytes, escape_text, format_count, format_time
 from dcos_etcd._base.output.printable import FieldList
 from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd._commands import read
-from dcos_etcd.cli._entries import ENTRY_ROW, entry_json, warn_no_keys
+from dcos_etcd.cli._entries import ENTRY_ROW, warn_no_keys, write_lines
 from dcos_etcd.cli._opening import open_snapshot
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_error, print_stderr, print_warnings, set_hint
 from dcos_etcd.cli._parsing import shared
@@ -111,11 +115,13 @@ def _print_versions(
     flags: argparse.Namespace,
     objects: ValuePrinter,
 ) -> None:
+    def describe(fields: Iterable[object]) -> str:
+        entry = Entry._make(fields)
+        value = {"deleted": True} if entry.deleted else {} if flags.keys_only else objects.json_fields(entry)
+        return dump_json(({"time": times[entry.mod_revision]} if entry.mod_revision in times else {}) | value)
+
     if flags.write_out == "json":
-        for entry in entries:
-            value = {"deleted": True} if entry.deleted else {} if flags.keys_only else objects.json_fields(entry)
-            time = {"time": times[entry.mod_revision]} if entry.mod_revision in times else {}
-            print(dump_json(entry_json(entry, **time, **value)))
+        _core.write_entries(entries, "described", describe, write_lines)
     elif flags.keys_only:
         print(escape_bytes(entries[0].key))
     elif flags.history:
@@ -150,21 +156,22 @@ def _print_prefix(flags: argparse.Namespace, objects: ValuePrinter) -> int:
     if flags.history:
         raise UsageError("--prefix cannot be used with --history")
     with open_snapshot(flags) as snapshot:
-        [prefix], is_empty = choose_prefixes([os.fsencode(flags.key)], snapshot), True
-        for entry in snapshot.range(prefix=prefix):
-            is_empty = False
-            if flags.write_out == "json":
-                fields = {} if flags.keys_only else objects.json_fields(entry)
-                print(dump_json(entry_json(entry, **fields)))
-                continue
+        [prefix] = choose_prefixes([os.fsencode(flags.key)], snapshot)
+        entries = snapshot.range(prefix=prefix)
+        if (first := next(entries, None)) is None:
+            warn_no_keys(snapshot, [prefix])
+            return DONE
+        if flags.write_out == "json":
+            ending: Literal["nothing", "value"] = "nothing" if flags.keys_only else "value"
+            _core.write_entries(chain([first], entries), ending, objects.dump_fields, write_lines)
+            return DONE
+        for entry in chain([first], entries):
             if flags.print_value_only:
                 print(_format_value(objects.read_bytes(entry)))
                 continue
             print(escape_bytes(entry.key))
             if not flags.keys_only:
                 print(objects.describe(entry)[1] or _format_value(entry.value))
-        if is_empty:
-            warn_no_keys(snapshot, [prefix])
     return DONE
 
 

@@ -4,9 +4,10 @@ import argparse
 import os
 from itertools import chain
 
-from dcos_etcd._base.output.formats import dump_json, escape_bytes
+from dcos_etcd import _core
+from dcos_etcd._base.output.formats import escape_bytes
 from dcos_etcd._calls.arguments import check_integer, encode_prefixes
-from dcos_etcd.cli._entries import ENTRY_ROW, entry_json, warn_no_keys
+from dcos_etcd.cli._entries import ENTRY_ROW, warn_no_keys, write_lines
 from dcos_etcd.cli._opening import open_snapshot
 from dcos_etcd.cli._output import DONE
 from dcos_etcd.cli._parsing import shared
@@ -43,12 +44,13 @@ def _run(flags: argparse.Namespace) -> int:
         if first is None:
             warn_no_keys(snapshot, prefixes)
             return DONE
+        if flags.write_out == "json":
+            _core.write_entries(chain([first], entries), "size", None, write_lines)
+            return DONE
         if flags.write_out == "table":
             print(ENTRY_ROW.format("REVISION", "VERSION", "SIZE", "KEY"))
         for entry in chain([first], entries):
-            if flags.write_out == "json":
-                print(dump_json(entry_json(entry, size=len(entry.value))))
-            elif flags.write_out == "simple":
+            if flags.write_out == "simple":
                 print(escape_bytes(entry.key))
             else:
                 key = escape_bytes(entry.key)
