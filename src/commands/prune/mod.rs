@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::time::UNIX_EPOCH;
 
 pub use self::retention::KeepRules;
-use self::retention::NEWEST;
+use self::retention::{NEWEST, WITHIN};
 use crate::base::error::{Error, Result};
 use crate::base::option::IDENTITY;
 use crate::base::progress::Progress;
@@ -287,11 +287,14 @@ fn apply_rules(timeline: &Timeline, rules: &KeepRules) -> Vec<PruneDecision> {
     for ((place, _), reasons) in places.zip(rules.reasons(&with_quorum)) {
         *place = reasons;
     }
-    // Only the manifests of kept backups are read. If one of them is incomplete, the rules keep another backup.
     let kept: BTreeSet<_> =
         keep.iter().enumerate().filter(|(_, rules)| !rules.is_empty()).map(|(one, _)| one).collect();
-    // If all are kept, there is no other one.
-    for backup in kept.iter().filter(|_| kept.len() < backups.len()) {
+    // A manifest is read only if a rule would keep another backup in place of a bad one. Of those in the period of
+    // `within`, that is true only for the oldest.
+    let base = keep.iter().position(|rules| rules.contains(&WITHIN));
+    let decides =
+        |backup: &&usize| kept.len() < backups.len() && (keep[**backup] != [WITHIN] || base == Some(**backup));
+    for backup in kept.iter().filter(decides) {
         let _wanted = timeline.problem(*backup);
     }
     let mut add_all = |backup: usize, reasons: &[&'static str]| {

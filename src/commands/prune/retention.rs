@@ -34,6 +34,9 @@ type PeriodFunction = fn(DateTime<Utc>) -> i64;
 /// Reason to keep the newest good backup, and all backups after it. No rule is needed for it.
 pub(super) const NEWEST: &str = "newest";
 
+/// The rule that keeps all backups of a period.
+pub(super) const WITHIN: &str = "within";
+
 impl KeepRules {
     /// Returns an error if no rule is set.
     pub(super) fn check(&self) -> Result<()> {
@@ -80,7 +83,7 @@ impl KeepRules {
             let within = good.iter().filter(|(_, backup)| backup.created_at >= start);
             within
                 .chain(base.filter(|(_, base)| base.created_at < start))
-                .for_each(|(number, _)| keep(*number, "within"));
+                .for_each(|(number, _)| keep(*number, WITHIN));
         }
         backups.iter().enumerate().filter(|(_, backup)| backup.pinned).for_each(|(number, _)| keep(number, "pinned"));
         rules
