@@ -26,10 +26,10 @@ import dcos_etcd
 from change_log import Recorder, find_last_revision, read_revision
 from dcos_etcd.testing import make_snapshot
 from fill import run_server
-from kubernetes_objects import STORED
 from put_revisions import PutConnection, encode_header, encode_varint
 from report import format_mib, format_table
 from runner import OURS, Benchmark, MeasurementError, create_parser, open_benchmark, print_progress
+from shapes import STORED
 from support.kubernetes.accidents.kubectl import CountedKubectl
 
 if TYPE_CHECKING:

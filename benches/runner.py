@@ -59,13 +59,16 @@ class Benchmark:
             for work in reversed(works) if number % 2 else works:
                 work()
 
-    def measure(self, title: str, command: Sequence[str | Path], created: Path | None = None) -> None:
+    def measure(
+        self, title: str, command: Sequence[str | Path], created: Path | None = None, *, status: int = 0
+    ) -> None:
         """Run a program once and record its time, memory and output size.
 
         Args:
             title: Title in the tables.
             command: The program and its arguments.
             created: File or directory that the program creates. An old one is deleted first.
+            status: The exit status that it must have.
 
         Raises:
             MeasurementError: The program failed or did not create this file.
@@ -80,10 +83,10 @@ class Benchmark:
             raise MeasurementError(f"{command[0]} is not installed")
         measure = [sys.executable, "-I", "-S", HERE / "measure.py", output, program, *command[1:]]
         usage = subprocess.check_output(measure, env=create_clean_environment(), stdin=subprocess.DEVNULL, text=True)
-        wall, cpu, peak, status = usage.split()
-        if status != "0" or (created and not created.exists()):
+        wall, cpu, peak, found = usage.split()
+        if int(found) != status or (created and not created.exists()):
             raise MeasurementError(
-                f"{title} failed with exit status {status}: {output.read_text(errors='replace')[-2000:]}"
+                f"{title} failed with exit status {found}: {output.read_text(errors='replace')[-2000:]}"
             )
         size = created.stat().st_size if created and created.is_file() else 0
         self.record(title, Run(float(wall), float(cpu), int(peak) * 1024, size))
