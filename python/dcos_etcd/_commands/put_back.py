@@ -312,10 +312,13 @@ class PutBackPlan(ReportDisplay):
         return counts.create + counts.update + counts.delete
 
     def __iter__(self) -> Iterator[PlannedKeyChange]:
+        return (build_model(PlannedKeyChange, change) for change in self._list_changes())
+
+    def _list_changes(self) -> Iterator[Data[PlannedKeyChange]]:
         first = 0
         while batch := self._core.changes_from(first):
             first += len(batch)
-            yield from (build_model(PlannedKeyChange, change) for change in batch)
+            yield from batch
 
     @property
     def ok(self) -> bool:

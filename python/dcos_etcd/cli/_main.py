@@ -1,6 +1,7 @@
 """Runs one command of `dcos-etcdctl`, and turns errors and signals into an exit status."""
 
 import argparse
+import gc
 import os
 import signal
 import sys
@@ -48,7 +49,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     Args:
         arguments: The command line without the program name; `None` for `sys.argv`.
     """
-    arguments = sys.argv[1:] if arguments is None else arguments
+    if arguments is None:
+        # The process is ours. With many keys, the usual threshold of 700 new objects costs a fifth of the time.
+        gc.set_threshold(50_000)
+        arguments = sys.argv[1:]
     reconfigure: Callable[..., object] | None = getattr(sys.stdout, "reconfigure", None)
     if reconfigure is not None:
         with suppress(OSError):  # if stdout has text that can't be written, a later flush reports it

@@ -36,7 +36,7 @@ def escape_text(multiline_text: str) -> str:
 
 def escape_line(text: str) -> str:
     """Escape control characters and text direction marks, including line feeds and tabs."""
-    return text.translate(_LINE_ESCAPES)
+    return text if text.isprintable() else text.translate(_LINE_ESCAPES)
 
 
 def escape_bytes(key_or_value: bytes) -> str:

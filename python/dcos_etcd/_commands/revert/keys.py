@@ -64,7 +64,10 @@ def plan_keys(span: _core.Span, request: Request, caller: Caller, rescued: list[
     core_plan, exempt, returned = run_core(task, caller)
     plan = PutBackPlan(core_plan)
     refusal = "; ".join(f"put-back refuses {one.message}" for one in plan.refusals)
-    steps = [RevertStep(key=one.key, action="blocked" if refusal else one.action, detail=refusal) for one in plan]
+    steps = [
+        RevertStep(key=one["key"], action="blocked" if refusal else one["action"], detail=refusal)
+        for one in plan._list_changes()
+    ]
     exemptions = _describe_exemptions()
     # A key that was chosen by name matters even if it changes all the time, as a counter does.
     changed = [key for key, (why, _) in exempt if why == "changed" and key not in request.exact_keys]

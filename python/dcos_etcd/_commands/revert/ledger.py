@@ -49,12 +49,16 @@ class Ledger:
     def refuse(self, step: RevertStep, detail: str, code: Code = "") -> None:
         self.enter(replace(step, action="blocked", detail=detail, code=code))
 
+    @property
+    def is_complete(self) -> bool:
+        return all(state not in (None, "not-back") for _, state in self._entries.values())
+
     def report(self, span: tuple[int, int]) -> RevertReport:
         unread = partial(replace, action="blocked", detail="it was not read back", code="", state="not-back")
         entries = tuple(replace(step, state=state) if state else unread(step) for step, state in self._entries.values())
         left = tuple(one for one in entries if one.state == "not-back")
         return RevertReport(
-            complete=not left,
+            complete=self.is_complete,
             done=tuple(one for one in entries if one.state == "back" and one.key in self.written),
             left=left,
             warnings=tuple(dict.fromkeys(self.warnings)),

@@ -176,7 +176,7 @@ class Work:
         if self.gap and self.request.is_by_time:
             ledger.refuse(RevertStep(key=b"", action="blocked"), self.gap)
         ledger.warnings += self.login_warnings
-        ledger.warnings += filter(None, [self._leave_note(ledger, caller, is_complete=ledger.report(span).complete)])
+        ledger.warnings += filter(None, [self._leave_note(ledger, caller, is_complete=ledger.is_complete)])
         edges = self.edges
         return replace(ledger.report(span), nearby=edges.nearby, wider=edges.wider, unchecked=edges.unchecked)
 
