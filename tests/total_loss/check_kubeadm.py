@@ -15,6 +15,7 @@ from total_loss.steps import paste
 
 CERTIFICATES = "/etc/kubernetes/ssl"
 DATA = "/var/lib/etcddisk/etcd"
+LOAD, COPY, CREATE = KUBERNETES["Back up every hour with a CronJob"]
 READ_SETTINGS = "kubectl -n kube-system get configmap kubeadm-config -o jsonpath='{.data.ClusterConfiguration}'"
 
 
@@ -46,17 +47,20 @@ def rotate_key(nodes):
         write_keys(node, "new")
 
 
-def set_up_job(node):
-    load, copy, create = KUBERNETES["Back up every hour with a CronJob"]
+def load_image(node):
     steps.bring_image(node)
+    paste(node, LOAD.text)
+
+
+def set_up_job(node):
     node.host_path("/opt/dcos-etcd").symlink_to(ROOT)
-    paste(node, load.text + copy.text)
+    paste(node, COPY.text)
     manifest = node.host_path("/root/backup-etcd.yaml")
     text = manifest.read_text().replace("# - {", "- {").replace("age1...", steps.KEY.public)
     manifest.write_text(text.replace("value: /backups/", f'value: "{steps.REPOSITORY}"'))
     values = " ".join(f"--from-literal={name}={value}" for name, value in steps.STORE.environment.items())
     node.run(f"kubectl -n kube-system create secret generic etcd-backup {values}")
-    paste(node, create.text)
+    paste(node, CREATE.text)
 
 
 def list_jobs(node):
@@ -92,6 +96,8 @@ def test_the_bucket_and_the_private_key_bring_the_control_plane_back(tmp_path):
         settings = first.run(READ_SETTINGS)
         # The job then runs on a node that has joined, whose manifest of etcd names other members.
         first.run("kubectl cordon cp1 cp3; kubectl taint node cp2 dedicated=plane:PreferNoSchedule")
+        # A scheduler can miss the cordon for a while after its API server has restarted.
+        cluster.run_on_each(load_image, cluster.planes)
         set_up_job(second)
         rotate_key(cluster.planes)
         earlier = list_jobs(second)

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, ProgressArgument, StrPath
     from dcos_etcd._calls.moments import Revision, Revisions, Time
-    from dcos_etcd._core_types import PutBackResult
+    from dcos_etcd._core_types import Data, PutBackResult
     from dcos_etcd.exceptions import PutBackRefusal
     from dcos_etcd.models import Tls
 
