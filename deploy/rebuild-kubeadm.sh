@@ -114,7 +114,7 @@ note_secrets() {
         "$NOTES/secrets.json" >"$NOTES/secrets"
     newest=$(jq -rs 'max_by(.mod_revision).key // empty' "$NOTES/secrets.json")
     if [ -n "$newest" ]; then
-        read_backup get "$newest" --print-value-only | LC_ALL=C sed -n '1s/^\(k8s:enc\):.*/\1/p' >"$NOTES/encrypted"
+        read_backup get "$newest" --print-value-only --show-secrets | LC_ALL=C sed -n '1s/^\(k8s:enc\):.*/\1/p' >"$NOTES/encrypted"
     fi
 }
 
