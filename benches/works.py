@@ -74,7 +74,7 @@ WORKS = (
         "",
         f"import pyarrow\n{_OPEN}sum(map(len, pyarrow.RecordBatchReader.from_stream(snapshot.to_arrow())))",
     ),
-    Work("diff", f"diff {{archive}} {_LIVE} --only-keys", "dcos_etcd.compare('{archive}', '{url}')", _GET),
+    Work("diff", "diff {archive} {url} --only-keys", "dcos_etcd.compare('{archive}', '{url}')", _GET),
     Work("diff --json", "diff {archive} {empty} --only-keys --json", "", f"{_GET} --write-out=json", PLAIN, status=1),
     Work("log", "log {archive}", "dcos_etcd.log('{archive}')"),
     Work("objects", "objects {archive} -A", _OBJECTS, shapes=("objects",)),
