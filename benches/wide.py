@@ -35,6 +35,9 @@ GROWTH = 10
 
 LEASE_SECONDS = 24 * 3600
 
+OTHER_KEY: Keys = {b"/other": [b""]}
+"""It survives the mistake, so that no backup is empty."""
+
 
 class Row(NamedTuple):
     """One way to do a work at both sizes, and its peer at the larger one."""
@@ -71,7 +74,7 @@ class Scene:
         for name in ("archive", "database", "repository"):
             dcos_etcd.backup(self.names[name], **cluster.access)
         subprocess.run(["zstd", "-q", "-1", self.names["database"]], check=True)
-        make_snapshot(self.names["empty"], {"/other": ""})
+        make_snapshot(self.names["empty"], OTHER_KEY)
         self.names |= {
             "url": cluster.endpoints[0],
             "prefix": SHAPES[shape].prefix,
@@ -114,7 +117,7 @@ def measure_scene(bench: Benchmark, shape: str, size: int) -> None:
     directory.mkdir()
     keys = SHAPES[shape].make(random.Random(f"{bench.options.seed} {shape} {size}"), size)  # noqa: S311 - repeatable
     per_lease = SHAPES[shape].keys_per_lease
-    make_snapshot(directory / "seed.db", {} if per_lease else keys)
+    make_snapshot(directory / "seed.db", OTHER_KEY if per_lease else OTHER_KEY | keys)
     with run_server(directory, directory / "seed.db") as cluster:
         gateway, items = connect(cluster), list(keys.items())
         for start in range(0, len(items), per_lease) if per_lease else ():
