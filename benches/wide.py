@@ -1,10 +1,11 @@
 """Times the commands and their Python calls on data of several shapes and two sizes: `make bench NAME=wide`.
 
-Prints one table, with the worst row first. A row is bad if its peer is faster, or if it grows faster than its data.
+Prints one table, with the worst row first. It has lost the most seconds to its peer, or to linear growth.
 """
 
 from __future__ import annotations
 
+import math
 import os
 import random
 import shlex
@@ -56,6 +57,11 @@ class Row(NamedTuple):
     def ratio(self) -> float | None:
         """Our time as a multiple of the peer's."""
         return self.large.wall / self.peer.wall if self.peer else None
+
+    @property
+    def lost_seconds(self) -> float:
+        """A ratio would rank the start of Python first, which is 0.1 s beside the 0.02 s of a tool in Go."""
+        return self.large.wall - min(GROWTH * self.small.wall, self.peer.wall if self.peer else math.inf)
 
     def format(self) -> list[str]:
         """Return the cells."""
@@ -154,7 +160,7 @@ def main() -> None:
             for size in sizes:
                 measure_scene(bench, shape, size)
             rows += list_rows(bench, shape, *sizes)
-    rows.sort(key=lambda row: max(row.growth / GROWTH, row.ratio or 0), reverse=True)
+    rows.sort(key=lambda row: row.lost_seconds, reverse=True)
     headings = ["work", "way", "shape", "small, s", "large, s", "growth", "MiB", "peer, s", "times the peer's"]
     print(format_table(headings, [row.format() for row in rows]))
 
