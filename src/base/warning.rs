@@ -197,7 +197,8 @@ impl Warnings {
         self.0.iter()
     }
 
-    /// Returns the messages of all warnings.
+    /// Returns the messages of all warnings, for tests.
+    #[cfg(not(private_modules))]
     pub fn messages(&self) -> Vec<&str> {
         self.iter().map(|warning| warning.message.as_str()).collect()
     }

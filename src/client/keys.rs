@@ -209,10 +209,10 @@ impl ClusterKeyReader {
     /// # Errors
     /// Those of [`Self::next_page`].
     pub async fn take_keys(&mut self, keys: &mut &[&[u8]]) -> Result<Vec<KeyVersion>> {
-        while let batch @ [_, _, ..] = &keys[..self.single_keys.min(keys.len())] {
+        while let (batch @ [_, _, ..], rest) = keys.split_at(self.single_keys.min(keys.len())) {
             match self.connection.get_all(batch, &self.options()).await {
                 Ok(found) => {
-                    *keys = &keys[batch.len()..];
+                    *keys = rest;
                     return Ok(found.into_iter().map(KeyVersion::from).collect());
                 }
                 Err(failure) if matches!(failure.kind, FailureKind::Unreachable | FailureKind::TimedOut) => {

@@ -106,7 +106,7 @@ impl DrillFiles {
             self.unread = Some(dir.list()?.into_iter().filter_map(parse).collect());
         }
         let unread = self.unread.get_or_insert_default();
-        let due = &unread[unread.partition_point(|(_, finished_at)| *finished_at < since)..];
+        let (_, due) = unread.split_at(unread.partition_point(|(_, finished_at)| *finished_at < since));
         let (mut found, failure) = share_work(due, READERS, |file| Ok((file.clone(), read_result(dir, file)?)));
         failure?;
         unread.truncate(unread.len() - found.len());

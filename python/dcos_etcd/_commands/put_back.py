@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, ProgressArgument, StrPath
     from dcos_etcd._calls.moments import Revision, Revisions, Time
-    from dcos_etcd._core_types import Data, PutBackResult
+    from dcos_etcd._core_types import PutBackResult
     from dcos_etcd.exceptions import PutBackRefusal
     from dcos_etcd.models import Tls
 
@@ -314,7 +314,7 @@ class PutBackPlan(ReportDisplay):
     def __iter__(self) -> Iterator[PlannedKeyChange]:
         return (build_model(PlannedKeyChange, change) for change in self._list_changes())
 
-    def _list_changes(self) -> Iterator[Data[PlannedKeyChange]]:
+    def _list_changes(self) -> Iterator[Any]:  # its fields as a dictionary
         first = 0
         while batch := self._core.changes_from(first):
             first += len(batch)

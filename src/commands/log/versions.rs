@@ -70,11 +70,11 @@ impl Versions {
         let readers = wanted.iter().map(|(_, revision)| self.open(*revision, progress)).collect::<Result<Vec<_>>>()?;
         let mut found = vec![None; wanted.len()];
         for reader in self.readers() {
-            let is_its = |place: &usize| Arc::ptr_eq(&readers[*place], &reader);
-            let places: Vec<_> = (0..wanted.len()).filter(is_its).collect();
-            let own: Vec<_> = places.iter().map(|place| wanted[*place]).collect();
+            let all = wanted.iter().zip(&mut found).zip(&readers);
+            let (own, places): (Vec<(&[u8], i64)>, Vec<_>) =
+                all.filter(|(_, its)| Arc::ptr_eq(its, &reader)).map(|((key, place), _)| (*key, place)).unzip();
             for (place, version) in places.into_iter().zip(reader.get_versions(&own, progress, &convert)?) {
-                found[place] = version;
+                *place = version;
             }
         }
         Ok(found)

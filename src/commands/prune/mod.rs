@@ -292,10 +292,9 @@ fn apply_rules(timeline: &Timeline, rules: &KeepRules) -> Vec<PruneDecision> {
     // A manifest is read only if a rule would keep another backup in place of a bad one. Of those in the period of
     // `within`, that is true only for the oldest.
     let base = keep.iter().position(|rules| rules.contains(&WITHIN));
-    let decides =
-        |backup: &&usize| kept.len() < backups.len() && (keep[**backup] != [WITHIN] || base == Some(**backup));
-    for backup in kept.iter().filter(decides) {
-        let _wanted = timeline.problem(*backup);
+    let decides = |(backup, rules): &(usize, &Vec<&str>)| !matches!(***rules, [] | [WITHIN]) || base == Some(*backup);
+    for (backup, _) in keep.iter().enumerate().filter(decides).filter(|_| kept.len() < backups.len()) {
+        let _wanted = timeline.problem(backup);
     }
     let mut add_all = |backup: usize, reasons: &[&'static str]| {
         keep.get_mut(backup).filter(|rules| rules.is_empty()).into_iter().for_each(|rules| rules.extend(reasons));

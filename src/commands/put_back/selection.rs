@@ -160,7 +160,7 @@ impl Selection {
         };
         let pairs = || self.keys.iter().zip(live);
         let wanted = pairs().filter_map(|(one, live)| Some((one.key.as_slice(), left_at(one, *live)?)));
-        let mut left = self.versions.get_all(&Vec::from_iter(wanted), progress, digest)?.into_iter();
+        let mut left = self.versions.get_all(&wanted.collect::<Vec<_>>(), progress, digest)?.into_iter();
         let join = |((one, live), old): ((_, &Option<_>), _)| Sides {
             old,
             left: left_at(one, *live).and_then(|_| left.next()?),

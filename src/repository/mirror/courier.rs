@@ -170,7 +170,8 @@ impl<'a> Courier<'a> {
     fn store(&self, parcel: &mut Parcel) -> Result<()> {
         for folder in [Folder::Hashes, Folder::Changes, Folder::Reverts, Folder::Drills, Folder::Snapshots] {
             let files = parcel.iter().filter(|file| file.0 == folder);
-            self.copy.dir(folder).create_all(&Vec::from_iter(files.map(|(_, name, content)| (&**name, &**content))))?;
+            let files: Vec<_> = files.map(|(_, name, content)| (&**name, &**content)).collect();
+            self.copy.dir(folder).create_all(&files)?;
         }
         parcel.clear();
         Ok(())

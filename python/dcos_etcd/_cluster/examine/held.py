@@ -23,7 +23,6 @@ from dcos_etcd.models._convert import build_model
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from dcos_etcd._core_types import Data
     from dcos_etcd.models import DataDirInspection
 
 _MAX_VERSIONS, _MAX_KEYS = 10_000, 200
@@ -100,8 +99,8 @@ def _find_different(snapshot: read.Snapshot, cluster: ClusterAccess, keys: set[b
     """
     different: dict[bytes, Entry | None] = {}
 
-    def note(batch: list[Data[KeyDifference]]) -> None:
-        differences = (build_model(KeyDifference, fields) for fields in batch)
+    def note(batch: _core.Differences) -> None:
+        differences = (build_model(KeyDifference, fields) for fields in batch.to_list())
         different.update((difference.key, difference.b) for difference in differences if difference.key in keys)
 
     task = _core.compare_key_spaces(
