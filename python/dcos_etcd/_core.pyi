@@ -71,6 +71,7 @@ __all__ = [
     "clean_repository_path",
     "compare_key_spaces",
     "confirm_backup",
+    "copy_repository",
     "decode_text",
     "default_quota",
     "diagnose_cluster",
