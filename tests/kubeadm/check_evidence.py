@@ -99,9 +99,10 @@ def test_a_first_node_that_has_started_empty_is_replaced_and_not_recovered_alone
     cluster.run_on_each(lambda node: node.run("ip link set eth0 up"), (second, third))
     wait_until(lambda: second.has_leader() and third.has_leader())
     first.run(f"{ETCDCTL} put mark alone")
-    replaced = call(second, "replace-member", "cp1", "--yes")
+    kept = call(second, "replace-member", "cp1", "--yes")
+    second.run("dcos-etcdctl replace-member cp1 --yes --drop-writes")
 
-    assert (replaced.returncode, "writes that only cp1 has" in replaced.stderr) == (0, True), replaced.stderr
+    check_error(kept, "cp1 has writes that the others lack")
     wait_for_health(cluster)
     check_error(refusal, "cp2", "cp3")
     assert sorted(re.findall(r"the backup also lists (\w+)", plan.stderr)) == ["cp2", "cp3"], plan.stdout + plan.stderr
