@@ -9,7 +9,8 @@ ENTRY_ROW = "{:>10} {:>9} {:>10}  {}"
 
 
 def write_lines(lines: str) -> None:
-    print(lines, end="")
+    """An unbuffered stdout ignores that a write was cut short. The separate last line feed then fails."""
+    print(lines.removesuffix("\n"))
 
 
 def warn_no_keys(snapshot: read.Snapshot, prefixes: list[bytes]) -> None:
