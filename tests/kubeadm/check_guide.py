@@ -90,7 +90,7 @@ def test_a_node_that_was_reset_joins_again(cluster):
     # Without an API server, `kubeadm reset` leaves its member in the list.
     lost.run("mv /etc/kubernetes/admin.conf /root/; kubeadm reset --force")
 
-    for done in (call(lost, "diagnostic"), call(first, "replace-member", "cp3")):
+    for done in (call(lost, "diagnostic"), call(first, "replace-member", "cp3", "--yes")):
         assert (done.returncode, "'kubeadm join'" in done.stderr) == (1, True), done.stderr
         assert "dcos-etcdctl recover" not in done.stdout + done.stderr
 
