@@ -128,7 +128,7 @@ fn rejects_trailing_data_except_zeros_and_text() {
         let mut bytes = archive(codec, &snapshot(4096));
         let len = bytes.len();
         bytes.extend([b'x'; 100]);
-        assert_eq!(1, extract_bytes(&bytes).unwrap().0.origin.warnings.len());
+        assert_eq!(1, extract_bytes(&bytes).unwrap().0.origin.file_warnings().count());
         bytes[len + 50] = 1;
         assert_eq!("compression", defect_code(&bytes));
         bytes[len..].fill(0);
