@@ -71,6 +71,8 @@ def test_a_restore_by_hand_takes_a_backup_or_the_database_of_a_survivor(cluster)
         paste(first, CHECK)
         return read_marks(cluster)
 
+    # Other tests leave the data of timelines with higher revisions, which would need a larger bump.
+    cluster.run_on_each(lambda node: node.run("rm -rf /var/lib/etcd/recovery-* /var/lib/dcos-etcd"), cluster.planes)
     first.run(f"rm -f /root/etcd.tar.zst; {ETCDCTL} put mark saved")
     paste(first, save)
     first.run(f"{ETCDCTL} put mark live")

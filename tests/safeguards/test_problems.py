@@ -124,6 +124,7 @@ FAILS = {
     "member-split": True,
     "not-compared": False,
     "not-encrypted": True,
+    "original-tampered": True,
     "recipient-dropped": True,
     "recipient-skipped": True,
     "settings-rejected": True,
