@@ -70,7 +70,7 @@ AREAS = {
     ),
     "plans": Area(
         ("python/dcos_etcd/_cluster/fleet/recheck.py", "python/dcos_etcd/_cluster/*/loss.py"),
-        ("safeguards/test_recover_ways.py", "safeguards/test_recover_loss.py", "safeguards/test_replace_writes.py"),
+        ("safeguards/test_re*_ways.py", "safeguards/test_recover_loss.py", "safeguards/test_replace_writes.py"),
     ),
     "rescue": Area(
         ("python/dcos_etcd/_commands/revert/rescue.py", "python/dcos_etcd/_commands/revert/volumes.py"),

@@ -62,6 +62,8 @@ def test_a_member_that_crashes_is_replaced(cluster):
 def test_an_undo_onto_damaged_data_ends_after_some_crashes(cluster):
     first = cluster.planes[0]
     first.run("dcos-etcdctl backup /root/crashes.db; dcos-etcdctl recover /root/crashes.db --yes")
+    # The plan of the undo must see the first writes of the API servers. Otherwise it promises to lose none.
+    wait_for_health(cluster)
     for node in cluster.planes:
         node.run("truncate --size=8K $(ls -d /var/lib/etcd/recovery-* | tail -1)/member/snap/db")
 

@@ -35,6 +35,9 @@ def list_running(node):
 
 def recover(node, *words):
     done = call(node, "recover", *words, "--yes", "--json")
+    # An API server that is just starting can make its first write after a plan that has promised to lose none.
+    if "has got writes since the plan was made" in done.stderr:
+        done = call(node, "recover", *words, "--yes", "--json")
     assert done.returncode == 0, done.stderr
     return json.loads(done.stdout)
 
