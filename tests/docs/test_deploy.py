@@ -85,7 +85,7 @@ def test_a_rule_fires_if_the_systemd_service_fails() -> None:
 
     # systemd ignores the failure of a command whose path has the prefix "-".
     commands = [re.findall(r"(?m)^ExecStart=/\S+ (?:/\S+ )?(\w+)", (DEPLOY / unit).read_text()) for unit in units]
-    assert commands == [["backup"], ["run"]]
+    assert commands == [["backup"], ["copy"]]
 
 
 def test_a_stuck_job_ends_before_the_next_one_is_due() -> None:

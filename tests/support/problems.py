@@ -12,7 +12,8 @@ def search(pattern, files):
     return sorted(found)
 
 
-FAILURES = [f"{step}-failed" for step in search(r'(?:_step\(|step=)"(\w+)"', "python/dcos_etcd/_commands/job/*.py")]
+STEPS = search(r'(?:noting_failure\(|FailedStep\(step=)"(\w+)"', "python/dcos_etcd/_commands/**/*.py")
+FAILURES = [f"{step}-failed" for step in STEPS]
 ALERTS = search(r'AlertId::\w+ => "([a-z-]+)",', "src/repository/dangers.rs")
 CLASSES = _core.warning_classes()
 WARNINGS = [name for name, kind in CLASSES.items() if kind != "note"]

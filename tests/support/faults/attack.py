@@ -142,7 +142,12 @@ def read_tree_by_inode(directory: Path) -> dict[tuple[int, int], tuple[int, int,
 
 def main(directory: str, trap_kind: str, part_of_path: str, restore_code: str) -> None:
     attack = RestoreAttack(Path(directory), trap_kind, restore_code)
-    print(*map(attack.attack_at, attack.choose_points(part_of_path)))  # noqa: T201 - the result
+    numbers = attack.choose_points(part_of_path)
+    statuses = {*map(attack.attack_at, numbers)}
+    if len(statuses) == 1:
+        # The number of writes differs between runs, so the only point that fails the restore can have moved.
+        statuses |= {*map(attack.attack_at, range(1, max(numbers) + 5))}
+    print(*statuses)  # noqa: T201 - the result
 
 
 if __name__ == "__main__":
