@@ -11,6 +11,7 @@ from support.command_line import call_main
         ("export a.db -", "can't go to standard output"),
         ("restore a.db --data-dir new --owner 4294967295", "the id is too large"),
         ("restore a.db --data-dir new --prefix=", "must not be empty"),
+        ("restore a.db --root . --owner 1:1", "--owner needs --data-dir"),
         ("restore a.db --data-dir new --revision newest-but-one", "is not a revision"),
         ("revert a.db --revisions 2-3 secret/a configmap/b --dry-run", "of the same kinds"),
         ("backup new.db --containers etcd --endpoints http://127.0.0.1:1", "--endpoints cannot be used with"),
