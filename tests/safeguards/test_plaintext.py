@@ -208,8 +208,7 @@ def test_a_failed_listing_lets_no_plaintext_through(member, archive, object_stor
     flags, writes = [] if "export" in words else cluster_flags(member.access), []
 
     def fail_listing(request):
-        # The start of an upload has no data, and is sent beside the listing.
-        writes.extend([request] * (request.startswith(("PUT", "POST")) and "?uploads" not in request))
+        writes.extend([request] * request.startswith(("PUT", "POST")))
         return "400 BadRequest" if "list-type" in request else None
 
     with FaultyHttpProxy(object_store.endpoint, fail_listing) as proxy:

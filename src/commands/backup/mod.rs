@@ -377,9 +377,8 @@ impl BackupDestination {
         Ok(match choose_destination(location, options)? {
             (format, Some(repository)) => (format, Self::Repository(repository)),
             (format, None) => {
-                let file = PendingFile::create(location)?;
                 options.check_file(location)?;
-                (format, Self::File(file))
+                (format, Self::File(PendingFile::create(location)?))
             }
         })
     }
