@@ -107,7 +107,8 @@ impl DrillFiles {
         }
         let unread = self.unread.get_or_insert_default();
         let (_, due) = unread.split_at(unread.partition_point(|(_, finished_at)| *finished_at < since));
-        let (mut found, failure) = share_work(due, READERS, |file| Ok((file.clone(), read_result(dir, file)?)));
+        let threads = if dir.location().as_local().is_some() { 1 } else { READERS };
+        let (mut found, failure) = share_work(due, threads, |file| Ok((file.clone(), read_result(dir, file)?)));
         failure?;
         unread.truncate(unread.len() - found.len());
         found.sort_by(|(a, _), (b, _)| b.cmp(a));

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use rustix::process::geteuid;
@@ -220,11 +221,12 @@ impl Dir {
             return files.iter().try_for_each(|(name, content)| ignore_existing(self.create(name, content)));
         };
         self.ensure()?;
-        let mut written = Vec::new();
+        let directory = Arc::new(PinnedDir::open(dir).map_err(Error::io("opening directory", dir))?);
+        let (owner, mut written) = (foreign_owner_of(&directory), Vec::new());
         for (name, content) in files {
             let path = dir.join(name);
-            ignore_existing(NewFile::create_another(&path).and_then(|file| {
-                hand_over(file.file(), &path);
+            ignore_existing(NewFile::create_another(&path, &directory).and_then(|file| {
+                give_to(owner, file.file(), &path);
                 file.file().write_all(content).map_err(Error::io("writing", &path))?;
                 written.push(file);
                 Ok(())
@@ -282,14 +284,22 @@ impl Dir {
 
 /// Returns the owner of the directory above `path`, if this process runs as root, and that owner is another user.
 fn foreign_owner(path: &Path) -> Option<(u32, u32)> {
-    let parent = PinnedDir::open(path.parent().filter(|_| geteuid().is_root())?).ok()?.file().metadata().ok()?;
-    (parent.uid() != 0).then(|| (parent.uid(), parent.gid()))
+    foreign_owner_of(&PinnedDir::open(path.parent().filter(|_| geteuid().is_root())?).ok()?)
+}
+
+fn foreign_owner_of(directory: &PinnedDir) -> Option<(u32, u32)> {
+    let directory = directory.file().metadata().ok()?;
+    (geteuid().is_root() && directory.uid() != 0).then(|| (directory.uid(), directory.gid()))
 }
 
 /// Gives the new `file` at `path` the [`foreign_owner`]. In a container or on NFS, even root may lack that right, and a
 /// backup with the wrong owner is better than none.
 pub(super) fn hand_over(file: &File, path: &Path) {
-    if let Some((user, group)) = foreign_owner(path)
+    give_to(foreign_owner(path), file, path);
+}
+
+fn give_to(owner: Option<(u32, u32)>, file: &File, path: &Path) {
+    if let Some((user, group)) = owner
         && let Err(error) = fchown(file, Some(user), Some(group))
     {
         log::warn!("{} does not get the owner of its directory: {error}", path.display());

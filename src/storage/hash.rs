@@ -1,9 +1,7 @@
 //! The BLAKE3 hash of a file as it is stored, which `b3sum` prints. An encrypted file needs no key for it.
 
-use std::io::{self, Write};
-use std::sync::Arc;
-
-use bbolt::{FileSource, ReadAt};
+use std::io::{self, Read, Write};
+use std::path::Path;
 
 use super::disk::open_trusted;
 use super::location::{Location, Place};
@@ -53,26 +51,30 @@ pub fn hash_file(location: &Location, progress: &dyn Progress) -> Result<String>
 
 /// Does the same as [`hash_file`], and passes each part of the file and the size of the file to `consume`.
 pub fn read_hashed(location: &Location, mut consume: impl FnMut(&[u8], u64) -> Result<()>) -> Result<String> {
-    let source = open(location)?;
-    let source = source.read_ahead().unwrap_or(source);
-    let (mut hasher, mut chunk) = (blake3::Hasher::new(), vec![0; CHUNK_LEN]);
-    while hasher.count() < source.len() {
-        chunk.truncate(usize::try_from(source.len() - hasher.count()).unwrap_or(CHUNK_LEN));
-        source.read_exact_at(&mut chunk, hasher.count()).map_err(Error::io("reading", &location.to_path()))?;
-        hasher.update(&chunk);
-        consume(&chunk, source.len())?;
+    let mut hasher = blake3::Hasher::new();
+    let mut add = |chunk: &[u8], len| {
+        hasher.update(chunk);
+        consume(chunk, len)
+    };
+    match location.place() {
+        Place::Local(path) => read_local(path, &mut add)?,
+        #[cfg(feature = "client")]
+        Place::Remote(object) => {
+            let source = super::cloud::ObjectSource::open(object)?;
+            source.read_all(|chunk| add(chunk, bbolt::ReadAt::len(&source)))?;
+        }
     }
     Ok(hasher.finalize().to_string())
 }
 
-fn open(location: &Location) -> Result<Arc<dyn ReadAt>> {
-    match location.place() {
-        Place::Local(path) => {
-            let file = open_trusted(path).map_err(Error::io("opening", path))?;
-            let len = file.metadata().map_err(Error::io("reading", path))?.len();
-            Ok(Arc::new(FileSource::new(file, len)))
-        }
-        #[cfg(feature = "client")]
-        Place::Remote(object) => Ok(Arc::new(super::cloud::ObjectSource::open(object)?)),
+fn read_local(path: &Path, mut consume: impl FnMut(&[u8], u64) -> Result<()>) -> Result<()> {
+    let mut file = open_trusted(path).map_err(Error::io("opening", path))?;
+    let len = file.metadata().map_err(Error::io("reading", path))?.len();
+    let mut chunk = vec![0; CHUNK_LEN];
+    for offset in (0..len).step_by(CHUNK_LEN) {
+        chunk.truncate(usize::try_from(len - offset).unwrap_or(CHUNK_LEN));
+        file.read_exact(&mut chunk).map_err(Error::io("reading", path))?;
+        consume(&chunk, len)?;
     }
+    Ok(())
 }

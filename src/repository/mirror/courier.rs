@@ -24,7 +24,7 @@ use crate::storage::{ListedFile, Location, PendingFile};
 /// Size up to which files are held in memory, alone or together. Larger archives are streamed.
 const MAX_SMALL_LEN: u64 = 4 << 20;
 
-/// Number of large files that are moved at the same time. Between two stores, each needs 84 MiB of memory.
+/// Number of large files that are moved at the same time. Between two stores, each needs 60 MiB of memory.
 const LARGE_THREADS: usize = 2;
 
 /// Numbers of threads for small files, between two disks and with a store.

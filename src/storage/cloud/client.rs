@@ -41,8 +41,7 @@ const MAX_FRAME_LEN: usize = 64 << 10;
 
 /// Splits the body of a request into small frames, without copying it. Only a sent frame counts as progress of a
 /// request, so a large frame would time out on a slow connection.
-pub(super) fn into_frames(body: Vec<u8>) -> PutPayload {
-    let body = Bytes::from(body);
+pub(super) fn into_frames(body: &Bytes) -> PutPayload {
     body.chunks(MAX_FRAME_LEN).map(|frame| body.slice_ref(frame)).collect()
 }
 
@@ -185,6 +184,22 @@ impl ObjectClient {
         self.start_request(async move { receive_body(store.get_opts(&name, options).await?).await })
     }
 
+    /// Does the same as [`Self::start_read`], and returns the frames as they have arrived, which saves a copy.
+    pub(super) fn start_frames(
+        &self,
+        url: &ObjectUrl,
+        range: Range<u64>,
+        e_tag: Option<String>,
+    ) -> PendingRequest<Vec<Bytes>> {
+        let (store, name, len) = (Arc::clone(&self.store), url.object_name(), range.end - range.start);
+        let options = GetOptions { range: Some(GetRange::Bounded(range)), if_match: e_tag, ..GetOptions::default() };
+        self.start_request(async move {
+            let frames: Vec<Bytes> = store.get_opts(&name, options).await?.into_stream().try_collect().await?;
+            let received: usize = frames.iter().map(Bytes::len).sum();
+            if received as u64 == len { Ok(frames) } else { Err(wrong_length()) }
+        })
+    }
+
     /// Reads a whole object.
     pub(super) fn read_object(&self, url: &ObjectUrl, max_len: u64) -> Result<Vec<u8>> {
         let (store, name) = (Arc::clone(&self.store), url.object_name());
@@ -202,8 +217,8 @@ impl ObjectClient {
     /// Creates or replaces an object. The request has no condition, so it can be sent again after a
     /// network error.
     pub(super) fn put(&self, url: &ObjectUrl, content: &[u8]) -> Result<()> {
-        let (store, name, content) = (Arc::clone(&self.store), url.object_name(), content.to_vec());
-        self.run_request(async move { store.put(&name, into_frames(content)).await })
+        let (store, name, content) = (Arc::clone(&self.store), url.object_name(), Bytes::copy_from_slice(content));
+        self.run_request(async move { store.put(&name, into_frames(&content)).await })
             .map(drop)
             .map_err(error_while("writing", url))
     }
@@ -349,7 +364,7 @@ mod tests {
     fn splits_a_body_into_small_frames() {
         let body: Vec<u8> = (0..=250).cycle().take(2 * MAX_FRAME_LEN + 1).collect();
 
-        let frames = into_frames(body.clone());
+        let frames = into_frames(&body.clone().into());
 
         assert_eq!(frames.iter().map(Bytes::len).collect::<Vec<_>>(), [MAX_FRAME_LEN, MAX_FRAME_LEN, 1]);
         assert_eq!(Bytes::from(frames), body);

@@ -1,6 +1,6 @@
 //! Reads any part of an object by range requests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Write};
 use std::mem;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,6 +23,9 @@ const PART_LEN: u64 = 4 << 20;
 
 /// Number of parts that are requested before they are needed.
 const PARTS_AHEAD: u64 = 6;
+
+/// The same for [`ObjectSource::read_all`].
+const PARTS_IN_FLIGHT: usize = 4;
 
 /// Number of parts before the current part that stay in memory, because several threads read at slightly different
 /// positions.
@@ -81,6 +84,24 @@ impl ObjectSource {
             source.end = end.map_err(error_while("reading", url))?;
         }
         Ok(source)
+    }
+
+    /// Passes the whole object to `consume`, in pieces of any length.
+    pub fn read_all(&self, mut consume: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+        consume(&self.start)?;
+        let middle_end = self.len - self.end.len() as u64;
+        let starts = std::iter::successors(Some(self.start.len() as u64), |start| Some(start + PART_LEN));
+        let mut requests = starts.take_while(|start| *start < middle_end).map(|start| {
+            self.client.start_frames(&self.url, start..middle_end.min(start + PART_LEN), self.e_tag.clone())
+        });
+        let mut running: VecDeque<_> = requests.by_ref().take(PARTS_IN_FLIGHT).collect();
+        while let Some(oldest) = running.pop_front() {
+            let frames = oldest.wait().map_err(error_while("reading", &self.url))?;
+            running.extend(requests.next());
+            frames.into_iter().try_for_each(|frame| consume(&frame))?;
+        }
+        // The start of a small object is also its end.
+        if self.len > self.start.len() as u64 { consume(&self.end) } else { Ok(()) }
     }
 
     fn start_reading(&self, range: std::ops::Range<u64>) -> PendingRequest<Bytes> {

@@ -13,6 +13,7 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use object_store::{MultipartUpload, ObjectMeta, PutResult};
 
 use super::client::{ObjectClient, PendingRequest, into_frames};
@@ -50,7 +51,8 @@ pub struct ObjectUpload {
     multipart: Option<Box<dyn MultipartUpload>>,
     /// Bytes that were written, but not sent yet. They become the next part.
     next_part: Vec<u8>,
-    running_parts: VecDeque<PendingRequest<()>>,
+    /// Each with its bytes, whose memory the next part takes over.
+    running_parts: VecDeque<(PendingRequest<()>, Bytes)>,
     len: u64,
     condition: Condition,
 }
@@ -239,26 +241,31 @@ impl ObjectUpload {
     /// Starts to send the bytes in `next_part`, even if the part is not full. Waits first if too many parts are being
     /// sent.
     fn send_part(&mut self) -> io::Result<()> {
-        self.wait_for_parts(MAX_RUNNING_PARTS - 1)?;
-        let part = mem::replace(&mut self.next_part, Vec::with_capacity(PART_LEN));
+        let free = self.wait_for_parts(MAX_RUNNING_PARTS - 1)?;
+        let part = Bytes::from(mem::replace(&mut self.next_part, free.unwrap_or_else(|| Vec::with_capacity(PART_LEN))));
         if let Some(multipart) = self.multipart.as_mut().filter(|_| !part.is_empty()) {
-            self.running_parts.push_back(self.client.start_request(multipart.put_part(into_frames(part))));
+            self.running_parts.push_back((self.client.start_request(multipart.put_part(into_frames(&part))), part));
         }
         Ok(())
     }
 
     /// Sends the last part, and waits for all parts.
     fn send_rest(&mut self) -> io::Result<()> {
-        self.send_part().and_then(|()| self.wait_for_parts(0))
+        self.send_part().and_then(|()| self.wait_for_parts(0)).map(drop)
     }
 
-    /// Waits while more than `max_running` parts are being sent.
-    fn wait_for_parts(&mut self, max_running: usize) -> io::Result<()> {
+    /// Waits while more than `max_running` parts are being sent. Returns the empty buffer of a finished part.
+    fn wait_for_parts(&mut self, max_running: usize) -> io::Result<Option<Vec<u8>>> {
+        let mut free = None;
         while self.running_parts.len() > max_running {
-            let Some(oldest) = self.running_parts.pop_front() else { break };
+            let Some((oldest, part)) = self.running_parts.pop_front() else { break };
             oldest.wait().map_err(|error| to_io_error(&error, &self.url))?;
+            free = part.try_into_mut().ok().map(|mut buffer| {
+                buffer.clear();
+                buffer.into()
+            });
         }
-        Ok(())
+        Ok(free)
     }
 }
 

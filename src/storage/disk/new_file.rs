@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{self, Path, PathBuf};
+use std::sync::Arc;
 
 use rustix::fs::{Access, AtFlags, CWD, access, linkat, syncfs};
 use rustix::io::Errno;
@@ -41,7 +42,7 @@ pub struct NewFile {
 struct TempNameGuard {
     /// The open directory of the file. `path` begins with `/proc/self/fd/N` of this directory, so `path` is valid only
     /// while the directory is open.
-    _directory: PinnedDir,
+    _directory: Arc<PinnedDir>,
     path: PathBuf,
 }
 
@@ -65,20 +66,27 @@ impl NewFile {
     /// Creates the new file like [`NewFile::create`], but with the function `create_unnamed`, which returns `None` if
     /// the file system can't create files without a name.
     fn create_with(path: &Path, create_unnamed: fn(&Path) -> io::Result<Option<File>>) -> Result<Self> {
-        Self::start(path, create_unnamed, true)
-    }
-
-    /// Creates one of many files for [`Self::commit_all`]. It leaves stale files alone, because the search for them reads
-    /// the whole directory.
-    pub fn create_another(path: &Path) -> Result<Self> {
-        Self::start(path, try_linkable, false)
-    }
-
-    fn start(path: &Path, create_unnamed: fn(&Path) -> io::Result<Option<File>>, is_tidying: bool) -> Result<Self> {
         let (parent, name) = split_path(path)?;
         // Syncing the directory at the end needs read permission. The directory is opened now, so that a missing
         // permission is reported before the file is written.
-        let directory = PinnedDir::open(&parent).map_err(Error::io("opening directory", &parent))?;
+        let directory = Arc::new(PinnedDir::open(&parent).map_err(Error::io("opening directory", &parent))?);
+        let new = Self::start(path, &directory, create_unnamed)?;
+        remove_stale_files(&directory.proc_fd_path(), PARTIAL_TAG, &name, &new.file);
+        Ok(new)
+    }
+
+    /// Creates one of many files for [`Self::commit_all`]. `directory` is the parent of `path`. Stale files stay, because
+    /// the search for them reads the whole directory.
+    pub fn create_another(path: &Path, directory: &Arc<PinnedDir>) -> Result<Self> {
+        Self::start(path, directory, try_linkable)
+    }
+
+    fn start(
+        path: &Path,
+        directory: &Arc<PinnedDir>,
+        create_unnamed: fn(&Path) -> io::Result<Option<File>>,
+    ) -> Result<Self> {
+        let (parent, name) = split_path(path)?;
         let pinned = directory.proc_fd_path();
         match fs::symlink_metadata(pinned.join(&name)) {
             Ok(_) => return Err(Error::ArchiveExists { path: path.to_owned() }),
@@ -90,10 +98,7 @@ impl NewFile {
             None => create_temp_file(&pinned, PARTIAL_TAG, &name).map(|(path, file)| (file, Some(path))),
         };
         let (file, temp_path) = create().map_err(Error::io("creating a file in", &parent))?;
-        if is_tidying {
-            remove_stale_files(&pinned, PARTIAL_TAG, &name, &file);
-        }
-        let temporary = temp_path.map(|path| TempNameGuard { _directory: directory, path });
+        let temporary = temp_path.map(|path| TempNameGuard { _directory: Arc::clone(directory), path });
         Ok(Self { file, requested_path: path.to_owned(), parent, name, temporary })
     }
 
