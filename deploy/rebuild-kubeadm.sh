@@ -8,6 +8,7 @@
 #   rebuild-kubeadm.sh restore [FLAG...]  restores etcd's data; the flags go to dcos-etcdctl restore
 #   rebuild-kubeadm.sh start              runs kubeadm init, and deletes the lost control-plane nodes
 #   rebuild-kubeadm.sh prove              compares the running cluster with the backup
+#   rebuild-kubeadm.sh resume             takes a backup, with which the repository accepts the new cluster
 #
 # Run it as root, in the directory that has rescue.env and saved. You can repeat a step that has failed.
 set -Eeuo pipefail
@@ -439,9 +440,26 @@ prove() {
     echo "The cluster is back."
 }
 
+# Step: resume
+
+resume() {
+    local job
+    require_step prove
+    job=$(kubectl -n kube-system get cronjob backup-etcd --ignore-not-found --output name)
+    if [ -z "$job" ]; then
+        echo "The cluster has no CronJob backup-etcd. Run your recorder or timer with --allow-other-cluster until its first backup."
+        return
+    fi
+    job=$(kubectl -n kube-system create job "take-over-$RANDOM" --from "$job" --dry-run=client --output json |
+        jq '.spec.template.spec.containers[0].args += ["--allow-other-cluster"]' |
+        kubectl -n kube-system create --filename - --output name)
+    kubectl -n kube-system wait --for condition=complete --timeout 30m "$job" ||
+        stop "the backup has not succeeded" "read 'kubectl -n kube-system logs $job', and repeat this step"
+}
+
 case ${1:-} in
-    version | configure | files | restore | start | prove) ;;
-    *) sed -n '2,12s/^# \?//p' "$0" >&2 && exit 2 ;;
+    version | configure | files | restore | start | prove | resume) ;;
+    *) sed -n '2,13s/^# \?//p' "$0" >&2 && exit 2 ;;
 esac
 for name in NEW_NAME NEW_ADDRESS RESTORE_AT; do
     [ -n "${!name:-}" ] || stop "$name is not set in this shell" "paste the first block of the runbook again, with your values"
