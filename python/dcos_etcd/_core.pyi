@@ -522,6 +522,7 @@ def prune_backups(
     dry_run: bool,
     confirmed: str | None = None,
     shown: list[str] | None = None,
+    is_copy: bool = False,
 ) -> StartableTask[Data[models.PruneReport]]: ...
 def copy_repository(
     original: str,

@@ -42,6 +42,8 @@ pub struct CopyReport {
     pub missed: Vec<String>,
     /// True if the newest backup is encrypted.
     pub encrypted: bool,
+    /// True if the target may be pruned. With swapped paths, it would never get a backup that is newer than its own.
+    pub follows_original: bool,
     /// The duration in seconds.
     pub duration_seconds: f64,
 }
@@ -72,7 +74,8 @@ pub fn copy(
     let (started, mut report) = (Instant::now(), CopyReport::default());
     let choose = |timeline: &Timeline| choose_kept(timeline, &options.rules);
     let policy = (options.rules != KeepRules::default()).then_some(&choose as Policy<'_>);
-    let (mut refused, mut vanished, mut is_ahead) = (BTreeMap::new(), Vec::new(), false);
+    let (mut refused, mut vanished) = (BTreeMap::new(), Vec::new());
+    let (mut is_copy, mut is_ahead) = (options.is_known, false);
     for round in 0..MAX_ROUNDS {
         let (theirs, own) = (Stock::list(original)?, Stock::list(target)?);
         check_sides(original, &theirs, &own)?;
@@ -80,7 +83,8 @@ pub fn copy(
         if plan.is_suspect() && !options.is_known && !theirs.shares_backup(&own) {
             return Err(refuse_target(original, target));
         }
-        is_ahead = own.newest_time(now) > theirs.newest_time(now);
+        let newest = own.newest_time(now);
+        is_ahead = newest > theirs.newest_time(now);
         report.encrypted = plan.is_encrypted;
         if options.dry_run {
             for item in plan.marks.iter().chain(&plan.backups).chain(&plan.changes) {
@@ -91,6 +95,7 @@ pub fn copy(
         let (size, refusals) = (report.size, refused.len());
         vanished.clear();
         for (item, outcome) in Courier::deliver(&theirs, &own, &plan, progress)? {
+            is_copy |= matches!(outcome, Outcome::Copied) && item.backup_time().filter(|time| *time <= now) > newest;
             match outcome {
                 Outcome::Copied => report.count(item, false),
                 Outcome::Repaired => report.count(item, true),
@@ -106,8 +111,8 @@ pub fn copy(
         }
     }
     report.missed = refused.into_values().chain(vanished).collect();
-    // With swapped paths, the retention of the copy would prune the original.
-    report.missed.extend((is_ahead && policy.is_some()).then(|| {
+    report.follows_original = is_copy && !is_ahead;
+    report.missed.extend((is_ahead && !is_copy && policy.is_some()).then(|| {
         format!(
             "{} has a newer backup than {}, so it is not pruned. Check the order of the two paths, and whether the original \
              has lost backups",

@@ -129,7 +129,7 @@ impl From<PyKeepRules> for KeepRules {
 
 /// Creates a task that deletes the backups that no rule keeps.
 #[pyfunction]
-#[pyo3(signature = (path, rules, *, identities, dry_run, confirmed = None, shown = None))]
+#[pyo3(signature = (path, rules, *, identities, dry_run, confirmed = None, shown = None, is_copy = false))]
 pub(super) fn prune_backups(
     path: PyLocation,
     rules: PyKeepRules,
@@ -137,9 +137,16 @@ pub(super) fn prune_backups(
     dry_run: bool,
     confirmed: Option<String>,
     shown: Option<Vec<String>>,
+    is_copy: bool,
 ) -> PyStartableTask {
     let rules = rules.into();
-    let options =
-        PruneOptions { rules, identities: identities.0, dry_run, confirmed, shown: shown.map(FromIterator::from_iter) };
+    let options = PruneOptions {
+        rules,
+        identities: identities.0,
+        dry_run,
+        confirmed,
+        shown: shown.map(FromIterator::from_iter),
+        is_copy,
+    };
     PyStartableTask::blocking(move |progress| prune(&path.open()?, &options, now_seconds(), progress))
 }

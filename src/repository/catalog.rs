@@ -168,7 +168,7 @@ pub(super) fn parse_backup_name(name: &str) -> Option<(u64, i64)> {
 }
 
 /// The backups in a repository, and the manifests that have no archive.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Catalog {
     /// All complete backups. The oldest backup is the first.
     pub(super) backups: Vec<StoredBackup>,

@@ -26,7 +26,7 @@ const DELETING: &str = "deleting";
 const MAX_RUNNING_AGE: u64 = 24 * 60 * 60;
 
 /// The proofs in a repository, and the manifests that they explain.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Leftovers {
     /// The file names of the manifests whose archives `prune` has deleted.
     pub manifests: Vec<String>,

@@ -225,17 +225,32 @@ def test_a_restore_after_a_wipe_offers_the_recorded_changes(site, copy):
         dcos_etcd.restore(copy.path, data_dir="restored")
 
 
-def test_swapped_paths_do_not_prune_the_original(site, copy):
+@pytest.mark.parametrize("is_current", [False, True])
+def test_swapped_paths_do_not_prune_the_original(site, copy, is_current):
     for _ in range(2):
         back_up(site)
     assert copy.run(keep=()) == []
     wait_for_next_second()
     back_up(site)
+    if is_current:
+        assert copy.run(keep=()) == []
 
-    done = call_main("copy", copy.path, site.path, *NEWEST_ONLY)
+    for _ in range(2):
+        done = call_main("copy", copy.path, site.path, *NEWEST_ONLY)
+        assert (done.returncode, "order of the two paths" in done.stderr) == (int(not is_current), not is_current)
 
-    assert (done.returncode, "order of the two paths" in done.stderr) == (1, True)
     assert len(site.repository.list().snapshots) == 3
+
+
+def test_an_original_that_has_lost_its_newest_backup_is_no_failure_of_the_copy(site, copy):
+    first = back_up(site)
+    wait_for_next_second()
+    second = back_up(site)
+    assert copy.run(keep=()) == []
+    for file in site.path.glob(f"snapshots/{second.name}*"):
+        file.unlink()
+
+    assert (copy.run(), copy.names()) == ([], [first.name, second.name])
 
 
 def test_the_repository_of_another_cluster_is_not_taken_for_a_copy(site, copy):
@@ -285,14 +300,14 @@ def test_a_backup_that_has_failed_its_drill_replaces_no_good_one(site, copy):
     assert (problems[good.name], problems[bad.name], problems.get(old.name)) == (None, "not-restorable", None)
 
 
-def test_the_prune_of_a_copy_gets_the_key_of_the_drill(site, copy):
-    """With it, a forged merged file replaces no small files. That takes ten minutes, so only the key is observed."""
+def test_a_copy_is_pruned_as_a_copy(site, copy):
+    """A merged file takes ten minutes to replace its parts. So a test of the core shows the effect."""
     back_up(site)
 
     with mock.patch.object(upkeep, "prune_task", wraps=upkeep.prune_task) as prune:
-        assert copy.run("--drill", copy.key) == []
+        assert copy.run() == []
 
-    assert prune.call_args.kwargs["identity"] == [copy.key.partition("=")[2]]
+    assert prune.call_args.kwargs["is_copy"]
 
 
 def test_a_backdated_backup_stops_the_pruning(site, copy):

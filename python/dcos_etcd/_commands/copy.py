@@ -148,8 +148,6 @@ class CopyJob:
         """Check the arguments, and return the whole job."""
         # The interval of a copy says nothing about that of the backups.
         job = self.job if every is None or self.job.max_age is not None else self.job._replace(max_age=MAX_AGE)
-        if self.drill is not None and job.prunes:
-            job = job._replace(identity=self.drill.identity or None)
         step = replace(self, original=clean_repository_path(self.original), path=clean_repository_path(self.path))
         check_schedule(step.path, job, every)
         return Steps(step._plan) if dry_run else schedule(step, job, every, before_retry, "copy")
@@ -159,7 +157,7 @@ class CopyJob:
 
     def save(self, target: StrPath) -> Task[JobReport]:
         """Return the task that copies and drills, without the other steps of the job."""
-        return Steps(partial(self._copy_and_drill, os.fspath(target)))
+        return Steps(partial(self._update, os.fspath(target)))
 
     async def _plan(self, run: Runner) -> JobReport:
         path = os.fspath(self.path)
@@ -178,10 +176,9 @@ class CopyJob:
         report = await run(
             StartableTask(core_task, lambda found: build_model(CopyReport, found | fields), self.progress)
         )
-        has_backups = bool(report.backups) or report.ok
-        return add_warnings(report, known.note() if has_backups and not (is_noted or dry_run) else ())
+        return add_warnings(report, known.note() if report.follows_original and not (is_noted or dry_run) else ())
 
-    async def _copy_and_drill(self, path: str, run: Runner) -> JobReport:
+    async def _update(self, path: str, run: Runner) -> JobReport:
         copied, drilled = await self._transfer(path, run, dry_run=False), None
         failures = [FailedStep(step="copy", message=list_some(copied.missed, limit=3))] if copied.missed else []
         if self.drill is not None and copied.encrypted and not self.drill.identity:

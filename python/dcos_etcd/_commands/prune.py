@@ -81,10 +81,17 @@ def prune_task(
     dry_run: bool = False,
     confirmed: str | None = None,
     shown: list[str] | None = None,
+    is_copy: bool = False,
 ) -> StartableTask[PruneReport]:
     """`confirmed` names a backup that was just read back, and need not be read again. Only files in `shown` go."""
     rules, identities = retention.to_rules(), read_identities(identity)
     core_task = _core.prune_backups(
-        core_store(path), rules, identities=identities, dry_run=dry_run, confirmed=confirmed, shown=shown
+        core_store(path),
+        rules,
+        identities=identities,
+        dry_run=dry_run,
+        confirmed=confirmed,
+        shown=shown,
+        is_copy=is_copy,
     )
     return model_task(PruneReport, core_task)

@@ -22,6 +22,8 @@ class CopyReport(WithWarnings, ReportDisplay):
         size: The size of all these in bytes.
         missed: A message for each backup or file that the copy needs, and that the original can't deliver.
         encrypted: True if the newest backup is encrypted.
+        follows_original: True if this run, or an earlier one of this user, has brought the copy its newest backup, and
+            the original is not behind. Only then is the copy pruned, because the paths can't be swapped.
         duration_seconds: The duration of the transfer.
         dry_run: True if nothing was written.
     """
@@ -34,6 +36,7 @@ class CopyReport(WithWarnings, ReportDisplay):
     size: int
     missed: tuple[str, ...]
     encrypted: bool
+    follows_original: bool
     duration_seconds: float
     dry_run: bool
     _problems: tuple[Problem, ...] = field(default=(), metadata={"json": False})

@@ -43,6 +43,9 @@ pub struct PruneOptions {
     pub confirmed: Option<String>,
     /// The names of the backups, manifests and change files in a plan that a person has read. No other is deleted.
     pub shown: Option<BTreeSet<String>>,
+    /// True in the job of a copy. Anyone who can write to the original can forge a merged file, even an encrypted one. So
+    /// the small files stay until their backup goes.
+    pub is_copy: bool,
 }
 
 /// A backup, and the rules that keep it.
@@ -137,8 +140,8 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     let mut decisions: Vec<_> = decisions.into_iter().map(spare).collect();
     let kept = decisions.iter().enumerate().filter(|(_, decision)| !decision.keep.is_empty());
     let kept: BTreeSet<_> = kept.map(|(position, _)| position).collect();
-    let (mut files, locked) =
-        timed!("choosing the change files", survey.ask(|timeline| deletable_files(timeline, &kept, freeze.is_some())))?;
+    let choose = |timeline: &Timeline| deletable_files(timeline, &kept, freeze.is_some(), options.is_copy);
+    let (mut files, locked) = timed!("choosing the change files", survey.ask(choose))?;
     files.retain(|file| is_shown(&file.to_string()));
     let histories = survey.ask(|timeline| timeline.unneeded_histories(&kept))?;
     survey.timeline().check_all_readable()?;
@@ -367,8 +370,13 @@ fn decide_stale(timeline: &Timeline, rules: &KeepRules) -> Vec<PruneDecision> {
 
 /// Returns the change files in the order in which they are deleted, and how many more could be deleted with a key.
 /// With `is_frozen`, only files go whose changes are in another file.
-fn deletable_files(timeline: &Timeline, kept: &BTreeSet<usize>, is_frozen: bool) -> (Vec<ChangeFileName>, usize) {
-    let (superseded, locked) = timeline.superseded_files();
+fn deletable_files(
+    timeline: &Timeline,
+    kept: &BTreeSet<usize>,
+    is_frozen: bool,
+    is_copy: bool,
+) -> (Vec<ChangeFileName>, usize) {
+    let (superseded, locked) = if is_copy { (Vec::new(), 0) } else { timeline.superseded_files() };
     let mut files = if is_frozen { Vec::new() } else { timeline.unneeded_files(kept) };
     files.extend(superseded);
     // A superseded file is found only through the one after it, so the older one must go first.

@@ -10,7 +10,8 @@
 //! | `tampering` | notices a wiped original, and backups with a false time |
 //! | `courier` | moves the files, and checks each on its way |
 //!
-//! Drills, events and the status of the recorder are not copied, because they describe only their own repository.
+//! Events, the status of the recorder and the results of drills describe only their own repository, and are not copied.
+//! The exception is the failed drill of a new backup.
 
 mod courier;
 mod plan;

@@ -65,6 +65,14 @@ impl Item {
         }
     }
 
+    /// Returns the time of a backup.
+    pub fn backup_time(&self) -> Option<u64> {
+        match self {
+            Self::Backup(item) => Some(item.backup.created_at),
+            _ => None,
+        }
+    }
+
     /// Returns its size in bytes.
     pub fn size(&self) -> u64 {
         match self {

@@ -27,6 +27,7 @@ pub struct Stock {
     hashes: Vec<ListedFile>,
     reverts: Vec<ListedFile>,
     snapshots: Vec<ListedFile>,
+    catalog: Catalog,
 }
 
 impl Stock {
@@ -36,13 +37,11 @@ impl Stock {
         // No restore needs these two, and a policy may grant no rights for them.
         let try_list =
             |folder| list(folder).or_else(|error| if is_refusal(&error) { Ok(Vec::new()) } else { Err(error) });
-        Ok(Self {
-            repository: repository.clone(),
-            changes: list(Folder::Changes)?,
-            hashes: try_list(Folder::Hashes)?,
-            reverts: try_list(Folder::Reverts)?,
-            snapshots: list(Folder::Snapshots)?,
-        })
+        let (changes, hashes, reverts) =
+            (list(Folder::Changes)?, try_list(Folder::Hashes)?, try_list(Folder::Reverts)?);
+        let snapshots = list(Folder::Snapshots)?;
+        let catalog = Catalog::new(&snapshots, |name| repository.snapshots.join(name));
+        Ok(Self { repository: repository.clone(), changes, hashes, reverts, snapshots, catalog })
     }
 
     /// Returns whether both listings are of one repository. The same URL alone can be on two servers.
@@ -56,18 +55,18 @@ impl Stock {
 
     /// Returns whether the repository has a complete backup of ours.
     pub fn has_backup(&self) -> bool {
-        !self.catalog().backups.is_empty()
+        !self.catalog.backups.is_empty()
     }
 
     /// Returns whether a backup is in both repositories.
     pub fn shares_backup(&self, other: &Self) -> bool {
         let is_there = |name: &str| other.find(Folder::Snapshots, name).is_some();
-        self.catalog().backups.iter().any(|backup| backup.location.file_name().is_some_and(is_there))
+        self.catalog.backups.iter().any(|backup| backup.location.file_name().is_some_and(is_there))
     }
 
     /// Returns the time of the newest backup that is not from the future.
     pub fn newest_time(&self, now: u64) -> Option<u64> {
-        self.catalog().backups.iter().map(|backup| backup.created_at).filter(|time| *time <= now).max()
+        self.catalog.backups.iter().map(|backup| backup.created_at).filter(|time| *time <= now).max()
     }
 
     /// Returns whether the repository has the main file of an item, whole or not.
@@ -101,7 +100,7 @@ impl Stock {
     }
 
     pub(super) fn catalog(&self) -> Catalog {
-        Catalog::new(&self.snapshots, |name| self.repository.snapshots.join(name))
+        self.catalog.clone()
     }
 
     pub(super) fn change_files(&self) -> Vec<ListedChangeFile> {

@@ -175,6 +175,18 @@ fn prune_keeps_what_the_kept_backups_need() {
     });
 }
 
+/// Whoever can write to the original can forge a merged file.
+#[test]
+fn prune_of_a_copy_keeps_the_parts_of_merged_files() {
+    let saves_parts = |seed: &u64| {
+        let (world, product) = (World::generate(*seed, Writers::Present), Product::new());
+        world.scene.files.write(&product.repository());
+        let (in_copy, in_original) = (product.count_pruned_files(true), product.count_pruned_files(false));
+        in_copy == Some(0) && in_original > Some(0)
+    };
+    assert!(seeds().iter().any(saves_parts));
+}
+
 #[test]
 fn all_members_get_the_same_cluster() {
     for_each_world(Writers::Present, |seed, world, product| {

@@ -211,6 +211,15 @@ impl Product {
         verify_stored(&self.open(), &options, &NoProgress).is_ok()
     }
 
+    /// Prunes with the key, and keeps all backups. Returns the number of change files that would go.
+    pub(crate) fn count_pruned_files(&self, is_copy: bool) -> Option<usize> {
+        let (rules, identities) = (KeepRules { last: 1000, ..KeepRules::default() }, self.identities.clone());
+        let options = PruneOptions { rules, identities, dry_run: true, is_copy, ..PruneOptions::default() };
+        // A merged file must be some minutes old by the clock of the file system.
+        let later = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 3600;
+        prune(&self.open(), &options, later, &NoProgress).ok().map(|report| report.change_files)
+    }
+
     /// Returns the names of the kept backups.
     pub(crate) fn prune(&self, rules: KeepRules, has_key: bool, dry_run: bool) -> Result<Vec<String>, String> {
         let identities = if has_key { self.identities.clone() } else { Identities::default() };

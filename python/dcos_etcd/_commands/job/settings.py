@@ -36,8 +36,6 @@ class JobSettings(NamedTuple):
     """Takes the work that has to wait until the command has printed and sent the result."""
     is_plain: bool = False
     """True if the command has no job flags, and has only added its way to report."""
-    identity: list[str] | None = None
-    """The private keys with which `prune` checks a merged change file, before it deletes the small ones."""
 
     @property
     def prunes(self) -> bool:

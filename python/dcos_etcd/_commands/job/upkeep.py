@@ -199,12 +199,13 @@ class Upkeep:
 
     async def _prune(self, run: Runner, report: JobReport) -> JobReport:
         """Delete old backups, if the new ones are proven and no step has failed."""
-        if not self._settings.prunes or report.failed_steps or not (report.confirmed or report.copy is not None):
+        is_copy = report.copy is not None and report.copy.follows_original
+        if not self._settings.prunes or report.failed_steps or not (report.confirmed or is_copy):
             return report
         failures: list[FailedStep] = []
         name = None if report.backup is None else _name_backup(report.backup)
         with noting_failure("prune", failures):
-            task = prune_task(self._store, self._settings.retention, identity=self._settings.identity, confirmed=name)
+            task = prune_task(self._store, self._settings.retention, confirmed=name, is_copy=is_copy)
             report = replace(report, prune=await run(task))
         return replace(report, failed_steps=tuple(failures))
 
