@@ -43,5 +43,12 @@ fn open_keys(data_dir: &Path, found: &mut MemberInspection, progress: &dyn Progr
     let database = VerifiedSnapshot::of_member(&file, false, progress)?;
     found.revision = Some(database.contents().current_revision());
     found.total_key = Some(database.contents().total_key);
-    SnapshotReader::from_snapshot_file(catch_up_from(file, Some(database), progress)?, progress)
+    let contents = database.contents().clone();
+    let mut reader = SnapshotReader::from_snapshot_file(catch_up_from(file, Some(database), progress)?, progress)?;
+    let has_same_keys = (reader.current_revision(), reader.compact_revision())
+        == (contents.current_revision(), contents.meta.compact_revision());
+    if let Some(keys) = contents.stored_keys().filter(|_| has_same_keys) {
+        reader.stored_keys = keys.into();
+    }
+    Ok(reader)
 }

@@ -24,7 +24,9 @@ use crate::commands::open::{Input, read_metadata};
 use crate::commands::restore::{Holder, find_moved};
 use crate::repository::{self, Earlier, Policy, Request, Selection};
 use crate::snapshot::compose::KeyChange;
-use crate::snapshot::read::{HashKvVariant, KeyCursor, KeyRange, RevisionScan, SnapshotReader, count_written};
+use crate::snapshot::read::{
+    HashKvVariant, KeyCursor, KeyRange, RevisionScan, SnapshotReader, count_keys_at, count_written, find_last_written,
+};
 use crate::snapshot::schema::KeyVersion;
 
 /// Creates a snapshot for tests from changes of keys, and returns the revision of the snapshot. Each change is a key
@@ -332,13 +334,22 @@ impl PySnapshotReader {
         }))
     }
 
-    /// Creates a task for [`last_written`](crate::snapshot::read::KeyIndex::last_written).
-    #[pyo3(signature = (count, *, up_to, revision))]
-    fn last_written(&self, py: Python<'_>, count: usize, up_to: i64, revision: i64) -> PyResult<PyStartableTask> {
-        self.create_task(py, move |store, progress| {
-            let index = store.ensure_index(progress)?;
-            Ok(index.last_written(up_to, revision, count).into_iter().map(<[u8]>::to_vec).collect::<Vec<_>>())
-        })
+    /// Creates a task for [`find_last_written`].
+    #[pyo3(signature = (count, *, up_to))]
+    fn last_written(&self, py: Python<'_>, count: usize, up_to: i64) -> PyResult<PyStartableTask> {
+        let reader = self.reader(py)?;
+        Ok(PyStartableTask::blocking(move |progress| find_last_written(&reader, up_to, count, progress)))
+    }
+
+    /// Creates a task for [`count_keys_at`].
+    fn count_keys_at(&self, py: Python<'_>, revision: i64) -> PyResult<PyStartableTask> {
+        let reader = self.reader(py)?;
+        Ok(PyStartableTask::blocking(move |progress| count_keys_at(&reader, revision, progress)))
+    }
+
+    /// Creates a task that returns the hash and the number of the [stored keys](SnapshotReader::stored_keys).
+    fn stored_keys(&self, py: Python<'_>) -> PyResult<PyStartableTask> {
+        self.create_task(py, move |store, progress| store.stored_keys(progress).map(|keys| (keys.hash, keys.count)))
     }
 
     #[pyo3(signature = (key_range, *, revision, limit, keys_only))]

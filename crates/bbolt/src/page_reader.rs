@@ -24,6 +24,8 @@ pub(crate) struct PageReader<'d, R> {
     window: Vec<u8>,
     start: u64,
     filled: usize,
+    /// The length of the last page with its overflow pages. Its neighbours in the tree are mostly as long.
+    last_page_count: u64,
     /// The memory that copies of pages and inline buckets use now, in bytes.
     used_memory: u64,
 }
@@ -39,7 +41,16 @@ impl<'d, R: ReadAt> PageReader<'d, R> {
     /// Creates a page reader. [`Database::open`](super::Database::open) has checked that all pages below
     /// `high_water_mark` are inside `source`, so page offsets can't overflow.
     pub(crate) fn new(source: &'d R, page_size: u64, high_water_mark: u64) -> Self {
-        Self { source, page_size, high_water_mark, window: Vec::new(), start: 0, filled: 0, used_memory: 0 }
+        Self {
+            source,
+            page_size,
+            high_water_mark,
+            window: Vec::new(),
+            start: 0,
+            filled: 0,
+            last_page_count: 1,
+            used_memory: 0,
+        }
     }
 
     /// Returns the byte offset of page `page_id` in the database file.
@@ -66,6 +77,8 @@ impl<'d, R: ReadAt> PageReader<'d, R> {
         if page_id >= self.high_water_mark {
             return Err(out_of_bounds(page_id, self.high_water_mark).into());
         }
+        // Without the overflow pages, the last of these pages would have to be read a second time.
+        let read_ahead = read_ahead.saturating_add(self.last_page_count.saturating_sub(1));
         let bytes = self.read_pages(page_id, 1, read_ahead.clamp(1, self.high_water_mark - page_id))?;
         PageHeader::decode(bytes).ok_or_else(eof_error)
     }
@@ -102,6 +115,7 @@ impl<'d, R: ReadAt> PageReader<'d, R> {
 
     /// Reads page `page_id` and its overflow pages, which are `page_count` pages in total.
     pub(crate) fn read_page(&mut self, page_id: u64, page_count: u64) -> io::Result<Page<'_>> {
+        self.last_page_count = page_count;
         let offset = self.page_offset(page_id);
         let has_digests = self.source.as_outline().is_some_and(|outline| outline.has_digests(page_id));
         let mut page = Page::new(page_id, offset, self.read_pages(page_id, page_count, page_count)?)?;

@@ -10,7 +10,7 @@ use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::base::version::EtcdVersion;
 use crate::snapshot::schema::{RevisionKey, buckets};
-use crate::snapshot::verify::combine_crcs;
+use crate::snapshot::verify::{StoredKeys, combine_crcs};
 
 /// Variant of etcd's `HashKV` hash. The versions of etcd treat the last compacted revision differently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -82,30 +82,56 @@ impl SnapshotReader {
             return Err(Error::Compacted { revision, compact_revision });
         }
         let compact_revision = compacted.unwrap_or(-1);
+        let hash = self.hash_selected(revision, revision, progress, |at, is_live| {
+            let main = at.revision.main;
+            // If no key is live, etcd hashes all entries, including the compacted ones.
+            let is_compacted = main <= compact_revision && is_live == Some(false);
+            let is_skipped_tombstone =
+                variant == HashKvVariant::SkipsTombstone && at.tombstone && main == compact_revision;
+            !is_compacted && !is_skipped_tombstone
+        })?;
+        Ok(KeySpaceHash { hash, revision, compact_revision })
+    }
+
+    /// Returns the hash and the number of the keys. They are read, unless a check of the pages has found them.
+    ///
+    /// # Errors
+    /// Those of [`SnapshotReader::ensure_index`].
+    pub fn stored_keys(&self, progress: &dyn Progress) -> Result<StoredKeys> {
+        if let Some(known) = self.stored_keys.get() {
+            return self.check_unchanged().map(|()| *known);
+        }
+        let compacted = self.compact_revision().unwrap_or_default();
+        let is_kept = |at: RevisionKey, is_live| at.revision.main > compacted || is_live == Some(true);
+        let hash = self.hash_selected(self.current_revision(), compacted, progress, is_kept)?;
+        let count = self.count_keys(&KeyRange::with_prefix(b""), None, progress)?;
+        Ok(*self.stored_keys.get_or_init(|| StoredKeys { hash, count }))
+    }
+
+    /// Hashes the entries up to `revision` that `select` chooses. It is told whether an entry is live at `live_at`, or
+    /// `None` if no entry is, or if there was no compaction.
+    fn hash_selected(
+        &self,
+        revision: i64,
+        live_at: i64,
+        progress: &dyn Progress,
+        select: impl Fn(RevisionKey, Option<bool>) -> bool,
+    ) -> Result<u32> {
+        let compacted = self.compact_revision();
         // Which entries count is known only after the last one. Their CRCs save a second read of the database.
         let lacks_index = compacted.is_some() && self.built_index().is_none();
         let crcs = lacks_index.then(|| self.index_with_crcs(progress)).transpose()?;
         let index = compacted.map(|_| self.ensure_index(progress)).transpose()?;
-        // If no key is live, etcd hashes all entries, including the compacted ones. This function does the same, so
-        // that its hash matches etcd's.
-        let live_entries =
-            index.as_ref().map(|index| index.live_entries(revision, &KeyRange::full())).filter(EntrySet::has_entries);
+        let live =
+            index.as_ref().map(|index| index.live_entries(live_at, &KeyRange::full())).filter(EntrySet::has_entries);
         let is_hashed = |entry: u64, at: RevisionKey| {
-            let main = at.revision.main;
-            let is_compacted =
-                main <= compact_revision && live_entries.as_ref().is_some_and(|keep| !keep.contains(entry));
-            let is_skipped_tombstone =
-                variant == HashKvVariant::SkipsTombstone && at.tombstone && main == compact_revision;
-            main <= revision && !is_compacted && !is_skipped_tombstone
+            at.revision.main <= revision && select(at, live.as_ref().map(|live| live.contains(entry)))
         };
-        let hash = match index.zip(crcs) {
-            Some((index, crcs)) => (0..)
-                .zip(index.revision_keys().zip(crcs))
-                .filter(|(entry, (at, _))| is_hashed(*entry, *at))
-                .fold(crc32c::crc32c(buckets::KEY), |hash, (_, (_, (crc, len)))| combine_crcs(hash, crc, len as usize)),
-            None => self.hash_entries(revision, &is_hashed, progress)?,
-        };
-        Ok(KeySpaceHash { hash, revision, compact_revision })
+        let Some((index, crcs)) = index.zip(crcs) else { return self.hash_entries(revision, &is_hashed, progress) };
+        Ok((0..)
+            .zip(index.revision_keys().zip(crcs))
+            .filter(|(entry, (at, _))| is_hashed(*entry, *at))
+            .fold(crc32c::crc32c(buckets::KEY), |hash, (_, (_, (crc, len)))| combine_crcs(hash, crc, len as usize)))
     }
 
     /// Reads the entries up to `revision`, and hashes those that `is_hashed` selects by their number and revision.

@@ -1,7 +1,6 @@
 //! Ranges of keys, and the index in which they are searched. The index has all keys of a snapshot with their revisions.
 //! It is used like etcd's treeIndex, but has no generations.
 
-use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::ops::Range;
 use std::sync::OnceLock;
@@ -216,20 +215,6 @@ impl KeyIndex {
             }
         }
         entries
-    }
-
-    /// Returns the `count` keys that were written last up to revision `up_to`, of those that have stayed unchanged until
-    /// `revision`. The newest comes first.
-    pub fn last_written(&self, up_to: i64, revision: i64, count: usize) -> Vec<&[u8]> {
-        let mut newest = BTreeMap::new();
-        for (id, _) in (0..).map(KeyId).zip(&self.key_ends).filter(|(id, _)| !self.key_by_id(*id).is_empty()) {
-            let entry = self.live_entry(id, revision).filter(|entry| self.main_revision(*entry) <= up_to);
-            newest.extend(entry.map(|entry| (entry, id)));
-            if newest.len() > count {
-                newest.pop_first();
-            }
-        }
-        newest.into_values().rev().map(|id| self.key_by_id(id)).collect()
     }
 
     fn sorted_ids(&self) -> &Vec<u32> {

@@ -19,7 +19,7 @@ use crate::snapshot::file::{Origin, RandomAccessArchive, SnapshotFile, SnapshotF
 use crate::snapshot::schema::{
     KeyBucketEntry, KeySpace, MetaBucketContents, NEWEST_STORAGE_VERSION, Revision, buckets, open_key_space,
 };
-use crate::snapshot::verify::{self, DatabaseSummary};
+use crate::snapshot::verify::{self, DatabaseSummary, StoredKeys};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
@@ -48,6 +48,7 @@ pub struct SnapshotReader {
     meta: MetaBucketContents,
     last_key_revision: i64,
     warnings: Vec<String>,
+    pub(crate) stored_keys: OnceLock<StoredKeys>,
     index: OnceLock<Arc<KeyIndex>>,
     /// The part of the index that was built so far. A thread holds the lock while it adds some entries to the index. It
     /// never holds the lock while it calls [`Progress`], because a progress callback or a signal handler may read the
@@ -139,6 +140,7 @@ impl SnapshotReader {
             meta,
             last_key_revision,
             warnings,
+            stored_keys: OnceLock::new(),
             index: OnceLock::new(),
             partial_index: Mutex::default(),
             has_changes: false,

@@ -19,7 +19,7 @@ use crate::snapshot::file::tests::{archive, archive_with_key_revisions};
 use crate::snapshot::file::{Codec, KeyRevisionCollector, hash_key};
 use crate::snapshot::schema::proto::{append_bytes, append_uint};
 use crate::snapshot::schema::{KeyVersion, Revision, buckets};
-use crate::snapshot::verify::{VerifyOptions, verify};
+use crate::snapshot::verify::{DatabaseSummary, StoredKeys, VerifyOptions, verify};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
@@ -567,5 +567,70 @@ fn rejects_databases_of_other_programs_and_newer_versions() {
         let verified = verify(&Location::local(directory.path().join("db")), &options, &NoProgress);
         assert_eq!(refused, matches!(verified, Err(Error::StorageVersion { .. })), "{version}");
         assert_eq!(refused, verified.is_err());
+    }
+}
+
+/// Writes or deletes each key in a revision of its own, and leaves gaps between the revisions.
+fn write_history(changes: &[(u8, bool, i64)]) -> (HistoryBuckets, Vec<i64>) {
+    let (mut writer, mut revisions) = (TestKeyWriter::default(), vec![1]);
+    for &(key, is_deletion, gap) in changes {
+        let main = revisions.last().unwrap() + gap;
+        let is_deletion = is_deletion && writer.live.contains_key(&[key][..]);
+        writer = if is_deletion { writer.delete(main, 0, &[key]) } else { writer.put(main, 0, &[key], &[key], 0) };
+        revisions.push(main);
+    }
+    (writer.buckets(), revisions)
+}
+
+/// Returns the keys as a check of the pages finds them, and as a reader does.
+fn read_stored_keys(buckets: &HistoryBuckets) -> (Option<StoredKeys>, StoredKeys) {
+    let database = bbolt::Database::open(build_database(PAGE_SIZE, buckets).unwrap()).unwrap();
+    let (summary, _, _) = DatabaseSummary::read(&database, &NoProgress).unwrap();
+    (summary.stored_keys(), open(buckets).store.stored_keys(&NoProgress).unwrap())
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn the_last_entries_show_the_same_past_as_the_index(
+        changes in proptest::collection::vec((1..7_u8, any::<bool>(), prop_oneof![Just(1), Just(1 << 30)]), 1..40),
+        (asked, compacted, count) in (any::<prop::sample::Index>(), any::<prop::sample::Index>(), 1..5_usize),
+    ) {
+        let (buckets, revisions) = write_history(&changes);
+        let (up_to, compacted) = (*asked.get(&revisions), *compacted.get(&revisions));
+        let OpenTestSnapshot { store, _directory } = open(&mark_compacted(buckets, compacted));
+        let mut expected = rows(&store, &KeyRange::with_prefix(b""), Some(up_to.max(compacted)));
+        if up_to >= compacted {
+            prop_assert_eq!(count_keys_at(&store, up_to, &NoProgress).unwrap(), expected.len() as u64);
+        }
+        expected.retain(|row| row.mod_revision <= up_to);
+        expected.sort_by_key(|row| -row.mod_revision);
+        expected.truncate(count);
+        prop_assert_eq!(find_last_written(&store, up_to, count, &NoProgress).unwrap(), expected);
+    }
+
+    #[test]
+    fn stored_keys_are_the_same_before_and_after_the_work_of_a_compaction(
+        changes in proptest::collection::vec((1..7_u8, any::<bool>(), Just(1)), 1..40),
+        compacted in any::<prop::sample::Index>(),
+    ) {
+        let (buckets, revisions) = write_history(&changes);
+        let compacted = *compacted.get(&revisions);
+        let before = mark_compacted(buckets, compacted);
+        let live = rows(&open(&before).store, &KeyRange::with_prefix(b""), Some(compacted));
+        let mut after = before.clone();
+        after.get_mut(buckets::KEY).unwrap().retain(|revision, _| {
+            *revision >= at(compacted + 1, 0) || live.iter().any(|row| at(row.mod_revision, 0) == *revision)
+        });
+
+        let ((checked_before, read_before), (checked, read)) = (read_stored_keys(&before), read_stored_keys(&after));
+
+        prop_assert_eq!((checked, read), (Some(read_before), read_before));
+        prop_assert_eq!(checked_before, (before == after).then_some(read));
+        if let Some(mut entry) = after.get_mut(buckets::KEY).unwrap().last_entry() {
+            entry.get_mut()[2] ^= 0x40;
+            prop_assert_ne!(read_stored_keys(&after).1.hash, read.hash);
+        }
     }
 }

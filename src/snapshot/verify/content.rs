@@ -40,6 +40,10 @@ pub const PERMANENT: &str = "All locks and leader keys then stay for ever, so de
 pub struct DatabaseSummary {
     /// CRC-32C of all buckets, the same value as [`SnapshotStatus::hash`](super::SnapshotStatus::hash).
     pub hash: u32,
+    /// CRC-32C of the name and the entries of bucket `key`.
+    pub key_hash: u32,
+    /// Main revision of the first entry that is a deletion, or replaces an earlier entry.
+    pub first_overwrite: Option<i64>,
     /// Main revision of the last key of bucket `key`, 0 if the bucket is empty.
     pub last_revision: i64,
     /// Highest main revision before the last key that bucket `key` lacks, or has only in part. 0 if there is none.
@@ -78,6 +82,16 @@ pub struct DatabaseSummary {
     pub needs: Needs,
 }
 
+/// What the copies of one revision and one compaction must have in common, whichever etcd has written them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoredKeys {
+    /// CRC-32C of the entries that are live at the last compaction, or are later. Unlike etcd's `HashKV`, it does not
+    /// depend on later writes, so the check of the pages can compute it.
+    pub hash: u32,
+    /// Number of live keys that clients can read.
+    pub count: u64,
+}
+
 impl DatabaseSummary {
     /// Returns the revision that a server has after it starts with this database.
     pub fn current_revision(&self) -> i64 {
@@ -93,6 +107,13 @@ impl DatabaseSummary {
     /// Returns the number of live keys that clients can read.
     pub fn client_key_count(&self) -> u64 {
         self.total_key.saturating_sub(self.has_live_empty_key.into())
+    }
+
+    /// Returns the hash and the number of the keys, unless the bucket has entries that its last compaction should remove.
+    pub fn stored_keys(&self) -> Option<StoredKeys> {
+        let compacted = self.meta.compact_revision().unwrap_or_default();
+        let is_compact = self.first_overwrite.is_none_or(|first| first > compacted);
+        is_compact.then(|| StoredKeys { hash: self.key_hash, count: self.client_key_count() })
     }
 
     /// Returns the revision of an unfinished compaction that has already removed the last entry of bucket `key`. The
@@ -208,6 +229,8 @@ struct EntryChecker {
     contents: DatabaseSummary,
     /// Name of the current bucket. Empty if etcd does not use a bucket with this name.
     bucket_name: &'static [u8],
+    /// CRC-32C and length of the name of the current bucket, and of its entries so far.
+    bucket_crc: (u32, usize),
     /// Names of the etcd buckets that exist.
     found_buckets: Vec<&'static [u8]>,
     /// Buckets whose name seems to be damaged: the name that etcd uses, and the name in the database.
@@ -223,6 +246,7 @@ impl EntryChecker {
         Self {
             contents: DatabaseSummary::default(),
             bucket_name: b"",
+            bucket_crc: (0, 0),
             found_buckets: Vec::new(),
             misnamed_buckets: Vec::new(),
             key_bucket: KeyBucketChecker::default(),
@@ -232,8 +256,25 @@ impl EntryChecker {
         }
     }
 
+    fn leave_bucket(&mut self) {
+        let (crc, len) = std::mem::take(&mut self.bucket_crc);
+        self.contents.hash = combine_crcs(self.contents.hash, crc, len);
+        if self.bucket_name == buckets::KEY {
+            self.contents.key_hash = crc;
+        }
+    }
+
+    fn apply(&mut self, revision: i64, operation: HashedKeyOperation) {
+        let count = self.counter.live_key_count();
+        self.counter.apply(operation);
+        if self.counter.live_key_count() <= count {
+            self.contents.first_overwrite.get_or_insert(revision);
+        }
+    }
+
     /// Adds the defects that are known only after all entries were checked. Returns the summary and the defects.
     fn finish(mut self) -> (DatabaseSummary, Vec<Defect>) {
+        self.leave_bucket();
         for name in [buckets::KEY, buckets::META] {
             if !self.found_buckets.contains(&name) {
                 let name = String::from_utf8_lossy(name);
@@ -276,8 +317,8 @@ impl EntryChecker {
         let bad = |code: &'static str| move |message: String| (code, message);
         match self.bucket_name {
             buckets::KEY => {
-                let operation = self.key_bucket.add(element, self.counter.hasher())?;
-                self.counter.apply(operation);
+                let (revision, operation) = self.key_bucket.add(element, self.counter.hasher())?;
+                self.apply(revision, operation);
             }
             // The other buckets reject a revision by its key alone, or have no rules.
             buckets::META | buckets::AUTH | buckets::CLUSTER if element.is_digest => {
@@ -331,7 +372,8 @@ impl DatabaseVisitor for EntryChecker {
     type Accumulator = BatchChecker;
 
     fn enter_bucket(&mut self, name: &[u8]) {
-        self.contents.hash = crc32c::crc32c_append(self.contents.hash, name);
+        self.leave_bucket();
+        self.hash_entries(name);
         let known_name = buckets::ALL.into_iter().find(|expected| *expected == name);
         self.bucket_name = known_name.unwrap_or_default();
         match known_name {
@@ -346,7 +388,8 @@ impl DatabaseVisitor for EntryChecker {
 
     fn visit_entry(&mut self, element: EntryRef<'_>) {
         if let Some(digest) = Digest::of(&element) {
-            self.contents.hash = digest.extend_crc(self.contents.hash);
+            let (crc, len) = self.bucket_crc;
+            self.bucket_crc = (digest.extend_crc(crc), len + digest.len as usize);
         }
         if let Err((code, message)) = self.add(&element) {
             self.visit_defect(Defect::new(code, message).on_page(element.page).at_offset(element.offset));
@@ -354,7 +397,8 @@ impl DatabaseVisitor for EntryChecker {
     }
 
     fn hash_entries(&mut self, keys_and_values: &[u8]) {
-        self.contents.hash = crc32c::crc32c_append(self.contents.hash, keys_and_values);
+        let (crc, len) = self.bucket_crc;
+        self.bucket_crc = (crc32c::crc32c_append(crc, keys_and_values), len + keys_and_values.len());
     }
 
     fn visit_nested(&mut self, element: EntryRef<'_>) {
@@ -405,8 +449,9 @@ impl DatabaseVisitor for EntryChecker {
         self.key_bucket.has_ipam_keys |= has_ipam_keys;
         self.key_bucket.has_bootstrap_key |= has_bootstrap_key;
         self.key_bucket.wrong_mod_revisions += wrong_mod_revisions;
-        self.contents.hash = combine_crcs(self.contents.hash, accumulator.crc, accumulator.len);
-        accumulator.operations.into_iter().for_each(|operation| self.counter.apply(operation));
+        let (crc, len) = self.bucket_crc;
+        self.bucket_crc = (combine_crcs(crc, accumulator.crc, accumulator.len), len + accumulator.len);
+        accumulator.operations.into_iter().for_each(|(revision, operation)| self.apply(revision, operation));
         Ok(())
     }
 }
@@ -419,7 +464,7 @@ struct BatchChecker {
     key_bucket: KeyBucketChecker,
     crc: u32,
     len: usize,
-    operations: Vec<HashedKeyOperation>,
+    operations: Vec<(i64, HashedKeyOperation)>,
 }
 
 impl EntryAccumulator for BatchChecker {
@@ -466,12 +511,12 @@ impl KeyBucketChecker {
         Some(previous)
     }
 
-    /// Checks and counts the next entry. Returns its put or deletion for the [`LiveKeyCounter`].
+    /// Checks and counts the next entry. Returns its main revision, and its put or deletion for the [`LiveKeyCounter`].
     fn add(
         &mut self,
         element: &EntryRef<'_>,
         hasher: &OperationHasher,
-    ) -> std::result::Result<HashedKeyOperation, BareDefect> {
+    ) -> std::result::Result<(i64, HashedKeyOperation), BareDefect> {
         let at @ RevisionKey { revision, tombstone } =
             RevisionKey::parse(element.key).map_err(|error| ("revision-malformed", error))?;
         let Revision { main, sub } = revision;
@@ -496,7 +541,7 @@ impl KeyBucketChecker {
         }
         self.has_ipam_keys |= facts.is_ipam;
         self.has_bootstrap_key |= facts.is_bootstrap;
-        Ok(hasher.classify(&facts, tombstone))
+        Ok((main, hasher.classify(&facts, tombstone)))
     }
 }
 

@@ -40,7 +40,7 @@ mod verified_snapshot;
 
 pub(crate) use bare_database::{warn_about_meta, warn_about_origin};
 pub(crate) use content::misnamed_bucket;
-pub use content::{DatabaseSummary, NO_KEYS_WARNING, PERMANENT};
+pub use content::{DatabaseSummary, NO_KEYS_WARNING, PERMANENT, StoredKeys};
 pub(crate) use crc::combine_crcs;
 pub(crate) use digest::crc_of;
 pub use entries::{EntryList, HashedEntry};

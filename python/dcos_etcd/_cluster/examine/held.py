@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import ClusterAccess, encode_prefixes
-from dcos_etcd._calls.tasks import StartableTask, run_quietly
+from dcos_etcd._calls.tasks import StartableTask, run_quietly, run_raw
 from dcos_etcd._cluster.judge.evidence import NOT_ASKED, Unknown
 from dcos_etcd._commands import read
 from dcos_etcd._commands.verify import verify
@@ -47,9 +47,10 @@ def read_keys(
     """Open the data as `recover` would, which compares the database with the WAL, unless it is `opened` already."""
 
     def summarize(snapshot: read.Snapshot) -> Reading:
-        key_space = snapshot.hash_kv()  # its pass also builds the index that the rest needs
+        key_hash, count = run_raw(snapshot._core.stored_keys())
+        key_space = HashKv(hash=key_hash, revision=snapshot.revision, compact_revision=snapshot.compact_revision)
         is_held = bool(endpoints) and not data.in_use and _is_held(snapshot, endpoints, access)
-        return Reading(is_read=True, is_held=is_held, key_count=len(snapshot), hash=key_space)
+        return Reading(is_read=True, is_held=is_held, key_count=count, hash=key_space)
 
     if opened is not None:
         with suppress(EtcdError, OSError):  # etcd has started since, so a copy is needed

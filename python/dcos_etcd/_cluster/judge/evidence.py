@@ -183,7 +183,7 @@ class Evidence:
         revision: The revision that etcd reports, or else an upper limit from its data.
         applied: The raft index that its database has.
         key_count: The number of its keys.
-        stored_hash: The hash of the keys in its files, at their last revision.
+        stored_hash: The hash of the keys in its files, at their last revision. It is not etcd's `HashKV`.
         empty_start: What shows that it has lately started without the data that it had before.
         lost_log: What shows that it has begun a new log over its database, so that the log does not lead to its keys.
         has_failed_proof: True if the last new member got other keys from the log of this cluster.

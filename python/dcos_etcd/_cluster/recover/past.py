@@ -12,11 +12,12 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from dcos_etcd._calls.tasks import run_raw
+from dcos_etcd._calls.tasks import run_quietly, run_raw
 from dcos_etcd._cluster.recover import calls, identity
 from dcos_etcd._commands import read
 from dcos_etcd._machine.member_files import open_view
 from dcos_etcd.exceptions import EtcdError, SnapshotWarning
+from dcos_etcd.models import Entry
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.recover.export import ChosenData
     from dcos_etcd._cluster.recover.planning import Draft
     from dcos_etcd._machine.journal import Recovery
-    from dcos_etcd.models import Entry, MemberSetup
+    from dcos_etcd.models import MemberSetup
 
 _COMPARED_KEYS = 50
 
@@ -101,11 +102,10 @@ def find_past(snapshot: read.Snapshot, revision: int) -> calls.Past | None:
     """Return `None` if the data has not reached the revision."""
     if snapshot.revision < revision:
         return None
-    view = snapshot.at_revision(max(revision, snapshot.compact_revision))
-    last = run_raw(snapshot._core.last_written(_COMPARED_KEYS, up_to=revision, revision=view.revision))
+    last = run_quietly(tuple[Entry, ...], snapshot._core.last_written(_COMPARED_KEYS, up_to=revision))
     return calls.Past(
-        digests=tuple((key.hex(), _digest(view[key])) for key in last),
-        count=len(view) if view.revision == revision else None,
+        digests=tuple((entry.key.hex(), _digest(entry)) for entry in last),
+        count=run_raw(snapshot._core.count_keys_at(revision)) if revision >= snapshot.compact_revision else None,
     )
 
 
