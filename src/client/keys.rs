@@ -19,8 +19,8 @@ const FIRST_PAGE_KEYS: i64 = 64;
 /// Maximum number of keys in a page. The size of the next keys is estimated from the keys in the last page. The maximum
 /// limits the size of a page if this estimate is far too low.
 const MAX_PAGE_KEYS: i64 = 16384;
-/// Number of single keys in a request. It is the default of etcd's `--max-txn-ops`.
-const MAX_SINGLE_KEYS: usize = 128;
+/// The default of etcd's `--max-txn-ops`. If a server has a lower limit, smaller transactions are sent.
+pub(crate) const MAX_TXN_OPS: usize = 128;
 
 /// Reads the keys of a range in key order, one page at a time. All pages show the keys at the same revision.
 ///
@@ -87,7 +87,7 @@ impl ClusterKeyReader {
             next: Some(SMALLEST_KEY.to_vec()),
             end: SMALLEST_KEY.to_vec(),
             limit: FIRST_PAGE_KEYS,
-            single_keys: MAX_SINGLE_KEYS,
+            single_keys: MAX_TXN_OPS,
             is_behind_proxy: false,
         }
     }

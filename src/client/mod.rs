@@ -27,6 +27,7 @@ pub use access::{ClusterAccess, EndpointUrl, TlsOptions};
 pub use connect::{Connection, EndpointConnector};
 pub use failure::{FailureKind, RequestFailure, RequestResult};
 pub use keys::ClusterKeyReader;
+pub(crate) use keys::MAX_TXN_OPS;
 pub use membership::{MemberChange, change_members};
 pub(crate) use metrics::peer_metrics;
 pub use peer::{PeerProbe, Reach, probe_peer};

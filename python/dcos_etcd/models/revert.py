@@ -187,8 +187,9 @@ def advise_repeating(first: int, last: int) -> str:
 
 def name_step(step: RevertStep) -> str:
     """Return the key, or a text such as `secrets shop/db`."""
-    name = "/".join(filter(None, (step.namespace, step.name)))
-    return f"{step.resource} {name}" if step.resource else escape_bytes(step.key) or "(unknown keys)"
+    if not step.resource:
+        return escape_bytes(step.key) or "(unknown keys)"
+    return f"{step.resource} {'/'.join(filter(None, (step.namespace, step.name)))}"
 
 
 def count_actions(steps: Iterable[RevertStep]) -> str:
@@ -207,8 +208,10 @@ def _rows(steps: Iterable[RevertStep]) -> Iterator[tuple[str, str, str]]:
         if one.action == "skip" and one.resource:
             if one.code != "routine":
                 skipped.setdefault((one.resource, one.detail), []).append(name_step(one).partition(" ")[2])
+        elif one.action != "unchanged" and not one.fields:
+            yield one.action, name_step(one), one.detail and Prose(one.detail)
         elif one.action != "unchanged":
-            first, *rest = (*filter(None, [Prose(one.detail)]), *one.fields) or ("",)
+            first, *rest = (*filter(None, [Prose(one.detail)]), *one.fields)
             yield one.action, name_step(one), first
             yield from (("", "", line) for line in rest)
     for (resource, detail), names in skipped.items():

@@ -9,12 +9,10 @@ use crate::base::progress::{Progress, ProgressStage};
 use crate::base::size::format_size;
 use crate::base::timing::timed;
 use crate::client::{
-    ClusterWriter, ConditionalWrite, FailureKind, RequestFailure, RequestResult, TransactionOutcome, WriteAction,
+    ClusterWriter, ConditionalWrite, FailureKind, MAX_TXN_OPS, RequestFailure, RequestResult, TransactionOutcome,
+    WriteAction,
 };
 
-/// Maximum number of keys in a transaction. 128 is the default of etcd's `--max-txn-ops`. If a server has a lower
-/// limit, smaller transactions are sent.
-const MAX_KEYS: usize = 128;
 /// Maximum size of the keys and values in a transaction, in bytes. A transaction with a single key can be larger.
 /// etcd's default limit for a request is 1.5 MiB (`--max-request-bytes`).
 const MAX_BYTES: u64 = 1 << 20;
@@ -194,7 +192,7 @@ impl PutBackPlan {
             guard,
             report,
             bytes: 0,
-            max_keys: MAX_KEYS,
+            max_keys: MAX_TXN_OPS,
             grants: self.grants.clone(),
             missing_leases: HashSet::new(),
             too_large: Rejections::default(),

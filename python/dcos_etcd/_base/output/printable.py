@@ -98,7 +98,7 @@ class PrintableReport:
 
 
 def _format_value(value: object) -> str:
-    if isinstance(value, ShellLine | Prose):
+    if isinstance(value, str):
         return value
     if isinstance(value, bool):
         return str(value).lower()

@@ -85,8 +85,12 @@ def _format_text(label: str, value: str, terminal_width: int | None) -> str:
     return _wrap_line((label + text).rstrip(), terminal_width, len(label))
 
 
+def _escape_cells(row: Sequence[str]) -> tuple[str, ...]:
+    return tuple(type(cell)(escape_line(cell)) for cell in row)
+
+
 def _format_table(table: ReportTable, terminal_width: int | None) -> str:
-    rows = [[type(cell)(escape_line(cell)) for cell in row] for row in table.rows]
+    rows = [row if all(map(str.isprintable, row)) else _escape_cells(row) for row in table.rows]
     widths = [max(map(len, cells)) for cells in zip(table.columns, *rows, strict=True)]
     left, gap, right = ("| ", " | ", " |") if table.has_borders else ("", "  ", "")
     last_column_start = sum(widths[:-1]) + len(gap) * len(widths[:-1])
@@ -96,12 +100,11 @@ def _format_table(table: ReportTable, terminal_width: int | None) -> str:
             "\n".join(_format_pairs(zip(table.columns, row, strict=True), terminal_width)) for row in table.rows
         )
 
+    alignments = (">" if column in table.right_aligned else "<" for column in table.columns)
+    template = left + gap.join(f"{{:{side}{width}}}" for side, width in zip(alignments, widths, strict=True)) + right
+
     def format_row(cells: Sequence[str]) -> str:
-        padded = (
-            cell.rjust(width) if column in table.right_aligned else cell.ljust(width)
-            for column, cell, width in zip(table.columns, cells, widths, strict=True)
-        )
-        row = f"{left}{gap.join(padded)}{right}".rstrip()
+        row = template.format(*cells).rstrip()
         if terminal_width is None or table.has_borders:
             return row
         return _wrap_row(row, last_column_start, cells[-1], terminal_width)

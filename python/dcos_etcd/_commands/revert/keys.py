@@ -17,6 +17,8 @@ from dcos_etcd.models import RevertStep
 from dcos_etcd.models.revert import WRITES
 
 if TYPE_CHECKING:
+    from collections.abc import Container
+
     from dcos_etcd import _core
     from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._commands.revert.ledger import Ledger
@@ -43,14 +45,26 @@ _LATER = {"changed": "changed again", "deleted": "deleted"}
 
 
 class KeyPlan(NamedTuple):
-    """`returned` counts the keys that the span has given an earlier value, as a revert does."""
+    """The plan for plain keys.
+
+    Attributes:
+        returned: The number of keys that the span has given an earlier value, as a revert does.
+        confirmed: The `written` keys that are as they should be. They have no step.
+    """
 
     put_back: PutBackPlan
     steps: list[RevertStep]
     returned: int
+    confirmed: set[bytes]
 
 
-def plan_keys(span: _core.Span, request: Request, caller: Caller, rescued: list[Rescue] | None = None) -> KeyPlan:
+def plan_keys(
+    span: _core.Span,
+    request: Request,
+    caller: Caller,
+    rescued: list[Rescue] | None = None,
+    written: Container[bytes] = (),
+) -> KeyPlan:
     """Compare the plain keys of a span, or else the rescued ones, with etcd."""
     task = span.plan_keys(
         access=request.find_etcd(),
@@ -62,6 +76,8 @@ def plan_keys(span: _core.Span, request: Request, caller: Caller, rescued: list[
         shown_path=request.source,
     )
     core_plan, exempt, returned = run_core(task, caller)
+    confirmed = {key for key, (why, _) in exempt if why == "unchanged" and key in written}
+    exempt = [one for one in exempt if one[0] not in confirmed]
     plan = PutBackPlan(core_plan)
     refusal = "; ".join(f"put-back refuses {one.message}" for one in plan.refusals)
     steps = [
@@ -97,7 +113,7 @@ def plan_keys(span: _core.Span, request: Request, caller: Caller, rescued: list[
             cause = "heartbeat" if key in heartbeats else why
             (action, detail), code = exemptions[cause], _CODES.get(cause, "")
             steps.append(RevertStep(key=key, action=action, detail=detail.replace("LEASE", f"{lease:x}"), code=code))
-    return KeyPlan(plan, steps, returned)
+    return KeyPlan(plan, steps, returned, confirmed)
 
 
 def add_values(planned: KeyPlan, caller: Caller) -> list[RevertStep]:
@@ -139,18 +155,18 @@ def apply_keys(span: _core.Span, request: Request, caller: Caller, planned: KeyP
         shown = set(plan.warnings)
         ledger.warnings += [warning for warning in plan.report.warnings if warning not in shown]
     try:
-        now = plan_keys(span, request, caller)
+        now = plan_keys(span, request, caller, written=writes)
     except EtcdError as error:
         for step in planned.steps:
             ledger.refuse(step, f"it can't be read back: {error.message}")
         return
     ledger.revisions += [plan.cluster_revision, now.put_back.cluster_revision]
     # A key that neither the state nor the cluster has is in no plan.
-    unlisted = writes.keys() - {step.key for step in now.steps}
-    gone = [RevertStep(key=key, action="unchanged") for key in unlisted if writes[key].action == "delete"]
-    for step in (*now.steps, *gone):
-        if step.key in writes and step.action == "unchanged":
-            ledger.written[step.key] = writes[step.key]
+    listed = {step.key for step in now.steps}
+    ledger.confirm(
+        step for key, step in writes.items() if key in now.confirmed or (step.action == "delete" and key not in listed)
+    )
+    for step in now.steps:
         if failure and step.action in WRITES:
             ledger.refuse(step, failure)
         else:

@@ -6,13 +6,12 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from dcos_etcd.models import RevertReport
+from dcos_etcd.models import RevertReport, RevertStep
 from dcos_etcd.models.revert import FAULTS, WRITES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from dcos_etcd.models import RevertStep
     from dcos_etcd.models.revert import Code, State
 
 
@@ -46,6 +45,11 @@ class Ledger:
         self._entries[step.key] = step, state or ("not-back" if step.action in FAULTS else "left-alone")
         return None
 
+    def confirm(self, steps: Iterable[RevertStep]) -> None:
+        """Enter the steps whose writes were read back."""
+        for step in steps:
+            self.written[step.key], self._entries[step.key] = step, (step, "back")
+
     def refuse(self, step: RevertStep, detail: str, code: Code = "") -> None:
         self.enter(replace(step, action="blocked", detail=detail, code=code))
 
@@ -55,7 +59,7 @@ class Ledger:
 
     def report(self, span: tuple[int, int]) -> RevertReport:
         unread = partial(replace, action="blocked", detail="it was not read back", code="", state="not-back")
-        entries = tuple(replace(step, state=state) if state else unread(step) for step, state in self._entries.values())
+        entries = tuple(_with_state(step, state) if state else unread(step) for step, state in self._entries.values())
         left = tuple(one for one in entries if one.state == "not-back")
         return RevertReport(
             complete=self.is_complete,
@@ -65,3 +69,18 @@ class Ledger:
             revisions=span,
             ledger=entries,
         )
+
+
+def _with_state(step: RevertStep, state: State) -> RevertStep:
+    """`dataclasses.replace` takes three times as long, and a plan can have millions of steps."""
+    return RevertStep(
+        key=step.key,
+        action=step.action,
+        resource=step.resource,
+        namespace=step.namespace,
+        name=step.name,
+        detail=step.detail,
+        fields=step.fields,
+        state=state,
+        code=step.code,
+    )

@@ -78,7 +78,7 @@ def _plan(span: _core.Span, request: Request, caller: Caller, chosen: dict[Case,
         return Rescue()
     wanted = [(case.key, case.revision, int(live["metadata"]["resourceVersion"])) for case, live in chosen.items()]
     try:
-        plan, steps, _ = plan_keys(span, request, caller, wanted)
+        plan, steps, *_ = plan_keys(span, request, caller, wanted)
         outdated = _find_outdated(caller, plan, [case for case in chosen if case.resource.name in DISKS])
     except (EtcdError, OSError) as error:
         way = f"With access to etcd ({option('endpoints')}), revert stops the deletion instead"
