@@ -52,6 +52,13 @@ impl Wanted {
         }
     }
 
+    /// Returns a revision before which no wanted key has its newest version, or `None` if none is live.
+    fn find_oldest(&self, database: &VerifiedSnapshot) -> Option<i64> {
+        let are_single = self.ranges.iter().all(|range| *range == KeyRange::single_key(range.start()));
+        let Some(newest) = database.newest.as_ref().filter(|_| are_single) else { return Some(0) };
+        newest.find_oldest(self.ranges.iter().map(KeyRange::start), &self.leases)
+    }
+
     fn add_txn(&mut self, txn: &Txn, spool: &mut Spool<'_>) -> Step<()> {
         txn.compares.iter().try_for_each(|compare| self.add_range(&compare.key, &compare.end, spool))?;
         txn.ops().try_for_each(|op| match op {
@@ -108,8 +115,9 @@ impl<'a> Keys<'a> {
         if wanted.ranges.is_empty() && wanted.leases.is_empty() {
             return Ok(keys);
         }
+        let first = wanted.find_oldest(database).unwrap_or(revision);
         let (ranges, mut result) = (RangeSet::from_iter(wanted.ranges), Ok(()));
-        visit_stored(database, revision, progress, &mut |entry| {
+        visit_stored(database, first..=revision, progress, &mut |entry| {
             let kv = parse(entry.stored_value, database)?;
             if entry.at.tombstone || !(ranges.contains(kv.key) || wanted.leases.contains(&kv.lease)) {
                 keys.remove(kv.key);

@@ -207,7 +207,7 @@ impl Backup {
             let own = read_bucket(database, name)?;
             agrees &= self.unchanged_bucket(name, &auth).is_none_or(|entries| *entries == own);
         }
-        visit_stored(database, self.revision(), progress, &mut |entry| {
+        visit_stored(database, 0..=self.revision(), progress, &mut |entry| {
             agrees = agrees && self.check(entry)? != Some(false);
             Ok(())
         })?;
@@ -217,7 +217,7 @@ impl Backup {
     /// Returns the entries that a compaction leaves, in any order.
     pub(super) fn left_by(&self, compaction: i64, progress: &dyn Progress) -> Result<Vec<&Found>> {
         let mut live = HashMap::new();
-        visit_stored(&self.snapshot, compaction, progress, &mut |entry| {
+        visit_stored(&self.snapshot, 0..=compaction, progress, &mut |entry| {
             let key = blake3::hash(KeyValue::parse_message(entry.stored_value).unwrap_or_default().key);
             match self.find(entry.at.revision).filter(|_| !entry.at.tombstone) {
                 Some(found) => live.insert(key, found),

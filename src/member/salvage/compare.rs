@@ -101,7 +101,7 @@ impl Keys {
         progress: &dyn Progress,
     ) -> Result<Self> {
         let mut live = BTreeMap::new();
-        visit_stored(database, i64::MAX, progress, &mut |entry| {
+        visit_stored(database, 0..=i64::MAX, progress, &mut |entry| {
             let KeyValue { key, value, lease, .. } = KeyValue::parse_message(entry.stored_value).unwrap_or_default();
             // A restore writes entries of the empty key, which no client sees.
             if entry.at.tombstone || key.is_empty() {

@@ -9,7 +9,7 @@ mod key_states;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{Seek, Write};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, RangeInclusive};
 use std::thread;
 
 use bbolt::{Bucket, Defect, EntryMap, EntryRef, NewDatabaseWriter};
@@ -67,7 +67,7 @@ impl Extension<'_> {
     }
 
     fn visit_entries(&self, changes: &mut dyn Changes, last_revision: i64, visit: &mut EntryVisitor<'_>) -> Result<()> {
-        visit_stored(self.base, last_revision, self.progress, visit)?;
+        visit_stored(self.base, 0..=last_revision, self.progress, visit)?;
         if last_revision <= self.base.contents().current_revision() {
             return Ok(());
         }
@@ -137,10 +137,10 @@ impl Extension<'_> {
     }
 }
 
-/// Calls `visit` for the entries of bucket `key` up to `last_revision`, in their order.
+/// Calls `visit` for the entries of bucket `key` with these main revisions, in their order.
 pub(crate) fn visit_stored(
     snapshot: &VerifiedSnapshot,
-    last_revision: i64,
+    revisions: RangeInclusive<i64>,
     progress: &dyn Progress,
     visit: &mut EntryVisitor<'_>,
 ) -> Result<()> {
@@ -150,7 +150,7 @@ pub(crate) fn visit_stored(
     let mut visit_entry = |entry: EntryRef<'_>| -> Result<ControlFlow<()>> {
         let at = RevisionKey::parse(entry.key)
             .map_err(|message| read_error(Defect::new("revision-malformed", message), path))?;
-        if at.revision.main > last_revision {
+        if at.revision.main > *revisions.end() {
             return Ok(ControlFlow::Break(()));
         }
         visit(&Entry { at, stored_value: entry.value, blame: None })?;
@@ -162,7 +162,8 @@ pub(crate) fn visit_stored(
         Ok(ControlFlow::Continue(()))
     };
     let Some(bucket) = database.bucket(buckets::KEY).map_err(|error| read_error(error, path))? else { return Ok(()) };
-    let visited = database.for_each_entry(&bucket, &mut |entry| {
+    let first = Revision { main: *revisions.start(), sub: 0 }.to_bytes();
+    let visited = database.for_each_entry_from(&bucket, &first, &mut |entry| {
         visit_entry(entry).unwrap_or_else(|error| {
             failed = Some(error);
             ControlFlow::Break(())

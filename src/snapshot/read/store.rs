@@ -248,7 +248,7 @@ impl SnapshotReader {
     /// [`Error::Corrupt`] with every defect of the database; [`Error::Interrupted`].
     pub fn size_in_use(&self, progress: &dyn Progress) -> Result<u64> {
         let extract = || self.database.source().maybe_extract(progress);
-        let (_, page_usage, defects) = DatabaseSummary::read_in_parts(&self.database, &extract, progress)
+        let (_, page_usage, defects) = DatabaseSummary::read_in_parts(&self.database, None, &extract, progress)
             .map_err(|error| error.with_path(&self.path))?;
         self.check_unchanged()?;
         if !defects.is_empty() {

@@ -11,6 +11,7 @@ use super::bare_database::warn_about_origin;
 use super::content::DatabaseSummary;
 use super::free_list;
 use super::hashed::{HashedDatabase, with_extracted};
+use super::newest::NewestVersions;
 use super::streamed::StreamCheck;
 use crate::base::error::{Error, Result, read_error};
 use crate::base::progress::Progress;
@@ -61,6 +62,16 @@ impl CheckedDatabase {
 impl<R: ReadAt> CheckedDatabase<R> {
     /// Does the same as [`CheckedDatabase::open`] for any source.
     pub(super) fn read(path: &Path, source: R, progress: &dyn Progress) -> Result<Self> {
+        Self::locate(path, source, None, progress)
+    }
+
+    /// Does the same as [`Self::read`], and fills `newest`.
+    pub(super) fn locate(
+        path: &Path,
+        source: R,
+        newest: Option<&mut NewestVersions>,
+        progress: &dyn Progress,
+    ) -> Result<Self> {
         let database = match Database::open(source) {
             Ok(database) => database,
             Err(error) => {
@@ -68,7 +79,8 @@ impl<R: ReadAt> CheckedDatabase<R> {
                 return Ok(Self { opened: None, defects });
             }
         };
-        let read = timed!("checking the pages", DatabaseSummary::read(&database, progress));
+        let read =
+            timed!("checking the pages", DatabaseSummary::read_in_parts(&database, newest, &|| Ok(()), progress));
         let (contents, page_usage, defects) = read.map_err(|error| error.with_path(path))?;
         Ok(Self { opened: Some(SummarizedDatabase { database, contents, page_usage }), defects })
     }

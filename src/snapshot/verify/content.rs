@@ -19,6 +19,7 @@ use super::crc::combine_crcs;
 use super::digest::{Digest, ValueFacts};
 use super::live_key_counter::{HashedKeyOperation, LiveKeyCounter, MAX_LEASES, OperationHasher};
 use super::needs::Needs;
+use super::newest::NewestVersions;
 
 /// Maximum number of defects of a database that are listed. Further defects are only counted.
 const MAX_DEFECTS: usize = 10_000;
@@ -191,12 +192,14 @@ impl DatabaseSummary {
     /// # Errors
     /// The errors of `check_database`.
     pub fn read<R: ReadAt>(database: &Database<R>, progress: &dyn Progress) -> Result<(Self, PageCounts, Vec<Defect>)> {
-        Self::read_in_parts(database, &|| Ok(()), progress)
+        Self::read_in_parts(database, None, &|| Ok(()), progress)
     }
 
-    /// Does the same as [`DatabaseSummary::read`], and calls `between_parts` before each report of progress.
+    /// Does the same as [`DatabaseSummary::read`], and fills `newest`. Calls `between_parts` before each report of
+    /// progress.
     pub(crate) fn read_in_parts<R: ReadAt>(
         database: &Database<R>,
+        newest: Option<&mut NewestVersions>,
         between_parts: &(dyn Fn() -> Result<()> + Sync),
         progress: &dyn Progress,
     ) -> Result<(Self, PageCounts, Vec<Defect>)> {
@@ -206,7 +209,7 @@ impl DatabaseSummary {
             Err(ReadError::Damaged(_)) => None,
             Err(ReadError::Io(error)) => return Err(Error::io("reading", Path::new("database"))(error)),
         };
-        let mut checker = EntryChecker::new(LiveKeyCounter::new(lease_ids));
+        let mut checker = EntryChecker::new(LiveKeyCounter::new(lease_ids), newest);
         let page_usage = check_database(database, &mut checker, between_parts, progress)?;
         let (contents, defects) = checker.finish();
         Ok((contents, page_usage, defects))
@@ -225,7 +228,7 @@ pub(crate) fn misnamed_bucket(expected_name: &[u8], found_name: &[u8]) -> Defect
 
 /// Visitor that checks all entries, and collects the [`DatabaseSummary`] and the defects.
 #[derive(Debug)]
-struct EntryChecker {
+struct EntryChecker<'a> {
     contents: DatabaseSummary,
     /// Name of the current bucket. Empty if etcd does not use a bucket with this name.
     bucket_name: &'static [u8],
@@ -237,12 +240,13 @@ struct EntryChecker {
     misnamed_buckets: Vec<(&'static [u8], Vec<u8>)>,
     key_bucket: KeyBucketChecker,
     counter: LiveKeyCounter,
+    newest: Option<&'a mut NewestVersions>,
     defects: Vec<Defect>,
     omitted_defects: u64,
 }
 
-impl EntryChecker {
-    fn new(counter: LiveKeyCounter) -> Self {
+impl<'a> EntryChecker<'a> {
+    fn new(counter: LiveKeyCounter, newest: Option<&'a mut NewestVersions>) -> Self {
         Self {
             contents: DatabaseSummary::default(),
             bucket_name: b"",
@@ -251,6 +255,7 @@ impl EntryChecker {
             misnamed_buckets: Vec::new(),
             key_bucket: KeyBucketChecker::default(),
             counter,
+            newest,
             defects: Vec::new(),
             omitted_defects: 0,
         }
@@ -267,6 +272,9 @@ impl EntryChecker {
     fn apply(&mut self, revision: i64, operation: HashedKeyOperation) {
         let count = self.counter.live_key_count();
         self.counter.apply(operation);
+        if let Some(newest) = &mut self.newest {
+            self.counter.locate(newest, revision, operation);
+        }
         if self.counter.live_key_count() <= count {
             self.contents.first_overwrite.get_or_insert(revision);
         }
@@ -368,7 +376,7 @@ impl EntryChecker {
     }
 }
 
-impl DatabaseVisitor for EntryChecker {
+impl DatabaseVisitor for EntryChecker<'_> {
     type Accumulator = BatchChecker;
 
     fn enter_bucket(&mut self, name: &[u8]) {

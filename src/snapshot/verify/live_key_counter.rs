@@ -14,6 +14,7 @@ use hashbrown::{HashMap, HashSet};
 
 use super::digest::ValueFacts;
 use super::needs::Labels;
+use super::newest::NewestVersions;
 use crate::base::error::Result;
 use crate::base::progress::{Progress, check_database};
 use crate::snapshot::schema::{KeyValue, RevisionKey, buckets};
@@ -27,6 +28,7 @@ pub(super) const MAX_LEASES: usize = 1 << 20;
 pub(super) struct HashedKeyOperation {
     key_hash: u64,
     is_put: bool,
+    lease_id: i64,
     /// True for a put whose lease is missing from the database.
     has_missing_lease: bool,
     is_of_kubernetes: bool,
@@ -55,6 +57,7 @@ impl OperationHasher {
         HashedKeyOperation {
             key_hash,
             is_put: !is_tombstone,
+            lease_id,
             has_missing_lease: !is_tombstone && lease_id != 0 && !is_lease_stored(),
             is_of_kubernetes: false,
             label: None,
@@ -104,7 +107,7 @@ impl LiveKeyCounter {
 
     /// Applies the operation of the next entry. Entries must come in order of revision.
     pub(super) fn apply(&mut self, operation: HashedKeyOperation) {
-        let HashedKeyOperation { key_hash, is_put, has_missing_lease, is_of_kubernetes, label } = operation;
+        let HashedKeyOperation { key_hash, is_put, has_missing_lease, is_of_kubernetes, label, .. } = operation;
         if let Some(label) = label {
             self.encrypted.insert(key_hash, label);
         } else if !self.encrypted.is_empty() {
@@ -120,6 +123,18 @@ impl LiveKeyCounter {
             } else if !keys.is_empty() {
                 keys.remove(&key_hash);
             }
+        }
+    }
+
+    /// Does the same as [`Self::apply`] for `newest`.
+    pub(super) fn locate(&self, newest: &mut NewestVersions, revision: i64, operation: HashedKeyOperation) {
+        if newest.by_key.is_empty() {
+            newest.random_state.clone_from(&self.hasher.random_state);
+        }
+        if operation.is_put {
+            newest.by_key.insert(operation.key_hash, (revision, operation.lease_id));
+        } else {
+            newest.by_key.remove(&operation.key_hash);
         }
     }
 

@@ -30,7 +30,7 @@ pub(super) fn find(snapshot: &VerifiedSnapshot, is_of_member: bool, progress: &d
     }
     let compacted = contents.meta.compact_revision().unwrap_or_default();
     let (mut keys, mut proof) = (LiveKeyTracker::new(0), None);
-    visit_stored(snapshot, i64::MAX, progress, &mut |entry| {
+    visit_stored(snapshot, 0..=i64::MAX, progress, &mut |entry| {
         let revision = entry.at.revision.main;
         // A restore writes entries of the empty key, to set the revision.
         if let Some(kv) = KeyValue::parse_message(entry.stored_value).ok().filter(|kv| !kv.key.is_empty())

@@ -21,6 +21,7 @@ use super::content::DatabaseSummary;
 use super::free_list;
 use super::hashed::{HashedDatabase, hash_defect, with_hashed};
 use super::loss;
+use super::newest::NewestVersions;
 use super::report::{SnapshotStatus, VerifyReport};
 use super::status::build_status;
 use super::streamed::{StreamCheck, scan_checked};
@@ -52,6 +53,8 @@ pub struct VerifiedSnapshot<R: ReadAt = FileSource> {
     extracted: SnapshotFileInfo,
     sha256: [u8; 32],
     contents: DatabaseSummary,
+    /// Only for the database of a member.
+    pub(crate) newest: Option<NewestVersions>,
     page_usage: PageCounts,
     hash_checked: bool,
     /// Detects writes of other processes, if the database is read in place.
@@ -111,11 +114,14 @@ impl VerifiedSnapshot {
         let Some(file) = snapshot_file.plain_file() else {
             return Self::for_rewrite(snapshot_file, true, compact, progress);
         };
+        let mut newest = NewestVersions::default();
         let database = read_info(path, file).and_then(|extracted| {
-            let result = CheckedDatabase::open(path, file, extracted.database_len, progress)?;
+            let source = FileSource::new(file.try_clone().map_err(Error::io("opening", path))?, extracted.database_len);
+            let result = CheckedDatabase::locate(path, source, Some(&mut newest), progress)?;
             Ok(HashedDatabase { extracted, sha256: [0; 32], result })
         });
-        Self::in_place(snapshot_file, database, accepted, progress)
+        let snapshot = Self::in_place(snapshot_file, database, accepted, progress)?;
+        Ok(Self { newest: snapshot.free_list_warning.is_none().then_some(newest), ..snapshot })
     }
 
     /// Accepts a database that was checked in its own file, unless another process has written to that file.
@@ -169,6 +175,7 @@ impl VerifiedSnapshot {
             extracted,
             sha256: self.sha256,
             contents,
+            newest: None,
             page_usage,
             hash_checked: self.hash_checked,
             write_detector: WriteDetector::default(),
@@ -259,6 +266,7 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
             extracted,
             sha256,
             contents,
+            newest: None,
             page_usage,
             hash_checked,
             write_detector: WriteDetector::default(),
