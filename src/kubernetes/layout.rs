@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::resources::{resources, split_version};
+use super::resources::{split_version, stored_below};
 use super::{Decoder, Form};
 use crate::base::error::Result;
 use crate::base::progress::Progress;
@@ -94,7 +94,7 @@ impl<'a> ObjectKey<'a> {
     }
 
     fn built_in(root: &'a str, rest: &'a str) -> Option<Self> {
-        resources().iter().find_map(|resource| {
+        stored_below(rest.split_once('/')?.0).iter().find_map(|resource| {
             let rest = rest.strip_prefix(resource.folder)?.strip_prefix('/')?;
             let found = Self::new(root, resource.group, resource.plural, rest)?;
             (found.namespace.is_some() == resource.namespaced).then_some(Self { kind: Some(resource.kind), ..found })

@@ -4,6 +4,8 @@
 
 use std::sync::LazyLock;
 
+use hashbrown::HashMap;
+
 /// A built-in resource, as in `kubectl api-resources`.
 #[derive(Debug, serde::Serialize)]
 pub struct Resource {
@@ -30,6 +32,18 @@ pub fn resources() -> &'static [Resource] {
     static ALL: LazyLock<Vec<Resource>> =
         LazyLock::new(|| TEXT.lines().filter(|line| !line.starts_with('#')).filter_map(parse).collect());
     &ALL
+}
+
+/// Returns the resources whose folder is `top`, or is directly below it.
+pub(super) fn stored_below(top: &str) -> &'static [&'static Resource] {
+    static BY_TOP: LazyLock<HashMap<&str, Vec<&Resource>>> = LazyLock::new(|| {
+        let mut by_top = HashMap::<_, Vec<_>>::new();
+        for resource in resources() {
+            by_top.entry(resource.folder.split('/').next().unwrap_or_default()).or_default().push(resource);
+        }
+        by_top
+    });
+    BY_TOP.get(top).map_or(&[], Vec::as_slice)
 }
 
 /// Splits an `apiVersion` into its group and its version. The core group is empty.

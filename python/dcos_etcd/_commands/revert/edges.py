@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import replace
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd._base.output.commands import flag
@@ -118,10 +119,13 @@ class _Finder:
         self._log, self._bounds, self._changes, self._request = log, bounds, changes, request
         self._steps = steps
         self._chosen = {step.key for step in steps}
-        self._folders = {top_folder(step.key) for step in steps if step.resource is None}
         self._new_objects = {_to_name(step) for step in steps if step.resource and step.action in ("keep", "delete")}
         self.nearby: list[NearbyChanges] = []
         self.unchecked: list[str] = []
+
+    @cached_property
+    def _folders(self) -> set[bytes]:
+        return {top_folder(step.key) for step in self._steps if step.resource is None}
 
     def list_overwritten(self) -> frozenset[bytes]:
         members = (member for operation in self._log["operations"] for member in read_members(operation["members"]))
@@ -168,12 +172,12 @@ class _Finder:
         return distance is not None and distance <= _JOINED_SECONDS
 
     def _is_left(self, member: Member) -> bool:
-        if self._bounds.measure(member.first, member.last) is None:
-            return False
-        if member.key not in self._chosen:
-            return top_folder(member.key) in self._folders
-        has_steps = member.is_changed and member.is_deleted and member.first.revision <= self._bounds.last.revision
-        return member.first.revision < self._bounds.first.revision or (has_steps and self._changes.only_deleted)
+        if member.key in self._chosen:
+            has_steps = member.is_changed and member.is_deleted and member.first.revision <= self._bounds.last.revision
+            is_left = member.first.revision < self._bounds.first.revision or (has_steps and self._changes.only_deleted)
+        else:
+            is_left = top_folder(member.key) in self._folders
+        return is_left and self._bounds.measure(member.first, member.last) is not None
 
     def _name_keys(self, members: list[Member], *, is_doubtful: bool = False) -> list[Member]:
         """Name those of some keys whose changes are left, and return them."""
