@@ -326,6 +326,7 @@ NEEDS_object_store := target/stores
 NEEDS_old_python := trial-bundle target/python36
 NEEDS_recovery := machines
 NEEDS_revert := target/kubernetes
+NEEDS_wide := target/kubernetes
 
 ifeq ($(filter $(NAME),$(BENCHMARKS)),)
 $(error there is no benchmark '$(NAME)'; set NAME to one of: $(BENCHMARKS))

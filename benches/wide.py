@@ -18,9 +18,10 @@ import dcos_etcd
 from dcos_etcd.testing import make_snapshot
 from fill import run_server
 from report import format_mib, format_table
-from runner import OURS, Benchmark, create_parser, open_benchmark, remove_path
+from runner import HERE, OURS, Benchmark, create_parser, open_benchmark, remove_path
 from shapes import SHAPES
 from support.etcd.gateway import connect, put_op
+from support.stores.age import KEYS
 from works import WORKS, Work
 
 if TYPE_CHECKING:
@@ -35,6 +36,9 @@ GROWTH = 10
 """The larger size as a multiple of the smaller one."""
 
 LEASE_SECONDS = 24 * 3600
+
+SERVICE = '"$@" & until {}; do kill -0 $! || exit; sleep 0.02; done; kill $!; wait $!'
+"""Runs a service until a command succeeds."""
 
 OTHER_KEY: Keys = {b"/other": [b""]}
 """It survives the mistake, so that no backup is empty."""
@@ -76,9 +80,12 @@ class Scene:
         self.bench, self.cluster, self.directory, self.shape = bench, cluster, directory, shape
         files = {"archive": "etcd.tar.zst", "database": "etcd.db", "zstd": "etcd.db.zst", "mistake": "mistake.tar.zst"}
         files |= {"empty": "empty.db", "repository": "repository/", "new": "new/file"}
+        files |= {"encrypted": "etcd.tar.zst.age", "identity": "key.txt"}
         self.names = {name: f"{directory}/{file}" for name, file in files.items()}
         for name in ("archive", "database", "repository"):
             dcos_etcd.backup(self.names[name], **cluster.access)
+        KEYS[0].write(directory / files["identity"])
+        dcos_etcd.backup(self.names["encrypted"], recipients=KEYS[0].public, include=HERE, **cluster.access)
         subprocess.run(["zstd", "-q", "-1", self.names["database"]], check=True)
         make_snapshot(self.names["empty"], OTHER_KEY)
         self.names |= {
@@ -87,6 +94,7 @@ class Scene:
             "key": next(iter(keys)).decode(),
             "backup": dcos_etcd.Repository(self.names["repository"]).list().snapshots[0].name,
             "etcdctl": str(cluster.binaries.etcdctl),
+            "kubectl": str(HERE.parent / "target/kubernetes/bin/kubectl"),
             "etcdutl": str(cluster.binaries.etcdutl),
         }
 
@@ -101,11 +109,16 @@ class Scene:
         """Run the `command`, the `call` or the `peer` of a work once."""
         if work.needs == "deletion":
             self.delete_keys()
+        elif work.needs == "pin":
+            dcos_etcd.Repository(self.names["repository"]).pin(self.names["backup"], "test")
         remove_path(self.directory / "new")
         (self.directory / "new").mkdir()
         os.environ["XDG_STATE_HOME"] = str(self.directory / "new/state")
         text = getattr(work, way).format_map(self.names)
-        if way == "command":
+        if way == "command" and work.until:
+            script = SERVICE.format(work.until.format_map(self.names))
+            self.bench.measure(title, ["sh", "-c", script, "sh", OURS, *shlex.split(text)])
+        elif way == "command":
             self.bench.measure(title, [OURS, *shlex.split(text)], status=work.status)
         else:
             program = ["sh", "-c", text] if way == "peer" else [sys.executable, "-c", f"import dcos_etcd\n{text}"]

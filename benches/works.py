@@ -1,5 +1,7 @@
 """The work that `wide.py` measures: each command, its Python call, and its peer.
 
+`recover` and `replace-member` need machines, and are in `recovery.py`. `install-etcd` only downloads.
+
 In their texts, `{name}` stands for a value of `wide.Scene.names`.
 """
 
@@ -15,6 +17,7 @@ ONE = ("flat",)
 _LIVE, _PREFIX = "--endpoints={url}", "--prefix={prefix}"
 _GET = "{etcdctl} --endpoints={url} --command-timeout=10m get --prefix {prefix}"
 _OPEN = "with dcos_etcd.open('{archive}') as snapshot: "
+_LIST_PODS = "{kubectl} --kubeconfig={new} --cache-dir={new}.cache get pods -A"
 _OBJECTS = f"{_OPEN}list(snapshot.kubernetes().list())"
 
 
@@ -25,8 +28,9 @@ class Work(NamedTuple):
         command: The arguments of `dcos-etcdctl`.
         call: Python code with the same effect.
         peer: A shell command of other tools for the same job.
-        needs: `deletion` if the live keys must be deleted before each run.
+        needs: `deletion` if the live keys must be deleted before each run, and `pin` if the backup must be pinned.
         status: The exit status of the command.
+        until: For a service, a shell command that waits for its first result. The service is stopped after that.
     """
 
     title: str
@@ -34,8 +38,9 @@ class Work(NamedTuple):
     call: str
     peer: str = ""
     shapes: tuple[str, ...] = ALL
-    needs: Literal["", "deletion"] = ""
+    needs: Literal["", "deletion", "pin"] = ""
     status: int = 0
+    until: str = ""
 
 
 WORKS = (
@@ -94,6 +99,34 @@ WORKS = (
         "pin {repository} {backup} --reason=test",
         "dcos_etcd.Repository('{repository}').pin('{backup}', 'test')",
         shapes=ONE,
+    ),
+    Work(
+        "unpin",
+        "unpin {repository} {backup}",
+        "dcos_etcd.Repository('{repository}').unpin('{backup}')",
+        shapes=ONE,
+        needs="pin",
+    ),
+    Work(
+        "files",
+        "files {encrypted} --identity={identity} --extract={new}",
+        "dcos_etcd.files('{encrypted}', identity='{identity}', extract='{new}')",
+        shapes=ONE,
+    ),
+    Work("completion", "completion bash", "", shapes=ONE),
+    Work(
+        "record",
+        f"record {{new}}/ {_LIVE}",
+        "with dcos_etcd.Repository('{new}').record_in_background(endpoints='{url}'): pass",
+        shapes=ONE,
+        until="ls {new}/snapshots/*.zst",
+    ),
+    Work(
+        "serve",
+        "serve {archive} --kubeconfig={new}",
+        f"import os\n{_OPEN}\n with snapshot.kubernetes().serve('{{new}}'): assert os.system('{_LIST_PODS}') == 0",
+        shapes=("objects",),
+        until=f"test -s {{new}} && {_LIST_PODS}",
     ),
     Work("copy", "copy {repository} {new}", "dcos_etcd.copy('{repository}', '{new}')", shapes=ONE),
     Work(
