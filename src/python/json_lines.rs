@@ -129,7 +129,13 @@ impl<'py> Lines<'py> {
 /// Returns whether a value may be a Kubernetes object. Many other programs store JSON too.
 #[pyfunction]
 pub(super) fn is_kubernetes_value(key: &[u8], value: &[u8]) -> bool {
-    Form::of(value).is_some_and(|form| form != Form::Json || ObjectKey::parse(key).is_some())
+    match Form::of(value) {
+        // Only the two other forms begin with a mark of Kubernetes.
+        Some(Form::Json | Form::Cbor) => {
+            memchr::memmem::find(value, b"apiVersion").is_some() && ObjectKey::parse(key).is_some()
+        }
+        form => form.is_some(),
+    }
 }
 
 /// Writes a line for each entry. It ends with the `size` or the `value`, or is `described`, or has nothing more.

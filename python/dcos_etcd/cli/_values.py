@@ -69,7 +69,7 @@ class ValuePrinter:
             return None, None
         if value.content is None:
             return None, self._values.format_line(value) if self._values.is_hidden(value) else None
-        return value.title, self._values.format_yaml(value.content)
+        return value.title, self._values.format_value(value)
 
     def format_history(self, entries: Iterable[Entry]) -> Iterator[list[str] | None]:
         """Yield the lines for each version of a key: the name of a new object, or the fields that have changed."""

@@ -26,6 +26,7 @@ class Value(NamedTuple):
         error: The reason for this.
         unknown: The fields that can't be decoded.
         version_warning: The warning for a version that API servers would refuse.
+        native: The same as `content`, in the core.
     """
 
     entry: Entry
@@ -33,6 +34,7 @@ class Value(NamedTuple):
     error: ObjectDecodeError | None = None
     unknown: tuple[str, ...] = ()
     version_warning: str | None = None
+    native: _core.KubernetesObject | None = None
 
     @property
     def title(self) -> str:
@@ -52,12 +54,10 @@ class Values:
 
     def decode(self, entry: Entry) -> Value | None:
         """Return `None` for a deletion, and for the value of another program."""
-        form = _core.kubernetes_form(entry.value)
-        # Only the two other forms begin with a mark of Kubernetes.
-        is_common = form in ("json", "cbor")
-        key = _core.parse_kubernetes_key(entry.key) if is_common else None
-        if form is None or (is_common and (key is None or b"apiVersion" not in entry.value)):
+        if not _core.is_kubernetes_value(entry.key, entry.value):
             return None
+        is_common = _core.kubernetes_form(entry.value) in ("json", "cbor")
+        key = _core.parse_kubernetes_key(entry.key) if is_common else None
         try:
             found = self._decoder.decode(entry.key, entry.value, entry.mod_revision)
         except ObjectDecodeError as error:
@@ -68,7 +68,7 @@ class Values:
         has_managers = _diff.look_up(content, ("metadata", "managedFields")) is not _diff.ABSENT
         if key is not None and not (key["has_usual_root"] or has_managers or _secrets.is_secret(content)):
             return None
-        return Value(entry, content, unknown=tuple(found.unknown), version_warning=found.version_warning)
+        return Value(entry, content, unknown=tuple(found.unknown), version_warning=found.version_warning, native=found)
 
     def show(self, content: Object) -> Object:
         return content if self._show_secrets else _secrets.hide(content)
@@ -79,6 +79,14 @@ class Values:
         if isinstance(metadata := shown.get("metadata"), dict):
             shown = shown | {"metadata": {name: one for name, one in metadata.items() if name != "managedFields"}}
         return escape_text(_core.format_kubernetes(shown, "yaml", in_list=False)).removesuffix("\n")
+
+    def format_value(self, value: Value) -> str | None:
+        """Do the same as `format_yaml`, and faster. Return `None` if the value can't be decoded."""
+        if value.content is None or value.native is None:
+            return None
+        if self.show(value.content) is not value.content:
+            return self.format_yaml(value.content)
+        return escape_text(value.native.format("yaml", managed_fields=False, in_list=False)).removesuffix("\n")
 
     def is_hidden(self, value: Value) -> bool:
         """Return whether the bytes of a value could show the content of a Secret, which was not asked for."""

@@ -31,7 +31,7 @@ _ETCD_JSON_KEYS = {"total_key": "totalKey", "total_size": "totalSize"}
 
 def escape_text(multiline_text: str) -> str:
     """Escape control characters and text direction marks, except line feeds and tabs."""
-    return multiline_text.translate(_CONTROL_ESCAPES)
+    return multiline_text if multiline_text.isprintable() else multiline_text.translate(_CONTROL_ESCAPES)
 
 
 def escape_line(text: str) -> str:
