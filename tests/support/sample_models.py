@@ -301,6 +301,7 @@ REPORTS: dict[str, Any] = {
         size=7000,
         missed=("a <i>file</i> is corrupt",),
         encrypted=False,
+        follows_original=True,
         duration_seconds=0.5,
         dry_run=False,
     ),
