@@ -315,3 +315,14 @@ def test_a_string_of_flags_is_split_into_words(etcd_cluster):
     member.extra_args = "--c"
 
     assert member.command()[-4:] == ["--a=1", "--b", "two words", "--c"]
+
+
+def test_a_single_member_gets_the_timeout_of_a_cluster_before_it_grows(etcd_cluster: ClusterFactory) -> None:
+    cluster = etcd_cluster(1, extra_args=["--strict-reconfig-check=false"])
+    cluster.start()
+    command_line = lambda: Path(f"/proc/{cluster.members[0].pid}/cmdline").read_text().split("\0")  # noqa: E731
+    assert "--election-timeout=100" in command_line()
+
+    cluster.add_member()
+
+    assert "--election-timeout=100" not in command_line()

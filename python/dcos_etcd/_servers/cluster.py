@@ -108,6 +108,7 @@ class Cluster:
         self._enable_auth = self.user is not None
         self._closed = False
         self._created_members = 0
+        self._is_alone = members == 1
         self.members: list[Member] = []
         self._temporary: tempfile.TemporaryDirectory[str] | None = None
         try:
@@ -298,7 +299,7 @@ class Cluster:
         # Short elections make tests faster. But a leader must not be replaced if it gets no CPU time for a moment.
         # With fsync, a slow disk needs longer timeouts.
         heartbeat, election = (50, 1000) if self.binaries._can_skip_fsync else (100, 1500)
-        if len(self.members) == 1:  # nobody can replace it, so it need not wait for its election
+        if self._is_alone:  # nobody can replace it, so it need not wait for its election
             heartbeat, election = 10, 100
         flags = [
             f"--heartbeat-interval={heartbeat}",
@@ -472,8 +473,11 @@ class Cluster:
         In its first five seconds a cluster rejects new members, unless it runs with `--strict-reconfig-check=false`.
         A single member is restarted first, to get the election timeout of a cluster, unless `extra_args` sets one.
         """
+        # With the short timeout of a single member, a busy machine would cause one election after the other.
+        was_alone, self._is_alone = self._is_alone, False
+        if was_alone and not any(flag.startswith("--election-timeout") for flag in self.extra_args):
+            self.members[0].restart()
         member = self._make_member()
-        self._prepare_growth(member)
         flags = ["--learner"] if learner else []
         self.etcdctl("member", "add", member.name, f"--peer-urls={member.peer_url}", *flags)
         self._wait_listed(member)
@@ -481,16 +485,6 @@ class Cluster:
         member._joining = True
         member.start()
         return member
-
-    def _prepare_growth(self, new: Member) -> None:
-        """With the short timeout of a single member, a busy machine would cause one election after the other."""
-        if len(self.members) > 1 or any(flag.startswith("--election-timeout") for flag in self.extra_args):
-            return
-        self.members.append(new)
-        try:
-            self.members[0].restart()
-        finally:
-            self.members.remove(new)
 
     def _wait_listed(self, new: Member) -> None:
         """Wait until the running members list a new member. It exits at its start if it gets an old member list."""
