@@ -4,6 +4,8 @@ import argparse
 import errno
 import json
 import os
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -297,3 +299,10 @@ def test_modules_in_pythonpath_do_not_replace_the_standard_library(archive: Path
     done = run("verify", archive, env=environment(PYTHONPATH=python_path))
 
     assert done.returncode == 0, done.stderr
+
+
+def test_values_of_a_prefix_reach_a_pipe_unchanged(tmp_path):
+    make_snapshot(tmp_path / "a.db", {"/a": b"\xff\x00\x01", "/b": b"a\r\n"})
+    command = [sys.executable, "-m", "dcos_etcd", "get", tmp_path / "a.db", "/", "--prefix", "--print-value-only"]
+
+    assert subprocess.check_output(command) == b"\xff\x00\x01\na\r\n\n"

@@ -131,11 +131,7 @@ def _print_versions(
             shown = format_time(times[entry.mod_revision]) if entry.mod_revision in times else "-"
             print(f"{shown:{width}.{width}}" + _format_row(entry, lines).replace("\n", "\n" + " " * width))
     elif flags.print_value_only:
-        # `sys.stdout` is `None` if the shell has closed standard output (`>&-`). The command `get` prints nothing in
-        # that case, like `print`.
-        if sys.stdout is not None:
-            sys.stdout.flush()
-            sys.stdout.buffer.write(objects.read_bytes(entries[0]) + b"\n" * sys.stdout.isatty())
+        _write_bytes(objects.read_bytes(entries[0]) + b"\n" * _is_terminal())
     else:
         print(_format_entry(entries[0], backup, *objects.describe(entries[0])))
 
@@ -166,13 +162,25 @@ def _print_prefix(flags: argparse.Namespace, objects: ValuePrinter) -> int:
             _core.write_entries(chain([first], entries), ending, objects.dump_fields, write_lines)
             return DONE
         for entry in chain([first], entries):
-            if flags.print_value_only:
+            if flags.print_value_only and _is_terminal():
                 print(_format_value(objects.read_bytes(entry)))
-                continue
-            print(escape_bytes(entry.key))
-            if not flags.keys_only:
-                print(objects.describe(entry)[1] or _format_value(entry.value))
+            elif flags.print_value_only:
+                _write_bytes(objects.read_bytes(entry) + b"\n")
+            elif flags.keys_only:
+                print(escape_bytes(entry.key))
+            else:
+                print(f"{escape_bytes(entry.key)}\n{objects.describe(entry)[1] or _format_value(entry.value)}")
     return DONE
+
+
+def _is_terminal() -> bool:
+    return sys.stdout is not None and sys.stdout.isatty()
+
+
+def _write_bytes(content: bytes) -> None:
+    """Like `print`, this does nothing if the shell has closed standard output (`>&-`)."""
+    if sys.stdout is not None:
+        sys.stdout.buffer.write(content)
 
 
 def _format_value(value: bytes) -> str:
@@ -181,7 +189,7 @@ def _format_value(value: bytes) -> str:
         text = escape_text(value.decode())
     except UnicodeDecodeError:
         text = escape_bytes(value)
-    if len(text) <= _MAX_VALUE_ON_TERMINAL or sys.stdout is None or not sys.stdout.isatty():
+    if len(text) <= _MAX_VALUE_ON_TERMINAL or not _is_terminal():
         return text
     return f"{text[:_MAX_VALUE_ON_TERMINAL]}...\n(shortened; --print-value-only prints all {len(value)} bytes)"
 
