@@ -197,13 +197,13 @@ def test_every_finding_is_listed() -> None:
     ids |= search_sources(r'Finding\(\s*id="(.+?)"', *Path(dcos_etcd.__file__).parent.rglob("*.py"))
     ids |= {name for name, traits in FINDINGS.items() if traits.message}
 
-    assert sorted(read_values("Findings of `diagnostic`")) == sorted(ids) == list(FINDINGS)
+    assert sorted(read_values("Findings of `diagnostic`", page="reference/ids.md")) == sorted(ids) == list(FINDINGS)
 
 
 def test_every_error_id_is_listed() -> None:
     errors = [getattr(dcos_etcd, name) for name in dcos_etcd.exceptions.__all__ if name.endswith("Error")]
 
-    assert sorted(read_values("Ids of errors")) == sorted(map(error_id, [*errors, *OTHER_IDS, UsageError, Exception]))
+    assert sorted(read_values("Ids of errors", page="reference/ids.md")) == sorted(map(error_id, [*errors, *OTHER_IDS, UsageError, Exception]))
 
 
 def test_every_alarm_is_listed() -> None:
