@@ -88,8 +88,15 @@ def read_state(cluster):
 
 
 def read_examples(command):
-    lines = call_main(command, "--help").stdout.partition("\nexamples:\n")[2].splitlines()
+    lines = call_main(command, "--help").stdout.partition("\nexamples:\n")[2].partition("\n\n")[0].splitlines()
     return [shlex.split(line)[1:] for line in lines]
+
+
+def test_the_help_begins_with_examples_and_the_endpoints():
+    text = call_main("backup", "--help").stdout
+
+    assert "examples:" in text.splitlines()[:10]
+    assert next(line.split()[0] for line in text.splitlines() if line.startswith("  -")) == "--endpoints"
 
 
 def test_help_lists_each_command_in_its_group():

@@ -29,19 +29,22 @@ _GROUPS = {
         "--write-out", "--quiet", "--html", "--textfile", "--ping-url", "--keys-only", "--print-value-only", "--values",
         "--show-secrets", "--show-managed-fields",
     ),
+    "flags for the transfer": ("--max-rate", "--stall-timeout"),
 }  # fmt: skip
 
 
 def group_flags(parser: argparse.ArgumentParser) -> None:
-    """Move flags from a long list of options into groups, which come before the command's own groups."""
+    """Move flags from a long list of options into groups, which come before the command's own groups.
+
+    The flags that reach the cluster come first, because nearly every call needs them.
+    """
     positionals, options, *own_groups = parser._action_groups
+    first = [group for group in own_groups if group.title == "cluster flags"]
     shown = [action for action in options._group_actions if action.help != argparse.SUPPRESS]
-    if len(shown) <= _MAX_UNGROUPED_FLAGS:
-        return
-    parser._action_groups = [positionals, options]
-    for title, flags in _GROUPS.items():
+    parser._action_groups = [positionals, *first, options]
+    for title, flags in _GROUPS.items() if len(shown) > _MAX_UNGROUPED_FLAGS else ():
         actions = [action for action in shown if any(flag in flags for flag in action.option_strings)]
         if len(actions) > 1:
             parser.add_argument_group(title)._group_actions = actions
             options._group_actions = [action for action in options._group_actions if action not in actions]
-    parser._action_groups += own_groups
+    parser._action_groups += [group for group in own_groups if group not in first]

@@ -12,7 +12,7 @@ GROUPS = {
     },
     "check": {
         "diagnostic": "check the health of a cluster",
-        "check": "check the age of the backups in a repository",
+        "check": "check that a repository has recent and usable backups",
         "status": "print hash, revision, number of keys and size of a snapshot",
         "verify": "check a snapshot for corruption",
         "drill": "test whether a backup can be restored",
@@ -89,7 +89,7 @@ EXAMPLES = {
     "install-etcd": ("install-etcd", "install-etcd 3.6"),
     "completion": ("completion bash",),
 }
-"""The command lines at the end of the help of each command."""
+"""The command lines at the start of the help of each command."""
 
 ENV_FILE_HELP = "  --env-file FILE  read variables from FILE, such as /etc/backup-etcd.env"
 
@@ -124,5 +124,6 @@ exit status:
 
 {_COMMAND_LINES}
 
-'dcos-etcdctl COMMAND --help' has the flags and an example.
+'dcos-etcdctl COMMAND --help' has examples and the flags. The manual begins at
+docs/index.md, in the bundle (/opt/dcos-etcd) and in the source code.
 """

@@ -63,7 +63,7 @@ class CommandLineParser(argparse.ArgumentParser):
         return [flag for flag, action in actions.items() if action.dest not in ignored]
 
     def format_help(self) -> str:
-        """Add `--env-file` where variables apply, and the examples. They are not wrapped, so they can be pasted."""
+        """Begin with the examples, and add `--env-file` where variables apply. An example is one line, for pasting."""
         spec: Spec | None = self.get_default("spec")
         reads_variables = spec is not None and (
             spec.has_repository or spec.has_stores or spec.ignores_endpoints is None
@@ -71,7 +71,9 @@ class CommandLineParser(argparse.ArgumentParser):
         variables = ["\nvariables:\n", f"{ENV_FILE_HELP}\n"] if reads_variables else []
         examples = EXAMPLES.get(self.prog.removeprefix(f"{PROGRAM} "), ())
         lines = [f"  {PROGRAM} {example}\n" for example in examples]
-        return super().format_help() + "".join([*variables, *(["\nexamples:\n", *lines] if lines else [])])
+        usage, description, arguments = super().format_help().split("\n\n", 2)
+        shown = [f"examples:\n{''.join(lines)}\n"] if lines else []
+        return "".join([f"{usage}\n\n{description}\n\n", *shown, arguments, *variables])
 
     @property
     def help_hint(self) -> str:
