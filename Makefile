@@ -367,7 +367,7 @@ $(TOOLS): $(TESTERS)
 	@touch $@
 
 # Without a group, maturin would install all development tools.
-DEVELOP := PIP_QUIET=1 $(BIN)/maturin develop --group build
+DEVELOP := PIP_QUIET=1 $(BIN)/maturin develop --quiet --group build
 
 $(MODULE): $(BUILDER) $(CRATE)
 	@echo "==> Compiling the Rust core for development: $(COLD_BUILD), and seconds after an edit"

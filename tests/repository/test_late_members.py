@@ -72,4 +72,4 @@ def test_the_next_step_names_the_history(scratch):
 
     done = call_main("restore", repository.path, "--revision=latest", "--data-dir", scratch / "new", *several)
 
-    assert re.search(r"next: restore b from \S+ --at 20\S+Z --revision 2,", done.stdout), done
+    assert re.search(r"are restored from \S+ --at 20\S+Z --revision 2$", done.stdout), done

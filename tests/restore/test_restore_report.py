@@ -30,9 +30,7 @@ def list_member_flags(cluster: Cluster, number: int) -> list[str]:
 
 def paste_next_step(output: str, flags: list[str]) -> dict[str, str]:
     """Restores another member in a shell, with the words of the last line. Returns the fields of the report."""
-    [source] = re.findall(
-        r"; next: restore m2 from (.*), unless you already have, then start etcd on all members\n\Z", output
-    )
+    [source] = re.findall(r"; next: start etcd once all \d members are restored from (.*)\n\Z", output)
     command = ["bash", "-c", f'"$0" -m dcos_etcd restore {source} "$@"', sys.executable, *flags]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr

@@ -150,19 +150,18 @@ def _next_step(report: RestoreReport, flags: argparse.Namespace, *, has_warnings
     if has_warnings:
         # A warning can call for another restore, so etcd must not be started before it is read.
         outcome += "; read the warnings above first"
-    others = sorted(member.name for member in report.members if member.name != report.name)
-    if not others:
+    if len(report.members) == 1:
         return _wrap(f"{outcome}; next: start etcd")
-    opening = f"{outcome}; next: restore {', '.join(others)} from"
+    # Nothing shows here which other members are restored already.
+    opening = f"{outcome}; next: start etcd once all {len(report.members)} members are restored from"
     # The same path on another member is that member's own data.
     if not report.has_recorded_changes and os.path.isdir(report.path):  # noqa: PTH112 - it can be a URL
         opening += " a copy of this machine's"
     source = " ".join(map(quote, _data_arguments(report, flags)))
-    ending = "unless you already have, then start etcd on all members"
     if terminal_width(sys.stdout) is None:
-        return escape_line(f"{opening} {source}, {ending}")
+        return escape_line(f"{opening} {source}")
     # The arguments are not wrapped, because the user would copy the line breaks with them.
-    return f"{_wrap(opening)}\n    {escape_line(source)}\n{_wrap(ending)}"
+    return f"{_wrap(opening)}\n    {escape_line(source)}"
 
 
 def _wrap(text: str) -> str:
