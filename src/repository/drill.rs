@@ -82,8 +82,8 @@ impl Repository {
 fn read_result(dir: &Dir, (name, finished_at): &(String, u64)) -> Result<Option<DrillResult>> {
     let Some(Ok(result)) = dir.read_json::<DrillResult>(name)? else { return Ok(None) };
     let is_failed_read = result.failure.as_ref().is_some_and(|failure| failure.contains(FAILED_READ));
-    let backup = result.backup.as_deref().map(bbolt::shorten);
-    Ok((!is_failed_read).then_some(DrillResult { backup, finished_at: *finished_at, ..result }))
+    let [backup, failure] = [&result.backup, &result.failure].map(|text| text.as_deref().map(bbolt::shorten));
+    Ok((!is_failed_read).then_some(DrillResult { backup, failure, finished_at: *finished_at, ..result }))
 }
 
 /// The files in `drills/`. The directory is listed once, and each file is read once.

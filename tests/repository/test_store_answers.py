@@ -86,14 +86,24 @@ def test_a_long_answer_is_cut(machine, wrap):
 PAGE = "<!DOCTYPE html><HTML><body><h1>Please sign in</h1></body></HTML>"
 
 
-def test_a_web_page_is_no_empty_listing(machine):
-    machine.store.raw = raw_answer(200, PAGE)
+@pytest.mark.parametrize("page", [PAGE, "<h1>Please sign in</h1>", "Please sign in"])
+def test_a_web_page_is_no_empty_listing(machine, page):
+    machine.store.raw = raw_answer(200, page)
     machine.set(**KEYS)
 
     done = call_main("list", "s3://bucket/etcd/")
 
     assert (done.returncode, done.stdout) == (1, "")
     assert 'a proxy or a firewall, and says "Please sign in"' in done.stderr
+
+
+def test_the_region_of_a_store_has_no_control_characters(machine):
+    body = "<Error><Code>AuthorizationHeaderMalformed</Code><Region>eu\x1b[2J\nwest</Region></Error>"
+    machine.store.raw = raw_answer(400, body)
+    machine.set(**KEYS)
+
+    with pytest.raises(OSError, match=r"set AWS_REGION to eu \[2J west,"):
+        dcos_etcd.Repository("s3://bucket/etcd/").list()
 
 
 def test_each_request_names_the_product(machine):

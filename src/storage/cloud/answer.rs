@@ -7,6 +7,9 @@ use percent_encoding::percent_decode_str;
 /// Elements with the text of an error. Azure and Google have the real cause only in the last two.
 const TEXT_ELEMENTS: [&str; 3] = ["Message", "AuthenticationErrorDetail", "Details"];
 
+/// How the listings of S3 and Google, and of Azure, begin.
+const LISTING_ROOTS: [&str; 2] = ["<ListBucketResult", "<EnumerationResults"];
+
 /// The crate `object_store` has no public type for an answer, and writes its status and its body after these words.
 const BEFORE_STATUS: &str = "status code: ";
 
@@ -72,15 +75,17 @@ pub(super) fn xml_text<'a>(text: &'a str, name: &str) -> Option<&'a str> {
 pub(super) struct WebPage(String);
 
 impl WebPage {
-    /// Finds a page in a body that should be empty or XML. It would pass for an empty listing, or for a deletion.
-    pub(super) fn find(body: &[u8], secrets: &Secrets) -> Option<Self> {
-        let is_page = body.windows("<html".len()).any(|bytes| bytes.eq_ignore_ascii_case(b"<html"));
+    /// Finds a page in a body that should be empty or XML. It would pass for a deletion. As a listing, anything but the
+    /// store's own document would pass for an empty one.
+    pub(super) fn find(body: &[u8], is_listing: bool, secrets: &Secrets) -> Option<Self> {
+        let has = |tag: &str| body.windows(tag.len()).any(|bytes| bytes.eq_ignore_ascii_case(tag.as_bytes()));
+        let is_page = if is_listing { !LISTING_ROOTS.into_iter().any(has) } else { has("<html") };
         is_page.then(|| Self(to_line(&strip_tags(&secrets.hide(body)))))
     }
 }
 
 /// Returns escaped text as one short line.
-fn to_line(escaped: &str) -> String {
+pub(super) fn to_line(escaped: &str) -> String {
     let text = quick_xml::escape::unescape(escaped).unwrap_or(escaped.into());
     let is_space = |c: char| c.is_whitespace() || c.is_control();
     let words: Vec<_> = text.split(is_space).filter(|word| !word.is_empty()).collect();

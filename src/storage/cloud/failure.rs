@@ -244,7 +244,8 @@ fn explain_code(answer: &Answer, url: &ObjectUrl, credentials: &str) -> Option<(
         }
         "InvalidRange" => (OTHER, "the object is empty".to_owned()),
         "AuthorizationHeaderMalformed" => {
-            let region = answer.element("Region").map_or_else(|| "the region of the bucket".to_owned(), shorten);
+            let region =
+                answer.element("Region").map_or_else(|| "the region of the bucket".to_owned(), super::answer::to_line);
             (OTHER, format!("the request was refused; set AWS_REGION to {region}, and check {credentials}"))
         }
         _ => (OTHER, "the request was refused".to_owned()),

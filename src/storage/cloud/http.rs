@@ -163,7 +163,7 @@ impl HttpsClient {
         let body = HttpResponseBody::new(BodyWithStallTimer::new(body, http_error, stall_timer));
         if parts.status.is_success() && !asks_for_content {
             let body = body.bytes().await?;
-            if let Some(page) = WebPage::find(&body, &secrets) {
+            if let Some(page) = WebPage::find(&body, listed_element.is_some(), &secrets) {
                 return Err(HttpError::new(HttpErrorKind::Unknown, page));
             }
             let body = listed_element.map_or_else(|| body.clone().into(), |name| mask_odd_names(&body, name).into());
