@@ -152,10 +152,10 @@ def test_the_step_after_a_restore_is_wrapped_except_for_its_arguments(tmp_path) 
 
     shown = terminal.run_python(MAIN, "restore", *data, *member, f"--data-dir={tmp_path}/m1")[1]
 
-    *opening, arguments, ending = shown[shown.rindex("restored m1") :].splitlines()
+    *opening, arguments = shown[shown.rindex("restored m1") :].splitlines()
     assert all(len(line) <= terminal.COLUMNS or " " not in line for line in opening)
     assert arguments.split() == data
-    assert ending == "unless you already have, then start etcd on all members"
+    assert " ".join(opening).endswith("next: start etcd once all 2 members are restored from")
 
 
 def test_a_single_byte_is_singular(tmp_path) -> None:

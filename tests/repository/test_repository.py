@@ -456,3 +456,12 @@ def test_data_directory_of_etcd_is_no_repository(tmp_path: Path) -> None:
 
     with pytest.raises(dcos_etcd.NotASnapshotError, match=f"{database} is not an etcd snapshot: it is empty"):
         dcos_etcd.verify(tmp_path)
+
+
+def test_the_stored_text_of_a_failed_drill_is_shortened(tmp_path):
+    name = add_fake_backup(tmp_path, timedelta(hours=1))
+    add_drill_result(tmp_path, timedelta(minutes=1), name, "x" * 10_000)
+
+    [alert] = (one for one in dcos_etcd.Repository(tmp_path).check().alarms if "can't be restored" in one.message)
+
+    assert len(alert.message) < 1000

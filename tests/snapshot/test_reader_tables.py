@@ -207,3 +207,15 @@ def test_dropped_stream_stops_reading(tmp_path: Path) -> None:
     result = run_program(DROPPED_STREAM, path)
 
     assert result.returncode == 0, result.stderr
+
+
+def test_to_pandas_has_the_history(tmp_path):
+    pytest.importorskip("pandas")
+    make_snapshot(tmp_path / "a.db", {"/a": ["1", None, "3"], "/b": "other"})
+
+    with dcos_etcd.open(tmp_path / "a.db") as snapshot:
+        frame = snapshot.to_pandas(history=True, prefix="/a")
+        earlier = snapshot.to_pandas(history=True, prefix="/a", revision=int(frame["mod_revision"][1]))
+
+    assert list(zip(frame["value"], frame["deleted"], strict=True)) == [(b"1", False), (b"", True), (b"3", False)]
+    assert len(earlier) == 2

@@ -408,25 +408,38 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         return core.to_arrow(bounds, revision=self.revision, history=history, keys_only=keys_only)
 
     @hide_frames
-    def to_pandas(self, *, keys_only: bool = False, **range_options: Unpack[RangeOptions]) -> Any:  # noqa: ANN401 - pandas has no types
+    def to_pandas(
+        self, *, keys_only: bool = False, history: bool = False, **range_options: Unpack[RangeOptions]
+    ) -> Any:  # noqa: ANN401 - pandas has no types
         """Return the keys as a `pandas.DataFrame`. The columns are the fields of `Entry`, and the `size` of the value.
 
         Keys that are valid UTF-8 are `str`, and other keys are `bytes`. Values are always `bytes`.
 
         Args:
             keys_only: Leave out the column `value`.
+            history: Return all versions up to this revision, oldest first, with a column `deleted`.
             range_options: The other arguments of `range`, such as `prefix`.
 
         Raises:
             MissingDependencyError: pandas is not installed.
         """
         pd = import_pandas()
+        entries = self._list_versions(**range_options) if history else self.range(**range_options)
         rows = (
-            (decode_key(key), None if keys_only else value, *numbers, len(value))
-            for key, value, *numbers in self.range(**range_options)
+            (decode_key(key), None if keys_only else value, *numbers, len(value)) for key, value, *numbers in entries
         )
         table = pd.DataFrame(rows, columns=[*Entry._fields, "size"])
+        if history:
+            table["deleted"] = table["version"] == 0
         return table.drop(columns="value") if keys_only else table
+
+    def _list_versions(self, **options: Unpack[RangeOptions]) -> list[Entry]:
+        ranges = _encode_ranges(options.get("prefix"), options.get("start"), options.get("end"))
+        given = options.get("revision")
+        revision = self.revision if given is None else self.at_revision(given).revision
+        found = (run_quietly(tuple[Entry, ...], self._core.all_versions(one, revision)) for one in ranges)
+        versions = sorted((entry for part in found for entry in part), key=lambda entry: entry.mod_revision)
+        return versions[: check_integer("limit", options.get("limit") or 0) or None]
 
     @hide_frames
     def kubernetes(self, encryption_config: StrPath | None = None, *, etcd_prefix: Key | None = None) -> Cluster:
