@@ -535,7 +535,7 @@ class RecoveryError(EtcdError, RuntimeError):
 
 
 class JobError(EtcdError, RuntimeError):
-    """The backup is saved in a repository, but it may be stale, a later step has failed, or there is a danger.
+    """The backup is saved in a repository, but it may be stale, a later step has failed, or a lasting warning is open.
 
     Any backup raises it if the data is saved, but a path of `include` is not.
 

@@ -34,7 +34,8 @@ def test_a_backup_has_the_objects(cluster):
 
 
 def test_the_job_backs_up_and_the_recorder_records(cluster):
-    (load, copy, create), record = KUBERNETES["Back up every hour with a CronJob"], KUBERNETES["Record all changes"]
+    *_, load, copy, create = KUBERNETES["Back up every hour with a CronJob"]
+    record = KUBERNETES["Record all changes"]
     first, version = cluster.planes[0], dcos_etcd.__version__
     for node in cluster.planes:
         shutil.copy(IMAGE, node.host_path(f"/dcos-etcd-{version}-image-{platform.machine()}.tar"))

@@ -188,7 +188,7 @@ def test_the_bundle_alone_sets_up_the_services_of_the_systemd_guide(tmp_path):
         server.machine.run_checked("stat", *re.findall(r"/opt/dcos-etcd/[\w./-]+\w", manual))
 
 
-@pytest.mark.parametrize("name", ["backup-etcd.yaml", "record-etcd.yaml", "volume-etcd.yaml"])
+@pytest.mark.parametrize("name", ["backup-etcd.yaml", "defrag-etcd.yaml", "record-etcd.yaml", "volume-etcd.yaml"])
 def test_kubernetes_accepts_the_manifests(name: str) -> None:
     manifest = yaml.safe_load((ROOT / "deploy" / name).read_text())
     pytest.importorskip("kubernetes_validate").validate(manifest, "1.31", strict=True)

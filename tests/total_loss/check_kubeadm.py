@@ -1,10 +1,12 @@
 """Three control-plane nodes with many changes to kubeadm's defaults are lost, and a worker survives."""
 
 import json
+import shutil
 
 import yaml
 
-from kubeadm.steps import KUBERNETES, call
+from kubeadm.steps import KUBERNETES, call, wait_for_health
+from support.docs.documents import group_code_blocks
 from support.machines.kubeadm.cluster import KubeadmCluster, describe_deployment
 from support.machines.kubeadm.images import BUSYBOX
 from support.machines.kubeadm.node import API, ETCDCTL, repeat_until, wait_until
@@ -15,7 +17,7 @@ from total_loss.steps import paste
 
 CERTIFICATES = "/etc/kubernetes/ssl"
 DATA = "/var/lib/etcddisk/etcd"
-LOAD, COPY, CREATE = KUBERNETES["Back up every hour with a CronJob"]
+*_, BUCKET_SETTINGS, STORE_SECRET, LOAD, COPY, CREATE = KUBERNETES["Back up every hour with a CronJob"]
 READ_SETTINGS = "kubectl -n kube-system get configmap kubeadm-config -o jsonpath='{.data.ClusterConfiguration}'"
 
 
@@ -58,8 +60,8 @@ def set_up_job(node):
     manifest = node.host_path("/root/backup-etcd.yaml")
     text = manifest.read_text().replace("# - {", "- {").replace("age1...", steps.KEY.public)
     manifest.write_text(text.replace("value: /backups/", f'value: "{steps.REPOSITORY}"'))
-    values = " ".join(f"--from-literal={name}={value}" for name, value in steps.STORE.environment.items())
-    node.run(f"kubectl -n kube-system create secret generic etcd-backup {values}")
+    node.write("/root/bucket.env", steps.fill_in(BUCKET_SETTINGS.text, steps.STORE.environment))
+    paste(node, STORE_SECRET.text)
     paste(node, CREATE.text)
 
 
@@ -82,6 +84,35 @@ def add_application(node, worker):
     container["env"] = [{"name": "WORKLOAD", "valueFrom": {"secretKeyRef": {"name": "app", "key": "password"}}}]
     node.write("/root/app.json", json.dumps(deployment))
     node.run(f"kubectl create secret generic app --from-literal password={SECRET}; kubectl create -f /root/app.json")
+
+
+def test_the_guide_leads_from_the_cron_job_to_a_recovery(tmp_path):
+    (_, drill), [recover] = KUBERNETES["Test the backups"], KUBERNETES["Restore the cluster"]
+    [defrag] = group_code_blocks(ROOT / "docs/guide/maintain.md")["Defragment on a schedule"]
+    with KubeadmCluster(tmp_path / "machines", ("cp1", "cp2", "cp3")) as cluster, steps.run_store(cluster):
+        first = cluster.planes[0]
+        cluster.create()
+        cluster.run_on_each(control_plane.encrypt_by_hand, cluster.planes)
+        first.run(f"kubectl create secret generic app --from-literal password={SECRET}")
+        cluster.run_on_each(load_image, cluster.planes)
+        set_up_job(first)
+        steps.bring_keys(first)
+        shutil.copytree(cluster.release.etcd.parent, first.host_path("/opt/drill"))
+
+        assert "can be restored" in paste(first, f"export DCOS_ETCD_BINARIES=/opt/drill\n{drill.text}")
+
+        first.run("kubectl delete secret app")
+        paste(first, recover.text.replace("--ask", "--yes"))
+        wait_for_health(cluster)
+        first.run("kubectl get secret app")
+
+        # The supplied job leaves a small database alone.
+        paste(first, defrag.text)
+        first.run(f"{ETCDCTL} compaction $({ETCDCTL} get x -w json | jq .header.revision)")
+        start = "kubectl -n kube-system create job defrag --from cronjob/defrag-etcd --dry-run=client -o json"
+        first.run(f"{start} | sed s/100MiB/1KiB/ | kubectl create -f -")
+        first.run("kubectl -n kube-system wait --for condition=complete --timeout 3m job/defrag")
+        assert first.run("kubectl -n kube-system logs job/defrag").count("defragmented") >= len(cluster.planes)
 
 
 def test_the_bucket_and_the_private_key_bring_the_control_plane_back(tmp_path):

@@ -56,7 +56,7 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
         max_drill_age: The maximum age of the last successful test restore. `None` means no limit.
         identity: As in `list`. If it does not open the newest backup, that is an alert.
         read_all: As in `list`.
-        accept: The name that an alert or a warning gives, or several. That danger is no longer reported, unless it
+        accept: The name that an alert or a warning gives, or several. That problem is no longer reported, unless it
             comes back. This stores a mark, and deletes nothing. After an accepted `cluster-reset`, `prune` can delete
             the backups before it.
         accept_reset: One more name for `accept`.

@@ -457,7 +457,7 @@ class RepositoryCheck(WithWarnings, TabularReport):
             modification time is known. `clusters`: whether all are of one cluster.
             `decryption`: values encrypted at rest, which the last test restore, or that of the newest backup, could
             not decrypt.
-        acceptable: The names with which `accept` ends these dangers and alerts, apart from `cluster-reset`.
+        acceptable: The names with which `accept` ends these lasting warnings and alerts, apart from `cluster-reset`.
         strict: True if each of `named_warnings` fails the check.
     """
 
