@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 from botocore.exceptions import ClientError
 
 import dcos_etcd
@@ -22,6 +23,7 @@ from support.docs.page_runner import PageRunner
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 from support.etcd.releases import find_etcd
+from support.paths import ROOT
 from support.stores.object_stores import BUCKET, PROGRAMS, S3Server, run_minio
 
 SECTIONS = group_code_blocks(PROTECTION_GUIDE)
@@ -103,6 +105,19 @@ def test_the_minimal_policy_is_enough(store: S3Server, cluster: Cluster, tmp_pat
     assert len(repository.list().snapshots) == 3
     assert call_main("prune", URL, "--keep-last=1", "--keep-within=0", "--yes", **prune_key).returncode == 0
     assert len(repository.list().snapshots) == 1
+
+
+def test_the_cron_job_works_with_the_policy_of_its_guide(store, cluster):
+    _, policy, *_ = group_code_blocks(ROOT / "docs/guide/kubernetes.md")["Back up every hour with a CronJob"]
+    job = yaml.safe_load((ROOT / "deploy/backup-etcd.yaml").read_text())["spec"]["jobTemplate"]["spec"]
+    [container], key = job["template"]["spec"]["containers"], create_key(store, policy.text)
+
+    # Without the window of two days, the second run has a backup to delete.
+    for _ in range(2):
+        done = call_main(*container["args"], URL, "--keep-within=0", *cluster_flags(cluster.access), **key)
+        assert (done.returncode, "denied" in done.stderr) == (0, False), done.stderr
+
+    assert len(dcos_etcd.Repository(URL).list().snapshots) == 1
 
 
 def test_a_dry_run_distinguishes_a_write_only_key_from_a_wrong_key(store: S3Server, cluster: Cluster) -> None:
