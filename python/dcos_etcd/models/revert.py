@@ -211,7 +211,7 @@ def _rows(steps: Iterable[RevertStep]) -> Iterator[tuple[str, str, str]]:
         elif one.action != "unchanged" and not one.fields:
             yield one.action, name_step(one), one.detail and Prose(one.detail)
         elif one.action != "unchanged":
-            first, *rest = (*filter(None, [Prose(one.detail)]), *one.fields)
+            first, *rest = (Prose(one.detail), *one.fields) if one.detail else one.fields
             yield one.action, name_step(one), first
             yield from (("", "", line) for line in rest)
     for (resource, detail), names in skipped.items():

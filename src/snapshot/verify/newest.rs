@@ -16,7 +16,7 @@ impl NewestVersions {
     /// Returns the lowest revision of the live keys that are among `keys`, or have one of the `leases`.
     pub fn find_oldest<'a>(&self, keys: impl Iterator<Item = &'a [u8]>, leases: &BTreeSet<i64>) -> Option<i64> {
         let named = keys.filter_map(|key| self.by_key.get(&self.random_state.hash_one(key)));
-        let leased = self.by_key.values().filter(|(_, lease)| leases.contains(lease));
-        named.chain(leased).map(|(revision, _)| *revision).min()
+        let attached = self.by_key.values().filter(|(_, lease)| leases.contains(lease));
+        named.chain(attached).map(|(revision, _)| *revision).min()
     }
 }
