@@ -444,7 +444,7 @@ prove() {
 
 resume() {
     local job
-    require_step prove
+    [ -e "$NOTES/prove.done" ] || stop "the step 'prove' has not succeeded in $PWD" "run 'cd /root', or '$0 prove' first"
     job=$(kubectl -n kube-system get cronjob backup-etcd --ignore-not-found --output name)
     if [ -z "$job" ]; then
         echo "The cluster has no CronJob backup-etcd. Run your recorder or timer with --allow-other-cluster until its first backup."
@@ -458,7 +458,9 @@ resume() {
 }
 
 case ${1:-} in
-    version | configure | files | restore | start | prove | resume) ;;
+    version | configure | files | restore | start | prove) ;;
+    # It may follow days later, in a shell without the values.
+    resume) resume; exit ;;
     *) sed -n '2,13s/^# \?//p' "$0" >&2 && exit 2 ;;
 esac
 for name in NEW_NAME NEW_ADDRESS RESTORE_AT; do
