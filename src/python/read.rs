@@ -334,19 +334,6 @@ impl PySnapshotReader {
         }))
     }
 
-    /// Creates a task that returns the versions and deletions of a range up to a revision, oldest first.
-    fn all_versions(&self, py: Python<'_>, key_range: PyKeyRange, revision: i64) -> PyResult<PyStartableTask> {
-        let mut scan = RevisionScan::all(self.reader(py)?, key_range.into_range()?).ending_at(revision);
-        Ok(PyStartableTask::blocking(move |reporter| {
-            let mut versions = Vec::new();
-            scan.visit(reporter, &mut |stored| {
-                versions.push(KeyVersion::from(&stored));
-                ControlFlow::Continue(())
-            })?;
-            Ok(versions)
-        }))
-    }
-
     /// Creates a task for [`find_last_written`].
     #[pyo3(signature = (count, *, up_to))]
     fn last_written(&self, py: Python<'_>, count: usize, up_to: i64) -> PyResult<PyStartableTask> {

@@ -437,7 +437,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         ranges = _encode_ranges(options.get("prefix"), options.get("start"), options.get("end"))
         given = options.get("revision")
         revision = self.revision if given is None else check_revision(given)
-        found = (run_quietly(tuple[Entry, ...], self._core.all_versions(one, revision)) for one in ranges)
+        found = (run_quietly(tuple[Entry, ...], self._core.versions(one, revision=revision)) for one in ranges)
         versions = sorted((entry for part in found for entry in part), key=lambda entry: entry.mod_revision)
         return versions[: check_integer("limit", options.get("limit") or 0) or None]
 
