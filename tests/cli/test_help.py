@@ -50,7 +50,8 @@ def test_help_ends_with_the_commands() -> None:
     *_, last_group, pointer = call_main("--help").stdout.split("\n\n")
 
     assert last_group.endswith([*COMMANDS.values()][-1])
-    assert pointer.count("\n") == 1
+    assert pointer.count("\n") == 2
+    assert "docs/index.md" in pointer
 
 
 def test_help_reports_a_full_disk() -> None:

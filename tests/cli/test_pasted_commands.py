@@ -80,7 +80,7 @@ def test_restore_names_the_data_for_the_other_members(name):
 
     done = call_main("restore", name, "--name=a", members, "--prefix", f"/{name}")
 
-    path, *flags = paste("dcos-etcdctl " + find("restore b from (.*), unless you", done.stdout))
+    path, *flags = paste("dcos-etcdctl " + find("are restored from (.*)", done.stdout))
     assert (os.path.basename(path), flags) == (name, ["--prefix", f"/{name}"])  # noqa: PTH119
 
 

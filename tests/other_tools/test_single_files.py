@@ -113,8 +113,8 @@ def test_the_other_members_are_sent_to_the_same_data(sample, tmp_path):
     first = call_main("restore", f"{path}#2", "--data-dir", tmp_path / "a", *TWO_MEMBERS)
     second = call_main("restore", tmp_path / "a", "--data-dir", tmp_path / "b", "--skip-hash-check", *TWO_MEMBERS)
 
-    assert f"restore b from '{path}#2'," in first.stdout
-    assert f"restore b from a copy of this machine's {tmp_path}/a " in second.stdout
+    assert f"restored from '{path}#2'\n" in first.stdout
+    assert f"restored from a copy of this machine's {tmp_path}/a " in second.stdout
 
 
 def test_discard_old_keeps_a_source_that_is_named_by_its_parent(sample, tmp_path):

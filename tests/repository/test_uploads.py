@@ -82,11 +82,12 @@ def test_a_key_that_cannot_read_fails_only_for_flags_that_need_it(object_store, 
 
 @pytest.mark.parametrize(("fault", "variables"), [("403 InvalidAccessKeyId", {}), (503, {"AWS_MAX_ATTEMPTS": "1"})])
 def test_does_not_wait_with_a_wrong_key_or_limited_attempts(object_store, etcd_state, url, fault, variables) -> None:
-    with FaultyHttpProxy(object_store.endpoint, lambda _: fault) as proxy:
+    requests = []
+    with FaultyHttpProxy(object_store.endpoint, lambda request: requests.append(request) or fault) as proxy:
         flags = cluster_flags(etcd_state.access)
         done = call_main("backup", f"{url}x.tar.zst", *flags, AWS_ENDPOINT_URL=proxy.url, **variables)
 
-    assert (done.returncode, len(proxy.authorizations)) == (1, 1)
+    assert (done.returncode, len(set(requests))) == (1, len(requests)), requests
 
 
 @pytest.mark.parametrize(("command", "name"), [("backup", ""), ("backup", "x.tar.zst"), ("export", "x.db")])

@@ -122,7 +122,7 @@ def test_restore_repeats_a_printed_prefix_for_the_other_members(tmp_path):
         done = call_main("restore", *source, members, f"--name={name}", "--data-dir", tmp_path / name)
         with pytest.warns(dcos_etcd.SnapshotWarning), dcos_etcd.open(tmp_path / name / "member/snap/db") as restored:
             assert list(restored) == [b"/a\x00b", b"/d\\n"]
-        source = shlex.split(done.stdout.splitlines()[-1].partition(" from ")[2].rpartition(", unless")[0])
+        source = shlex.split(done.stdout.splitlines()[-1].partition(" from ")[2])
 
 
 def test_a_key_with_the_same_text_comes_first(tmp_path):
