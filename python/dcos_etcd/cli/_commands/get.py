@@ -161,8 +161,9 @@ def _print_prefix(flags: argparse.Namespace, objects: ValuePrinter) -> int:
             ending: Literal["nothing", "value"] = "nothing" if flags.keys_only else "value"
             _core.write_entries(chain([first], entries), ending, objects.dump_fields, write_lines)
             return DONE
+        is_terminal = _is_terminal()
         for entry in chain([first], entries):
-            if flags.print_value_only and _is_terminal():
+            if flags.print_value_only and is_terminal:
                 print(_format_value(objects.read_bytes(entry)))
             elif flags.print_value_only:
                 _write_bytes(objects.read_bytes(entry) + b"\n")
