@@ -9,8 +9,9 @@ from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main, cluster_flags
 
 ADDED_UP = {
-    "--accept", "--containers", "--endpoints", "--env-file", "--exact-key", "--exclude-prefix", "--expect", "--hosts",
-    "--identity", "--include", "--masters", "--object", "--prefix", "--recipient", "--recipients-file", "--without",
+    "--accept", "--containers", "--endpoints", "--env-file", "--exact-key", "--exclude-prefix", "--expect",
+    "--from-env-file", "--hosts", "--identity", "--include", "--masters", "--object", "--prefix", "--recipient",
+    "--recipients-file", "--without",
 }  # fmt: skip
 TWO_VALUES = {
     "DURATION": ("1s", "2s"),
