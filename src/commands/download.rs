@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use reqwest::StatusCode;
+use reqwest::redirect::Policy;
 
 use crate::base::error::root_cause;
-use crate::storage::cloud::{client_builder, explain_distrust};
+use crate::storage::cloud::{check_redirect, client_builder, explain_distrust};
 
 const RETRY: &str = "try again, or download from another mirror";
 
@@ -14,7 +15,12 @@ const RETRY: &str = "try again, or download from another mirror";
 /// # Errors
 /// The reason and the next step, also if the server is silent for `stall_timeout`.
 pub async fn download(url: &str, max_len: usize, stall_timeout: Duration) -> Result<Vec<u8>, String> {
-    let builder = client_builder().map_err(|error| error.to_string())?;
+    let redirects =
+        Policy::custom(|attempt| match attempt.previous().last().map(|old| check_redirect(old, attempt.url())) {
+            Some(Err(refusal)) => attempt.error(refusal),
+            _ => Policy::default().redirect(attempt),
+        });
+    let builder = client_builder().map_err(|error| error.to_string())?.redirect(redirects);
     let client = builder.connect_timeout(stall_timeout).read_timeout(stall_timeout).build().map_err(explain)?;
     let mut response = client.get(url).send().await.map_err(explain)?;
     match response.status() {

@@ -208,6 +208,23 @@ def test_follows_redirects(mirror):
         assert server.first_answers == []
 
 
+@pytest.mark.parametrize("is_encrypted", [True, False], ids=["to HTTPS", "to HTTP"])
+def test_a_redirect_must_keep_the_encryption(is_encrypted, cache, tmp_path, monkeypatch):
+    certificates = Certificates.create(tmp_path / "tls")
+    monkeypatch.setenv("SSL_CERT_FILE", str(certificates.ca))
+    with (
+        serve_mirror(tmp_path / "next", certificates if is_encrypted else None) as target,
+        FixedAnswerServer(certificates=certificates) as server,
+    ):
+        target.publish(VERSION)
+        server.answer_with = lambda path, _: raw_answer(302, Location=target.url + path)
+
+        if is_encrypted:
+            assert report(VERSION, "--mirror", server.url)["state"] == "installed"
+        else:
+            assert "redirects from HTTPS to HTTP" in failure(cache, "--mirror", server.url)
+
+
 def test_a_dry_run_sends_no_request(cache):
     with FixedAnswerServer() as server:
         assert report("--dry-run", "--mirror", server.url)["state"] == "not installed"

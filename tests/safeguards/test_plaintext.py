@@ -7,11 +7,12 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd import InvalidArgumentError, aio
-from dcos_etcd.testing import Cluster
+from dcos_etcd.testing import Certificates, Cluster
 from support.command_line import call_main, cluster_flags
 from support.etcd.flags import QUICK_START
 from support.faults.faulty_servers import FaultyHttpProxy
 from support.stores.age import KEYS, back_up_by_mistake
+from support.stores.http_server import FixedAnswerServer, raw_answer
 from support.waiting import wait_until
 
 KEY = KEYS[0].public
@@ -216,3 +217,13 @@ def test_a_failed_listing_lets_no_plaintext_through(member, archive, object_stor
 
     assert (done.returncode, writes) == (1, []), done.stderr
     assert "snapshots: the request was refused" in done.stderr
+
+
+def test_a_store_cannot_redirect_a_read_to_plain_http(object_store, tmp_path):
+    certificates = Certificates.create(tmp_path)
+    with FixedAnswerServer(certificates=certificates) as store, FixedAnswerServer() as other:
+        store.raw = raw_answer(307, Location=f"{other.url}/moved")
+
+        done = call_main("list", f"{object_store.url}/", AWS_ENDPOINT_URL=store.url, AWS_CA_BUNDLE=str(certificates.ca))
+
+    assert (done.returncode, other.requests, "redirects from HTTPS to HTTP" in done.stderr) == (1, [], True)

@@ -142,7 +142,7 @@ impl HttpsClient {
         for _ in 0..MAX_REDIRECTS {
             let answer = self.send(request.clone()).await?;
             let Some(next) = redirected(request, &answer) else { return Ok(answer) };
-            request = next;
+            request = next?;
         }
         self.send(request).await
     }

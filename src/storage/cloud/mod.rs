@@ -29,6 +29,7 @@ pub use connection::client_builder;
 pub(crate) use connection::explain_distrust;
 pub use failure::has_expired_credentials;
 pub use object::ObjectSource;
+pub(crate) use redirect::check_redirect;
 pub use remote::Remote;
 pub use upload::ObjectUpload;
 pub use url::ObjectUrl;

@@ -3,16 +3,26 @@
 //! The crate `reqwest` would give another server the session token, the key of SSE-C, and a SAS token in `Referer`. After
 //! the status 303 it would also replace a write by a read, whose success would count as that of the write.
 
+use std::io;
+
 use http::header::{IF_MATCH, LOCATION, RANGE};
 use http::{Method, StatusCode};
-use object_store::client::{HttpRequest, HttpResponse};
+use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse};
 use reqwest::Url;
 
 /// Number of redirects that one request follows.
 pub(super) const MAX_REDIRECTS: usize = 10;
 
+/// Refuses a redirect that ends the encryption. Anyone on the way could then read or replace the data.
+pub(crate) fn check_redirect(old: &Url, new: &Url) -> Result<(), &'static str> {
+    if old.scheme() == "https" && new.scheme() != "https" {
+        return Err("it redirects from HTTPS to HTTP, which is not encrypted");
+    }
+    Ok(())
+}
+
 /// Returns the request that an answer asks for, or `None` if the answer is final. Only reads are redirected.
-pub(super) fn redirected(mut request: HttpRequest, answer: &HttpResponse) -> Option<HttpRequest> {
+pub(super) fn redirected(mut request: HttpRequest, answer: &HttpResponse) -> Option<Result<HttpRequest, HttpError>> {
     let is_redirect = answer.status().is_redirection() && answer.status() != StatusCode::NOT_MODIFIED;
     // A request for another region needs a new signature, see `region`.
     let is_region = answer.headers().contains_key("x-amz-bucket-region");
@@ -21,6 +31,9 @@ pub(super) fn redirected(mut request: HttpRequest, answer: &HttpResponse) -> Opt
     }
     let old: Url = request.uri().to_string().parse().ok()?;
     let new = old.join(answer.headers().get(LOCATION)?.to_str().ok()?).ok()?;
+    if let Err(refusal) = check_redirect(&old, &new) {
+        return Some(Err(HttpError::new(HttpErrorKind::Unknown, io::Error::other(refusal))));
+    }
     *request.uri_mut() = new.as_str().parse().ok()?;
     if new.origin() != old.origin() {
         let headers = std::mem::take(request.headers_mut());
@@ -28,5 +41,5 @@ pub(super) fn redirected(mut request: HttpRequest, answer: &HttpResponse) -> Opt
             [RANGE, IF_MATCH].into_iter().filter_map(|name| Some((name.clone(), headers.get(name)?.clone())));
         request.headers_mut().extend(harmless);
     }
-    Some(request)
+    Some(Ok(request))
 }

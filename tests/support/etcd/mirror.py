@@ -3,7 +3,6 @@
 import hashlib
 import io
 import platform
-import ssl
 import tarfile
 import threading
 from contextlib import contextmanager
@@ -11,6 +10,8 @@ from dataclasses import dataclass
 from functools import partial
 from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
+
+from support.stores.http_server import add_tls
 
 
 def fake_binaries(version):
@@ -54,12 +55,9 @@ class _QuietHandler(SimpleHTTPRequestHandler):
 def serve_mirror(directory, certificates=None):
     """With `Certificates`, the server speaks HTTPS."""
     with HTTPServer(("127.0.0.1", 0), partial(_QuietHandler, directory=directory)) as server:
-        if certificates:
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(certificates.server_cert, certificates.server_key)
-            server.socket = context.wrap_socket(server.socket, server_side=True)
+        url = add_tls(server, certificates)
         threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
         try:
-            yield Mirror(directory, f"{'https' if certificates else 'http'}://127.0.0.1:{server.server_port}")
+            yield Mirror(directory, url)
         finally:
             server.shutdown()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from typing import TYPE_CHECKING
@@ -12,13 +13,24 @@ if TYPE_CHECKING:
 
     from typing_extensions import Self
 
+    from dcos_etcd.testing import Certificates
+
+
+def add_tls(server: HTTPServer, certificates: Certificates | None) -> str:
+    """Lets a server speak HTTPS if there are certificates. Returns its URL."""
+    if certificates:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(certificates.server_cert, certificates.server_key)
+        server.socket = context.wrap_socket(server.socket, server_side=True)
+    return f"{'https' if certificates else 'http'}://127.0.0.1:{server.server_port}"
+
 
 class FixedAnswerServer(HTTPServer):
     """Records each request and sends a fixed answer. Runs within a `with` block."""
 
-    def __init__(self, answer: str = "") -> None:
+    def __init__(self, answer: str = "", certificates: Certificates | None = None) -> None:
         super().__init__(("127.0.0.1", 0), _RequestHandler)
-        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.url = add_tls(self, certificates)
         self.answer = answer
         self.raw: bytes | None = None
         """Bytes that are sent instead of an HTTP answer, before the connection is closed."""
