@@ -109,6 +109,7 @@ warning_ids! {
         NoKeys = "no-keys",
         NoQuorum = "no-quorum",
         OtherBackups = "other-backups",
+        PruneSkipped = "prune-skipped",
         RecordingInterrupted = "recording-interrupted",
         SecondCluster = "second-cluster",
         SettingDoubtful = "setting-doubtful",

@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::prune::{KeepRules, choose_kept};
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
+use crate::base::warning::{WarningId, Warnings};
 use crate::repository::Repository;
 use crate::repository::mirror::{Courier, Item, Outcome, Plan, Policy, Stock};
 use crate::repository::timeline::Timeline;
@@ -46,6 +47,9 @@ pub struct CopyReport {
     pub follows_original: bool,
     /// The duration in seconds.
     pub duration_seconds: f64,
+    /// Says why the target is not pruned.
+    #[serde(flatten)]
+    pub warnings: Warnings,
 }
 
 impl CopyReport {
@@ -112,14 +116,28 @@ pub fn copy(
     }
     report.missed = refused.into_values().chain(vanished).collect();
     report.follows_original = is_copy && !is_ahead;
-    report.missed.extend((is_ahead && !is_copy && policy.is_some()).then(|| {
-        format!(
-            "{} has a newer backup than {}, so it is not pruned. Check the order of the two paths, and whether the original \
-             has lost backups",
-            target.location(),
-            original.location()
-        )
-    }));
+    if policy.is_some() {
+        let (target, original) = (target.location(), original.location());
+        let ahead = format!("{target} has a newer backup than {original}, so it is not pruned");
+        match (is_copy, is_ahead) {
+            (false, true) => report
+                .missed
+                .push(format!("{ahead}. Check the order of the two paths, and whether the original has lost backups")),
+            (true, true) => {
+                report
+                    .warnings
+                    .push(WarningId::PruneSkipped, format!("{ahead}: check whether the original has lost backups"));
+            }
+            (false, false) if !options.dry_run => report.warnings.push(
+                WarningId::PruneSkipped,
+                format!(
+                    "{target} is not pruned until a run brings it a newer backup: only that shows that it is the copy, \
+                     and not the original"
+                ),
+            ),
+            (_, false) => {}
+        }
+    }
     report.duration_seconds = started.elapsed().as_secs_f64();
     Ok(report)
 }

@@ -238,6 +238,7 @@ def test_swapped_paths_do_not_prune_the_original(site, copy, is_current):
     for _ in range(2):
         done = call_main("copy", copy.path, site.path, *NEWEST_ONLY)
         assert (done.returncode, "order of the two paths" in done.stderr) == (int(not is_current), not is_current)
+        assert ("is not pruned until a run brings it a newer backup" in done.stderr) == is_current
 
     assert len(site.repository.list().snapshots) == 3
 
@@ -250,7 +251,10 @@ def test_an_original_that_has_lost_its_newest_backup_is_no_failure_of_the_copy(s
     for file in site.path.glob(f"snapshots/{second.name}*"):
         file.unlink()
 
-    assert (copy.run(), copy.names()) == ([], [first.name, second.name])
+    assert "not pruned" not in copy.log
+    assert (copy.run("--strict"), copy.names()) == ([], [first.name, second.name])
+    assert "not pruned: check whether the original has lost backups" in copy.log
+    assert (copy.run(keep=()), "not pruned" in copy.log) == ([], False)
 
 
 def test_the_repository_of_another_cluster_is_not_taken_for_a_copy(site, copy):
