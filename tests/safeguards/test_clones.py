@@ -122,6 +122,30 @@ def test_the_same_name_at_another_address_needs_the_flag(site):
         assert_refused(site, site.cluster)
 
 
+def test_a_clone_with_the_same_address_uses_up_no_rule_of_the_original(site):
+    def list_own():
+        ids = {file.stem: json.loads(file.read_text())["cluster_id"] for file in site.path.glob("snapshots/*.json")}
+        return sorted(name for name, cluster_id in ids.items() if cluster_id == original)
+
+    original = json.loads(next(site.path.glob("snapshots/*.json")).read_text())["cluster_id"]
+    keep, address = ("--keep-last=4", "--keep-within=0"), f"--advertise-client-urls={site.cluster.endpoints[0]}"
+    with Cluster.restored(site.seed, extra_args=[*QUICK_START, address]) as clone:
+        for cluster in (clone, site.cluster) * 3:
+            site.back_up(cluster=cluster)
+        own = list_own()
+        assert len(own) == 4
+
+        assert site.run_job(*keep, cluster=clone) == ["second-cluster"]
+        assert list_own() == own
+
+    site.back_up()
+    site.accept()
+    assert site.run_job("--keep-last=6", "--keep-within=0") == []
+    assert list_own()[:4] == own
+    assert site.run_job("--keep-last=1", "--keep-within=0") == []
+    assert [backup.name for backup in site.repository.list().snapshots if not backup.held] == list_own()[-1:]
+
+
 def test_a_stored_event_with_an_unknown_id_is_ignored(site):
     name = site.repository.list().snapshots[0].name
     (site.path / f"snapshots/{name}.event.new-cluster").write_text('["the cluster is new to this repository"]')

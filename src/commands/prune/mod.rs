@@ -308,6 +308,15 @@ fn apply_rules(timeline: &Timeline, rules: &KeepRules) -> Vec<PruneDecision> {
         .and_then(|last| timeline.newer_backup(*last))
         .into_iter()
         .for_each(|backup| add(backup, "newest-history"));
+    // The backups of a clone must not use up the rules either, or they would replace those of its original.
+    for clone in timeline.possible_clones() {
+        let is_other = |(position, backup): &(usize, StoredBackup)| {
+            !backup.without_quorum && timeline.backup_cluster(*position) != Some(clone.as_str())
+        };
+        let (positions, others): (Vec<_>, Vec<_>) = backups.iter().cloned().enumerate().filter(is_other).unzip();
+        let wanted = positions.into_iter().zip(rules.reasons(&others)).filter(|(_, reasons)| !reasons.is_empty());
+        wanted.for_each(|(backup, _)| add(backup, "second-cluster"));
+    }
     timeline.newest_of_rivals().into_iter().for_each(|backup| add(backup, "second-cluster"));
     timeline.last_of_stale_clusters().into_iter().for_each(|backup| add(backup, "second-cluster"));
     for (held, reasons) in timeline.holds() {

@@ -116,6 +116,13 @@ impl Continuity {
         })
     }
 
+    /// Returns the ids of the other clusters that have written in the middle of a timeline, as a clone does.
+    pub fn interlopers(&self) -> impl Iterator<Item = &str> {
+        let own = self.turns.last().map(|turn| turn.cluster_id.as_str());
+        let ids = self.turns.iter().map(|turn| turn.cluster_id.as_str());
+        ids.filter(move |id| Some(*id) != own && self.surrounding(id).is_some())
+    }
+
     /// Returns whether `other` is of a cluster that took a turn during this one, and that this backup has not seen. That
     /// happens if a clone runs the job at the same moment as its original.
     pub fn has_overlooked(&self, other: &Self) -> bool {

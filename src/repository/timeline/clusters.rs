@@ -3,10 +3,13 @@
 //! A restored cluster has a new id too, but it begins after the old one has ended. The old id comes back once if the
 //! administrator returns to the old data directories.
 
+use std::collections::BTreeSet;
+
 use super::bases::Fit;
 use super::revision::Way;
 use super::{Plan, Timeline, differ};
 use crate::base::clock::format_rfc3339;
+use crate::repository::continuity::Continuity;
 use crate::repository::{AlertId, Sighting};
 
 /// Number of the newest backups whose clusters are compared. Older data is ignored, so that the alarm ends.
@@ -109,6 +112,16 @@ impl Timeline {
             self.backup_cluster(backup).is_none_or(|id| id == cluster) && self.problem(backup).is_none()
         };
         clusters.filter_map(|cluster| self.positions().rfind(|backup| is_of(*backup, &cluster))).collect()
+    }
+
+    /// Returns the ids of the clusters that may be clones: both [`Self::rivals`], and each cluster that has written between
+    /// two backups of another one. The latter outlasts the alert.
+    pub fn possible_clones(&self) -> BTreeSet<String> {
+        let newest = self.positions().rfind(|backup| !self.stored(*backup).without_quorum);
+        let interlopers =
+            newest.and_then(|backup| self.continuity(backup)).into_iter().flat_map(Continuity::interlopers);
+        let rivals = self.rivals().into_iter().flat_map(|rivals| [rivals.first, rivals.second]);
+        rivals.chain(interlopers.map(str::to_owned)).collect()
     }
 
     /// Returns two clusters that were recently recorded or backed up at the same time, unless that was accepted.
