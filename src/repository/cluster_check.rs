@@ -71,8 +71,8 @@ pub struct Admission {
     pub has_fall: bool,
     /// The earlier backups. `None` if they can't be listed.
     pub past: Option<Past>,
-    /// Why they can't be listed, unless the key may only write.
-    pub outage: Option<Error>,
+    /// Why they can't be listed.
+    pub listing_error: Option<Error>,
     allow_other_cluster: bool,
 }
 
@@ -170,8 +170,11 @@ impl Repository {
                     matches!(&error, Error::Io { source, .. } if source.kind() == ErrorKind::PermissionDenied);
                 let id = if is_denied { WarningId::ListingDenied } else { WarningId::ClusterNotChecked };
                 let warning = (!allow_other_cluster).then(|| Warning::new(id, skipped_warning(&error).message));
-                let outage = (!is_denied).then_some(error);
-                return Admission { warnings: Warnings::from_iter(warning), outage, ..Admission::default() };
+                return Admission {
+                    warnings: Warnings::from_iter(warning),
+                    listing_error: Some(error),
+                    ..Admission::default()
+                };
             }
         };
         let backups = &past.backups;
@@ -189,7 +192,7 @@ impl Repository {
             last_revision: last.map_or(0, |last| last.revision),
             has_fall: !backups.is_sorted_by_key(|backup| backup.revision),
             past: Some(past),
-            outage: None,
+            listing_error: None,
             allow_other_cluster,
         }
     }

@@ -82,6 +82,8 @@ pub use self::logins::Logins;
 pub use self::manifest::{NewManifest, StoredManifest};
 pub use self::named::resolve_name;
 pub use self::pins::Pin;
+#[cfg(feature = "client")]
+pub use self::plaintext::explain_denied_listing;
 pub(crate) use self::rejection::log_rejection;
 pub use self::reverts::{KeyHash, RevertNote};
 pub use self::search::{Archive, Selection, means_data_dir, newest_archive};

@@ -3,6 +3,8 @@
 //! `--no-encryption` covers only its own backup, which gets a mark. If it ended the encryption of the repository, one
 //! urgent backup by hand would let the next forgotten recipient through.
 
+use std::io::ErrorKind;
+
 use super::marks::{Mark, MarkKind};
 use super::{Danger, Repository, StoredBackup};
 use crate::base::error::{Error, Result};
@@ -32,7 +34,7 @@ impl<'a> Encryption<'a> {
     }
 
     /// Returns the newest series of plaintext backups that follows an encrypted one, which is returned first, and whose
-    /// last backup was not meant to be plaintext. Earlier releases, and keys that may only write, can store these.
+    /// last backup was not meant to be plaintext. Earlier releases could store these.
     pub(super) fn lapse(&self) -> Option<(&'a StoredBackup, &[&'a StoredBackup])> {
         let is_meant = |backup: &StoredBackup| {
             self.marks.iter().any(|mark| mark.allows_plaintext() && mark.backup_name() == backup.name)
@@ -57,16 +59,16 @@ impl Repository {
         self.link_mark(backup_name, MarkKind::Acceptance, MEANT)
     }
 
-    /// Returns whether plaintext must be refused. A key that may only write can't find that out, and gets false.
+    /// Returns whether plaintext must be refused.
     ///
     /// # Errors
-    /// Any other failure of the listing, because the repository may be encrypted.
+    /// A failure of the listing, because the repository may be encrypted.
     pub fn is_encrypted(&self) -> Result<bool> {
-        use std::io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
-
         match self.catalog() {
             Ok(catalog) => Ok(Encryption::new(&catalog.backups, &catalog.marks).is_on()),
-            Err(Error::Io { source, .. }) if matches!(source.kind(), PermissionDenied | NotFound | NotADirectory) => {
+            Err(Error::Io { source, .. })
+                if matches!(source.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
+            {
                 Ok(false)
             }
             Err(error) => Err(error),
@@ -91,10 +93,31 @@ impl Repository {
         let dirs = std::iter::successors(new.parent(), |dir| dir.parent().filter(|up| up.to_path() != dir.to_path()));
         let around = Self::containing(new).map(|(found, _)| found).into_iter().chain(dirs.map(|dir| Self::open(&dir)));
         for repository in around {
-            if repository.is_encrypted()? {
-                return Err(repository.plaintext_error());
+            match repository.is_encrypted() {
+                Ok(false) => {}
+                Ok(true) => return Err(repository.plaintext_error()),
+                // A key is often limited to its own folder.
+                Err(Error::Io { source, .. }) if source.kind() == ErrorKind::PermissionDenied => {}
+                Err(error) => return Err(error),
             }
         }
         Ok(())
+    }
+}
+
+/// Adds the next step to the failed listing of a writer without a recipient, if its key may only write.
+#[cfg(feature = "client")]
+pub fn explain_denied_listing(error: Error) -> Error {
+    let is_denied = crate::storage::cloud::lacks_permission(&error);
+    match error {
+        Error::Io { action, path, source } if is_denied => {
+            let message = format!(
+                "{source}. Without a listing, the repository may be encrypted, so no plaintext is stored. Pass {}, or \
+                 {NO_ENCRYPTION} to store plaintext on purpose",
+                RECIPIENT.text("age1...")
+            );
+            Error::Io { action, path, source: std::io::Error::new(source.kind(), message) }
+        }
+        other => other,
     }
 }

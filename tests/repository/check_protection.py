@@ -75,7 +75,9 @@ def test_the_commands_of_the_guide(store: S3Server, tmp_path: Path) -> None:
     with closing(PageRunner(tmp_path, find_etcd("3.6"))) as runner:
         write_env_file(tmp_path / "write-only.env", create_key(store, policy.text))
         runner.environment |= store.environment | {"PATH": f"{runner.environment['PATH']}:{PROGRAMS / 'bin'}"}
-        for block in (backup, remote, versioning):
+        # The later sections show a repository without encryption.
+        plain = replace(backup, text=backup.text.replace("--recipients-file keys.txt", "--no-encryption"))
+        for block in (plain, remote, versioning):
             runner.run(block)
 
         before = delete_everything(store.connect(), BUCKET)
@@ -133,7 +135,7 @@ def test_a_dry_run_distinguishes_a_write_only_key_from_a_wrong_key(store: S3Serv
 
 def test_a_write_only_key_passes_the_dry_run_of_a_backup_but_not_of_a_job(store: S3Server, cluster: Cluster) -> None:
     key = create_key(store, SECTIONS["Back up with a write-only key"][0].text)
-    command = ["backup", URL, "--dry-run", *cluster_flags(cluster.access)]
+    command = ["backup", URL, "--dry-run", "--no-encryption", *cluster_flags(cluster.access)]
 
     assert call_main(*command, **key).returncode == 0
     assert call_main(*command, "--max-age=2h", **key).returncode == 1

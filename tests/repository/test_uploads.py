@@ -73,7 +73,7 @@ def test_a_key_that_cannot_read_fails_only_for_flags_that_need_it(object_store, 
         FaultyHttpProxy(object_store.endpoint, lambda line: 403 if re.match(denied, line) else None) as proxy,
         FixedAnswerServer() as service,
     ):
-        command = ("backup", url, *cluster_flags(etcd_state.access), f"--ping-url={service.url}/job")
+        command = ("backup", url, "--no-encryption", *cluster_flags(etcd_state.access), f"--ping-url={service.url}/job")
         runs = [call_main(*command, *flags, AWS_ENDPOINT_URL=proxy.url) for flags in ([], [], ["--max-age=2h"])]
 
     assert [done.returncode for done in runs] == [0, 0, 1], [done.stderr for done in runs]
@@ -96,8 +96,9 @@ def test_warns_if_it_may_only_write(object_store, etcd_state, archive, url, comm
         return None if request.startswith(("PUT", "POST")) else "403 AccessDenied"
 
     source = cluster_flags(etcd_state.access) if command == "backup" else [archive]
+    flags = [] if name else ["--no-encryption"]
     with FaultyHttpProxy(object_store.endpoint, allow_only_writes) as proxy:
-        done = call_main(command, *source, url + name, AWS_ENDPOINT_URL=proxy.url)
+        done = call_main(command, *source, url + name, *flags, AWS_ENDPOINT_URL=proxy.url)
 
     assert done.returncode == 0, done.stderr
     assert "whether the store has the data that was sent" in done.stderr

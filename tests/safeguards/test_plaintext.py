@@ -1,6 +1,7 @@
 """Encryption never ends by omission: plaintext is refused before it is written, unless it is meant."""
 
 import asyncio
+import re
 from uuid import uuid4
 
 import pytest
@@ -217,6 +218,23 @@ def test_a_failed_listing_lets_no_plaintext_through(member, archive, object_stor
 
     assert (done.returncode, writes) == (1, []), done.stderr
     assert "snapshots: the request was refused" in done.stderr
+
+
+@pytest.mark.parametrize("command", ["backup", "backup --dry-run", "record"])
+@pytest.mark.parametrize("denied", ["GET|HEAD", r"(GET|HEAD) (?!.*list-type)"], ids=["write", "write and list"])
+def test_a_key_that_cannot_read_lets_no_plaintext_through(member, object_store, command, denied):
+    repository = dcos_etcd.Repository(f"{object_store.url}/{uuid4()}/")
+    repository.backup(recipients=KEY, **member.access)
+    flags = [repository.path, *cluster_flags(member.access)]
+
+    with FaultyHttpProxy(object_store.endpoint, lambda line: 403 if re.match(denied, line) else None) as proxy:
+        done = call_main(*command.split(), *flags, AWS_ENDPOINT_URL=proxy.url)
+        assert (done.returncode != 0, "--no-encryption" in done.stderr) == (True, True), done.stderr
+        for flag in (f"--recipient={KEY}", "--no-encryption"):
+            assert call_main("backup", *flags, flag, AWS_ENDPOINT_URL=proxy.url).returncode == 0
+
+    assert sorted(backup.encrypted for backup in repository.list().backups) == [False, True, True]
+    assert "not-encrypted" not in problems(repository)
 
 
 def test_a_store_cannot_redirect_a_read_to_plain_http(object_store, tmp_path):

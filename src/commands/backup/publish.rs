@@ -16,7 +16,9 @@ use crate::repository::continuity::{FileHold, NewBackup, Observation, Review};
 use crate::repository::history::Decision;
 use crate::repository::inventory::{Files, Inventory, NewFiles};
 use crate::repository::marks::{HoldReason, MarkKind};
-use crate::repository::{Admission, ClusterIdentity, Danger, NewManifest, Pin, Repository, backup_name};
+use crate::repository::{
+    Admission, ClusterIdentity, Danger, NewManifest, Pin, Repository, backup_name, explain_denied_listing,
+};
 use crate::snapshot::file::{Manifest, SnapshotFileFormat};
 use crate::snapshot::verify::HashedEntry;
 use crate::storage::Location;
@@ -50,14 +52,14 @@ impl Publisher {
     /// and the recipient was left out.
     pub(super) fn new(repository: Repository, options: &BackupOptions, manifest: &Manifest) -> Result<Self> {
         let started_at_millis = now_millis();
-        let admission = repository.admission(options.allow_other_cluster);
+        let mut admission = repository.admission(options.allow_other_cluster);
         admission.check_cluster(&ClusterIdentity::from(manifest), || admission.can_compare_keys())?;
         if options.lacks_recipient() {
-            match (&admission.past, &admission.outage) {
+            match (&admission.past, admission.listing_error.take()) {
                 (Some(past), _) if past.is_encrypted => return Err(repository.plaintext_error()),
                 (Some(past), _) if past.is_empty() => Repository::refuse_around(repository.location())?,
                 // The repository may be encrypted.
-                (_, Some(error)) => return Err(error.duplicate()),
+                (_, Some(error)) => return Err(explain_denied_listing(error)),
                 _ => {}
             }
         }

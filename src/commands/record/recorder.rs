@@ -30,9 +30,9 @@ use crate::client::{
 };
 use crate::commands::backup::BackupReport;
 use crate::commands::backup::history::READ_KEY;
-use crate::repository::Repository;
 use crate::repository::changes::{COMPARED_REVISIONS, GapReason};
 use crate::repository::history::HistoryId;
+use crate::repository::{Repository, explain_denied_listing};
 use crate::storage::Location;
 use crate::storage::encryption::Recipients;
 
@@ -97,7 +97,7 @@ impl Recorder {
         let connector = EndpointConnector::new(&options.backup.access)?.require_leader();
         let is_encrypted = !recipients.is_empty();
         let repository = Repository::open(location);
-        if options.backup.lacks_recipient() && repository.is_encrypted()? {
+        if options.backup.lacks_recipient() && repository.is_encrypted().map_err(explain_denied_listing)? {
             return Err(repository.plaintext_error());
         }
         let mut backups = Backups::new(&repository, options, progress.clone(), Arc::clone(&on_event));

@@ -87,7 +87,7 @@ pub fn has_expired_credentials(error: &Error) -> bool {
 
 /// Returns whether a request has failed for lack of a permission. The answer to `HEAD` has no error code, so there a
 /// wrong key looks the same.
-pub(super) fn lacks_permission(error: &Error) -> bool {
+pub(crate) fn lacks_permission(error: &Error) -> bool {
     has_cause(error, Cause::Denied)
 }
 

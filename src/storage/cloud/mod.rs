@@ -28,6 +28,7 @@ mod variables;
 pub use connection::client_builder;
 pub(crate) use connection::explain_distrust;
 pub use failure::has_expired_credentials;
+pub(crate) use failure::lacks_permission;
 pub use object::ObjectSource;
 pub(crate) use redirect::check_redirect;
 pub use remote::Remote;

@@ -57,7 +57,7 @@ def decrypt(path: Path, identity: Path) -> bytes:
 
 
 def back_up_by_mistake(repository: Repository, cluster: Cluster) -> Path:
-    """Adds a plaintext backup that nobody has asked for, as 0.7.0 or a key that may only write would."""
+    """Adds a plaintext backup that nobody has asked for, as 0.7.0 would."""
     archive = repository.backup(no_encryption=True, **cluster.access).path
     archive.with_name(f"{archive.name.partition('.')[0]}.acceptance.no-encryption").unlink()
     return archive
