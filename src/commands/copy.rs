@@ -75,6 +75,7 @@ pub fn copy(
     now: u64,
     progress: &dyn Progress,
 ) -> Result<CopyReport> {
+    target.location().check_mounted()?;
     let (started, mut report) = (Instant::now(), CopyReport::default());
     let choose = |timeline: &Timeline| choose_kept(timeline, &options.rules);
     let policy = (options.rules != KeepRules::default()).then_some(&choose as Policy<'_>);

@@ -58,6 +58,12 @@ pub(super) fn find_users(py: Python<'_>, data_dir: PathBuf) -> PyResult<Vec<Stri
     Ok(py.detach(|| crate::member::find_users(&data_dir))?)
 }
 
+/// Returns the device and the mount point of the disk on which `path` belongs, if that disk is not mounted.
+#[pyfunction]
+pub(super) fn find_unmounted(py: Python<'_>, path: PathBuf) -> Option<(String, OsString)> {
+    py.detach(|| crate::storage::disk::find_unmounted(&path)).map(|volume| (volume.source, volume.target.into()))
+}
+
 /// Unlike `os.path.ismount`, this also finds a bind mount from the same file system.
 #[pyfunction]
 pub(super) fn is_mount_point(py: Python<'_>, path: PathBuf) -> bool {

@@ -76,8 +76,8 @@ mod _core {
     };
     #[pymodule_export]
     use super::files::{
-        discard_side, find_lock_holder, find_nearby, find_users, hash_file, inspect_member_dir, is_mount_point,
-        member_inode, open_stopped, place_member, read_small_file, replace_file,
+        discard_side, find_lock_holder, find_nearby, find_unmounted, find_users, hash_file, inspect_member_dir,
+        is_mount_point, member_inode, open_stopped, place_member, read_small_file, replace_file,
     };
     #[pymodule_export]
     use super::included::{list_included, read_included};

@@ -74,7 +74,10 @@ impl Dir {
 
     /// Creates the local directory and its missing parents, so that only their owner can read them. Object stores have
     /// no directories.
+    ///
+    /// Each write begins here, so a disk that is unmounted under a running service is noticed too.
     pub fn ensure(&self) -> Result<()> {
+        self.0.check_mounted()?;
         match self.0.place() {
             Place::Local(path) => {
                 let is_new = !path.exists();

@@ -80,6 +80,11 @@ impl Location {
         }
     }
 
+    /// Returns an error if this is a local path on a disk that is not mounted.
+    pub fn check_mounted(&self) -> crate::base::error::Result<()> {
+        self.as_local().map_or(Ok(()), super::disk::check_mounted)
+    }
+
     /// Returns the location of `name` in this directory.
     pub fn join(&self, name: &str) -> Self {
         #[cfg(feature = "client")]

@@ -71,7 +71,7 @@ from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.hosting import Container
 from dcos_etcd._machine.journal import Learner, Recovery, State, read_journal
 from dcos_etcd._machine.lock import SILENCE
-from dcos_etcd._machine.member_files import open_view
+from dcos_etcd._machine.member_files import check_mounts, open_view
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.unfinished import find_unfinished
 from dcos_etcd.exceptions import EtcdError, RecoveryError, SnapshotWarning
@@ -266,6 +266,7 @@ class Agent:
         self._keys.close()
         journal = self.on_journal(recovery_id)
         if journal is not None and journal.recovery.id == recovery_id:
+            check_mounts(journal.setup)
             obstacle = find_platform(journal.setup).find_obstacle() if as_is else None
             return replace(take_survey(journal.setup, journal, self._user, is_for_plan=is_deep), obstacle=obstacle)
         setup, obstacle = _find_member(unit), None

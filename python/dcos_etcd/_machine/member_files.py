@@ -54,6 +54,22 @@ def open_view(data_dir: Path, wal_dir: Path | None) -> Iterator[View]:
         yield View(path, {path / "member/wal": wal_dir, path: data_dir})
 
 
+def find_unmounted(setup: MemberSetup) -> tuple[Path, str, str] | None:
+    """Return a directory of the member whose volume is not mounted, with the device and the mount point."""
+    directories = filter(None, (setup.data_dir, setup.wal_dir))
+    return next(((path, *volume) for path in directories if (volume := _core.find_unmounted(str(path)))), None)
+
+
+def check_mounts(setup: MemberSetup) -> None:
+    """Raise `RecoveryError` if a later mount would hide the new data, and bring the old data back."""
+    if unmounted := find_unmounted(setup):
+        path, source, target = unmounted
+        raise RecoveryError(
+            f"the volume for {path} is not mounted: /etc/fstab mounts {source} at {target}. Stop etcd, keep what it "
+            "has written there meanwhile, and mount the volume. If it is gone for good, remove its line"
+        )
+
+
 def check_space(setup: MemberSetup) -> None:
     """Raise `RecoveryError` if a separate WAL can't be kept or replaced. Call it before etcd is stopped."""
     wal_dir = separate_wal.find(setup)

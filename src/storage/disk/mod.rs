@@ -22,6 +22,7 @@
 //! the working directory has no effect.
 
 mod dir_destination;
+mod fstab;
 mod new_file;
 mod pinned_dir;
 mod private_dir;
@@ -34,6 +35,7 @@ mod sync;
 mod temp_files;
 
 pub use dir_destination::{DirDestination, is_in_temp_dir, list_content, lock_dir, remove_leftovers};
+pub use fstab::{Volume, check_mounted, find_unmounted};
 pub use new_file::{NewFile, check_writable};
 pub use pinned_dir::{PinnedDir, open_in, open_trusted};
 pub use private_dir::create_all;

@@ -17,13 +17,17 @@ const MOUNT_POINT: usize = 4;
 ///
 /// `directory` must be an absolute path without symbolic links.
 pub(super) fn find_mount(directory: &Path) -> Option<PathBuf> {
-    let mounted = fs::read(MOUNTINFO).unwrap_or_default();
-    mount_points(&mounted).find(|point| point.starts_with(directory))
+    list_mounts().into_iter().find(|point| point.starts_with(directory))
 }
 
 /// Returns true if a file system or bind mount is mounted on `directory`, an absolute path without symbolic links.
 pub fn is_mount_point(directory: &Path) -> bool {
-    mount_points(&fs::read(MOUNTINFO).unwrap_or_default()).any(|point| point == directory)
+    list_mounts().iter().any(|point| point == directory)
+}
+
+/// Returns all mount points, or none if `/proc` is not mounted.
+pub(super) fn list_mounts() -> Vec<PathBuf> {
+    mount_points(&fs::read(MOUNTINFO).unwrap_or_default()).collect()
 }
 
 fn mount_points(mountinfo: &[u8]) -> impl Iterator<Item = PathBuf> {
@@ -33,7 +37,7 @@ fn mount_points(mountinfo: &[u8]) -> impl Iterator<Item = PathBuf> {
 }
 
 /// Decodes the octal escapes in a path of the mount table, for example `\040` for a space.
-fn unescape_octal(word: &[u8]) -> Vec<u8> {
+pub(super) fn unescape_octal(word: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(word.len());
     let mut rest = word;
     while let Some((first, after_first)) = rest.split_first() {

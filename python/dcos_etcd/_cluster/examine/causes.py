@@ -21,6 +21,7 @@ from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd._machine import system
 from dcos_etcd._machine.data_dir import WAL_SEGMENT, WAL_SPACE, is_paused, nearest_dir
 from dcos_etcd._machine.discovery.process import find_holder, read_holder_age
+from dcos_etcd._machine.member_files import find_unmounted
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import Finding
@@ -62,25 +63,20 @@ def check_cut_write(data: DataDirInspection) -> Finding | None:
 
 
 def check_mount(setup: MemberSetup, own: Evidence) -> Finding | None:
-    """Report a volume of /etc/fstab that should hold the data directory."""
-    try:
-        entries = [line.split() for line in Path("/etc/fstab").read_text(errors="replace").splitlines()]
-    except OSError:
+    """Report a volume of /etc/fstab that should hold the data or the WAL."""
+    if not (unmounted := find_unmounted(setup)):
         return None
-    for source, target, *rest in (fields for fields in entries if len(fields) > 1):
-        is_wanted = not source.startswith("#") and "noauto" not in " ".join(rest) and target != "/"
-        if is_wanted and setup.data_dir.is_relative_to(target) and not _core.is_mount_point(target):
-            return Finding(
-                id="volume-not-mounted",
-                severity="critical" if own.is_blank else "warning",
-                message="the volume for the data of etcd is not mounted",
-                evidence=f"/etc/fstab mounts {source} at {target}",
-                steps=join(
-                    f"Stop etcd first, and keep what it has written to {setup.data_dir} meanwhile. Then mount the "
-                    f"volume. If it is gone for good, mount a new one at {target}, or remove its line."
-                ),
-            )
-    return None
+    path, source, target = unmounted
+    return Finding(
+        id="volume-not-mounted",
+        severity="critical" if own.is_blank else "warning",
+        message="the volume for the data of etcd is not mounted",
+        evidence=f"/etc/fstab mounts {source} at {target}",
+        steps=join(
+            f"Stop etcd first, and keep what it has written to {path} meanwhile. Then mount the volume. If it is gone "
+            f"for good, mount a new one at {target}, or remove its line."
+        ),
+    )
 
 
 def check_stored_alarm(data: DataDirInspection, own: Evidence) -> Finding | None:

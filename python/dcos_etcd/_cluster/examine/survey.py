@@ -17,6 +17,7 @@ from dcos_etcd._machine.data_dir import inspect, nearest_dir
 from dcos_etcd._machine.discovery.access import current_tls, leads_here
 from dcos_etcd._machine.discovery.units import is_absent_credential
 from dcos_etcd._machine.journal import SIDE_PREFIX, Before, Journal, Log, Recovery, side_root
+from dcos_etcd._machine.member_files import check_mounts
 from dcos_etcd._machine.platforms.registry import find_platform, find_service
 from dcos_etcd._machine.replacement import Replacement, read_replacement
 from dcos_etcd._machine.unfinished import advise_ending
@@ -258,6 +259,7 @@ class Survey:
 
 def check_setup(setup: MemberSetup, journal: Journal | None) -> None:
     """Raise `RecoveryError` if a new recovery can't stop and start this member."""
+    check_mounts(setup)
     service = find_service(setup)
     if obstacles := setup.obstacles or service.obstacles():
         raise RecoveryError(". ".join(obstacles))
