@@ -366,8 +366,8 @@ $(TOOLS): $(TESTERS)
 	@$(PIP_INSTALL) --group dev
 	@touch $@
 
-# Without a group, maturin would install all development tools.
-DEVELOP := PIP_QUIET=1 $(BIN)/maturin develop --quiet --group build
+# Without a group, maturin would install all development tools. Its --quiet does not reach the download of the crates.
+DEVELOP := CARGO_TERM_QUIET=true PIP_QUIET=1 $(BIN)/maturin develop --quiet --group build
 
 $(MODULE): $(BUILDER) $(CRATE)
 	@echo "==> Compiling the Rust core for development: $(COLD_BUILD), and seconds after an edit"
