@@ -8,10 +8,10 @@ spec:
   # Once a week, and half an hour after a backup.
   schedule: "47 3 * * 0"
   concurrencyPolicy: Forbid
-  startingDeadlineSeconds: 1800
+  startingDeadlineSeconds: 240
   jobTemplate:
     spec:
-      # A job that hangs, or can't get its image, must end before the next backup.
+      # A job that starts late and hangs, or can't get its image, must end before the next backup.
       activeDeadlineSeconds: 1500
       backoffLimit: 2
       template:

@@ -81,6 +81,8 @@ replace_addresses() {
 
 find_encryption_configs() { grep -rlE 'kind"?: *"?EncryptionConfiguration' saved || true; }
 
+list_old_addresses() { jq -r '.items[].status.addresses[]? | select(.type == "InternalIP").address' "$NOTES/planes.json"; }
+
 require_step() {
     [ -e "$NOTES/$1.done" ] || stop "the step '$1' has not succeeded yet" "run '$0 $1' first"
     # In a new shell, the first block of the runbook would select the newest data again.
@@ -142,6 +144,36 @@ move_external_etcd() {
     echo "etcd:        external, at $endpoints"
 }
 
+# Prints where the node has the API server's encryption configuration, or nothing.
+locate_encryption_config() {
+    local api_server=saved$MANIFESTS/kube-apiserver.yaml path configs
+    if [ -f $api_server ]; then
+        path=$(flag $api_server encryption-provider-config)
+        [ -z "$path" ] || host_path $api_server "$path"
+        return
+    fi
+    # Without the saved manifest, a saved configuration is the only trace of a flag that was added by hand.
+    mapfile -t configs < <(find_encryption_configs | xargs -r -d '\n' sha256sum | sort -u -k 1,1 | cut -c 67-)
+    [ ${#configs[@]} -le 1 ] || stop "there are several encryption configurations: ${configs[*]}" \
+        "move those that the API server did not use out of $PWD/saved, and repeat this step"
+    echo "${configs[*]#saved}"
+}
+
+# `kubeadm join` generates its manifest from these settings. Without the flag, that node would store Secrets in plain text.
+keep_encryption() {
+    local path
+    [[ $(setting apiServer.extraArgs) != *'"encryption-provider-config"'* ]] || return 0
+    path=$(locate_encryption_config)
+    [ -n "$path" ] || return 0
+    # Up to v1beta3, the flags are a map.
+    # shellcheck disable=SC2016 # the variable is that of jq
+    edit kubeadm.yaml --arg path "$path" '
+        .apiServer.extraArgs += if .apiVersion | endswith("v1beta3") then {"encryption-provider-config": $path}
+            else [{name: "encryption-provider-config", value: $path}] end
+        | .apiServer.extraVolumes += [{name: "encryption", hostPath: $path, mountPath: $path, readOnly: true, pathType: "File"}]'
+    echo "Encryption:  $path, which each control-plane node needs"
+}
+
 # kubectl is not installed yet.
 version() {
     mkdir -p "$NOTES"
@@ -173,9 +205,10 @@ configure() {
     echo "Kubernetes:  $(setting kubernetesVersion)"
     move_endpoint
     # The next upgrade writes these settings into the manifests.
-    mapfile -t addresses < <(jq -r '.items[].status.addresses[]? | select(.type == "InternalIP").address' "$NOTES/planes.json")
+    mapfile -t addresses < <(list_old_addresses)
     replace_addresses kubeadm.yaml "${addresses[@]}"
     if has_external_etcd; then move_external_etcd; fi
+    keep_encryption
     jq -er '"---", (.items[].data.kubelet // empty), "---"' "$NOTES/settings.json" >>kubeadm.yaml
     cat >>kubeadm.yaml <<END
 apiVersion: $version
@@ -253,24 +286,6 @@ adapt_manifests() {
     fi
 }
 
-# Without the saved manifest, a saved encryption configuration is the only trace of a flag that was added by hand.
-turn_on_encryption() {
-    local api_server=$MANIFESTS/kube-apiserver.yaml configs patch manifest
-    [ ! -f saved$api_server ] && [ -z "$(flag $api_server encryption-provider-config)" ] || return 0
-    mapfile -t configs < <(find_encryption_configs | xargs -r -d '\n' sha256sum | sort -u -k 1,1 | cut -c 67-)
-    [ ${#configs[@]} -gt 0 ] || return 0
-    [ ${#configs[@]} -eq 1 ] || stop "there are several encryption configurations: ${configs[*]}" \
-        "move those that the API server did not use out of $PWD/saved, and repeat this step"
-    patch=$(jq -n --arg path "${configs[0]#saved}" '[
-        {path: "/spec/containers/0/command/-", value: "--encryption-provider-config=\($path)"},
-        {path: "/spec/containers/0/volumeMounts/-", value: {name: "encryption", mountPath: $path, readOnly: true}},
-        {path: "/spec/volumes/-", value: {name: "encryption", hostPath: {path: $path, type: "File"}}}
-    ] | map(.op = "add")')
-    manifest=$(kubectl patch --local --filename $api_server --type json --patch "$patch" --output yaml)
-    echo "$manifest" >$api_server
-    echo "Added --encryption-provider-config=${configs[0]#saved} to $api_server"
-}
-
 # A file that this host has already stays: it can belong to the new system, or to a new etcd member.
 put_back_volumes() {
     local manifest paths path
@@ -298,7 +313,6 @@ files() {
     has_external_etcd || kubeadm init phase etcd local --config kubeadm.yaml >/dev/null
     put_back_certificates
     adapt_manifests
-    turn_on_encryption
     put_back_volumes
     kubeadm init phase certs all --config kubeadm.yaml >/dev/null
     echo "The old CAs are in $(setting certificatesDir), and $MANIFESTS has:" "$(cd $MANIFESTS && echo *)"
@@ -349,6 +363,23 @@ export KUBECONFIG=$KUBECONFIG; kubectl get $found -o yaml > $name.yaml && kubect
 When its pods run again, put it back with: kubectl create -f $name.yaml"
 }
 
+# The old CA signs the kubeconfig, so only an API server of the old cluster can answer. At the endpoint, `kubeadm init` would
+# change that cluster. At an old address, it shows that the workloads and the backup job would run twice in one network.
+require_old_cluster_gone() {
+    local address port
+    kubeadm init phase kubeconfig admin --config kubeadm.yaml >/dev/null
+    ! kubectl get --raw /version --request-timeout 5s &>/dev/null ||
+        stop "a running API server answers at $(setting controlPlaneEndpoint)" \
+            "point that name or load balancer at $NEW_ADDRESS only, and repeat this step"
+    port=$(flag $MANIFESTS/kube-apiserver.yaml secure-port)
+    for address in $(list_old_addresses); do
+        [[ $address != *:* ]] || address=[$address]
+        ! kubectl --server "https://$address:$port" get --raw /version --request-timeout 2s &>/dev/null ||
+            stop "the old cluster still runs at $address" \
+                "for a rehearsal, move this node to an isolated network. Otherwise, repair the old cluster: see 'Disaster recovery'"
+    done
+}
+
 start() {
     local ignored data name
     require_step restore
@@ -361,11 +392,7 @@ start() {
     if [ -e "$NOTES/started" ]; then
         ignored+=$(printf ',Port-%s' "$(flag $MANIFESTS/kube-apiserver.yaml secure-port)" 2379 2380 10250 10257 10259)
     else
-        # The old CA signs this kubeconfig. So if the old cluster still runs, the commands below would change it.
-        kubeadm init phase kubeconfig admin --config kubeadm.yaml >/dev/null
-        ! kubectl get --raw /version --request-timeout 5s &>/dev/null ||
-            stop "a running API server answers at $(setting controlPlaneEndpoint)" \
-                "point that name or load balancer at $NEW_ADDRESS only, and repeat this step"
+        require_old_cluster_gone
         touch "$NOTES/started"
     fi
     # The data has the add-ons with their settings. If `init` uploaded its configuration, it would store the skipped
@@ -447,7 +474,7 @@ resume() {
     [ -e "$NOTES/prove.done" ] || stop "the step 'prove' has not succeeded in $PWD" "run 'cd /root', or '$0 prove' first"
     job=$(kubectl -n kube-system get cronjob backup-etcd --ignore-not-found --output name)
     if [ -z "$job" ]; then
-        echo "The cluster has no CronJob backup-etcd. Run your recorder or timer with --allow-other-cluster until its first backup."
+        echo "The cluster has no CronJob backup-etcd. Run one backup with the settings of your job, and --allow-other-cluster."
         return
     fi
     job=$(kubectl -n kube-system create job "take-over-$RANDOM" --from "$job" --dry-run=client --output json |
@@ -457,7 +484,9 @@ resume() {
         stop "the backup has not succeeded" "read 'kubectl -n kube-system logs $job', and repeat this step"
 }
 
-case ${1:-} in
+step=${1:-}
+trap '[ $BASH_SUBSHELL -gt 0 ] || stop "the step $step has stopped at the error above" "fix its cause, and repeat this step"' ERR
+case $step in
     version | configure | files | restore | start | prove) ;;
     # It may follow days later, in a shell without the values.
     resume) resume; exit ;;
@@ -474,8 +503,6 @@ command -v jq >/dev/null || stop "jq is not installed" "install it, and repeat t
 # Kubernetes names a node in lower case. With capitals, the new node would count as a lost one.
 export NEW_NAME=${NEW_NAME,,} NEW_ADDRESS
 
-step=$1
 VALUES="NEW_NAME=$NEW_NAME NEW_ADDRESS=$NEW_ADDRESS RESTORE_AT=$RESTORE_AT"
-trap '[ $BASH_SUBSHELL -gt 0 ] || stop "the step $step has stopped at the error above" "fix its cause, and repeat this step"' ERR
 "$@"
 echo "$VALUES" >"$NOTES/$step.done"

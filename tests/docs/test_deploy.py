@@ -14,7 +14,7 @@ import yaml
 
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, environment
-from support.docs.documents import PAGES, read_code_blocks
+from support.docs.documents import PAGES, group_code_blocks, read_code_blocks
 from support.etcd.diagnosing import LONG_TIMEOUT_VARIABLES
 from support.paths import ROOT
 from support.stores.age import KEYS
@@ -96,6 +96,24 @@ def test_a_stuck_job_ends_before_the_next_one_is_due() -> None:
     assert cron_job["schedule"].endswith(" * * * *")
     assert job["activeDeadlineSeconds"] + job["template"]["spec"]["terminationGracePeriodSeconds"] < 3600
     assert int(minutes) < 60
+
+
+def test_the_latest_defragmentation_ends_before_the_next_backup():
+    backup, defrag = (yaml.safe_load((DEPLOY / f"{one}-etcd.yaml").read_text())["spec"] for one in ("backup", "defrag"))
+    minutes = (int(backup["schedule"].split()[0]) - int(defrag["schedule"].split()[0])) % 60
+
+    assert defrag["startingDeadlineSeconds"] + defrag["jobTemplate"]["spec"]["activeDeadlineSeconds"] < 60 * minutes
+
+
+def test_the_jobs_of_a_rebuild_delete_no_backup(tmp_path):
+    [block] = group_code_blocks(ROOT / "docs/guide/total-loss.md")["Resume the backups"]
+    copy = shutil.copytree(DEPLOY, tmp_path / "deploy")
+
+    subprocess.run(["bash", "-euc", block.text], cwd=tmp_path, check=True)
+
+    for name in ("compose-backup.yaml", "backup-etcd.service", "record-etcd.service"):
+        assert (copy / name).read_text() == (DEPLOY / name).read_text().replace(" --keep-daily 14", "")
+        assert "--keep" not in (copy / name).read_text()
 
 
 @pytest.mark.parametrize("name", ["backup-etcd.yaml", "backup-statefulset.yaml"])

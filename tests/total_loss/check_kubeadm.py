@@ -12,7 +12,7 @@ from support.machines.kubeadm.images import BUSYBOX
 from support.machines.kubeadm.node import API, ETCDCTL, repeat_until, wait_until
 from support.paths import ROOT
 from total_loss import control_plane, steps
-from total_loss.control_plane import MANIFESTS, SECRET, write_keys
+from total_loss.control_plane import CONFIG, MANIFESTS, SECRET, write_keys
 from total_loss.steps import paste
 
 CERTIFICATES = "/etc/kubernetes/ssl"
@@ -135,17 +135,24 @@ def test_the_bucket_and_the_private_key_bring_the_control_plane_back(tmp_path):
         first.run("""kubectl -n kube-system patch cronjob backup-etcd -p '{"spec": {"schedule": "* * * * *"}}'""")
         wait_for_backup(second, earlier)
 
-        cluster.run_on_each(steps.destroy, cluster.planes)
         new = control_plane.add_machine(cluster, "cp4")
-        control_plane.point_endpoint(new, [new, worker])
+        control_plane.point_endpoint(new, [new])
         assert "All hosts are gone" in call(new, "diagnostic", "--all-members").stderr
         steps.open_backups(new)
+        control_plane.configure(new)
+        steps.follow(new, control_plane.FILES, control_plane.RESTORE)
+        assert f"the old cluster still runs at {first.ip}" in steps.fail(new, control_plane.START)
+
+        cluster.run_on_each(steps.destroy, cluster.planes)
+        control_plane.point_endpoint(new, [worker])
         proof = control_plane.rebuild(new)
 
         assert "The cluster is back" in proof
         assert "new Secrets are encrypted" in proof
         new.write("/root/.kube/config", kubeconfig)
-        assert new.run(READ_SETTINGS) == settings
+        stored = yaml.safe_load(new.run(READ_SETTINGS))
+        assert stored["apiServer"]["extraArgs"] == [{"name": "encryption-provider-config", "value": CONFIG}]
+        assert stored | {"apiServer": {}} == yaml.safe_load(settings)
         assert "disabled" not in settings
         assert new.run(f"readlink /etc/kubernetes/pki; ls {DATA}").split() == [CERTIFICATES, "member"]
         assert new.run("kubectl get nodes -o name").split() == ["node/cp4", "node/worker"]
@@ -164,3 +171,8 @@ def test_the_bucket_and_the_private_key_bring_the_control_plane_back(tmp_path):
         new.run("kubectl -n kube-system delete jobs --all --cascade=foreground")
         wait_for_backup(new, list_jobs(new))
         assert "cp4" in paste(new, "dcos-etcdctl objects --env-file rescue.env --at now nodes")
+
+        # `kubeadm join` generates the manifest of a further node from the stored settings.
+        new.run(f"{READ_SETTINGS} > /root/stored.yaml")
+        generate = "kubeadm init phase control-plane apiserver --config /root/stored.yaml --dry-run"
+        assert f"--encryption-provider-config={CONFIG}" in new.run(generate)

@@ -7,17 +7,9 @@ import pytest
 import trustme
 
 from support.machines.kubeadm.cluster import KubeadmCluster
-from support.machines.kubeadm.node import SLOW
 from total_loss import control_plane, steps
 from total_loss.control_plane import CONFIGURE, FILES, FOLDER, PROVE, RESTORE, SECRET, START
-from total_loss.steps import follow, paste
-
-
-def fail(host, block):
-    """Paste a step that must fail, and return its output."""
-    done = host.machine.run("bash", "-c", f"cd /root\n{steps.set_values(host)}{block.text}", timeout=SLOW)
-    assert done.returncode == 1, done.stdout + done.stderr
-    return done.stdout + done.stderr
+from total_loss.steps import fail, follow, paste
 
 
 @pytest.fixture(scope="module")

@@ -11,6 +11,7 @@ from total_loss import steps
 MANIFESTS = "/etc/kubernetes/manifests"
 API_SERVER = f"{MANIFESTS}/kube-apiserver.yaml"
 FOLDER = "/etc/kubernetes/enc"
+CONFIG = f"{FOLDER}/enc.yaml"
 SECRET = "only-in-the-secret"
 VERSION, IMPORT, CONFIGURE, FILES, RESTORE, START, PROVE, TAKE_OVER = steps.RUNBOOK["kubeadm"]
 
@@ -27,7 +28,7 @@ def write_keys(node, *names):
     keys = [{"name": name, "secret": base64.b64encode(name.encode().ljust(32)).decode()} for name in names]
     resources = [{"resources": ["secrets"], "providers": [{"aescbc": {"keys": keys}}, {"identity": {}}]}]
     config = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": resources}
-    node.write(f"{FOLDER}/enc.yaml", yaml.safe_dump(config), 0o600)
+    node.write(CONFIG, yaml.safe_dump(config), 0o600)
 
 
 def replace_api_server(node, manifest):
@@ -50,7 +51,7 @@ def encrypt_by_hand(node):
     manifest = read_api_server(node)
     [container] = manifest["spec"]["containers"]
     flag = "--encryption-provider-config"
-    container["command"] += [f"{flag}={FOLDER}/enc.yaml", f"{flag}-automatic-reload=true"]
+    container["command"] += [f"{flag}={CONFIG}", f"{flag}-automatic-reload=true"]
     container["volumeMounts"].append({"name": "enc", "mountPath": FOLDER, "readOnly": True})
     manifest["spec"]["volumes"].append({"name": "enc", "hostPath": {"path": FOLDER, "type": "DirectoryOrCreate"}})
     replace_api_server(node, manifest)

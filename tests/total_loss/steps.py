@@ -64,6 +64,13 @@ def follow(host, *blocks, members=()):
     return "".join(paste(host, set_values(host, members) + block.text) for block in blocks)
 
 
+def fail(host, block):
+    """Paste a step that must fail, and return its output."""
+    done = host.machine.run("bash", "-c", f"cd /root\n{set_values(host)}{block.text}", timeout=SLOW)
+    assert done.returncode == 1, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
 def fill_in(text, values):
     """Set variables that the text of an environment file already names, perhaps in a comment."""
     for name, value in values.items():
