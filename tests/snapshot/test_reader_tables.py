@@ -219,3 +219,21 @@ def test_to_pandas_has_the_history(tmp_path):
 
     assert list(zip(frame["value"], frame["deleted"], strict=True)) == [(b"1", False), (b"", True), (b"3", False)]
     assert len(earlier) == 2
+
+
+@pytest.mark.parametrize("history", [False, True])
+@pytest.mark.parametrize(
+    ("options", "error", "message"),
+    [
+        ({"prefx": "/a"}, TypeError, r"to_pandas\(\) got an unexpected keyword argument 'prefx'"),
+        ({"revision": 1000}, dcos_etcd.FutureRevisionError, "1000"),
+        ({"revision": 2}, dcos_etcd.CompactedError, "compacted"),
+    ],
+)
+def test_to_pandas_rejects_what_it_cannot_answer(tmp_path, history, options, error, message):
+    pytest.importorskip("pandas")
+    make_snapshot(tmp_path / "a.db", {"/a": ["1", "2", "3"]})
+    dcos_etcd.export(tmp_path / "a.db", tmp_path / "compacted.db", bump_revision=10)
+
+    with dcos_etcd.open(tmp_path / "compacted.db") as snapshot, pytest.raises(error, match=message):
+        snapshot.to_pandas(history=history, **options)

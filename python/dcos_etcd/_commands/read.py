@@ -43,23 +43,14 @@ from dcos_etcd.models.contents import ClusterMetadata
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
-    from typing import Protocol, TypedDict
+    from typing import Protocol
 
-    from typing_extensions import Self, Unpack
+    from typing_extensions import Self
 
     from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath
     from dcos_etcd._calls.moments import Revision, Source, Time
     from dcos_etcd._core_types import EntryFields
     from dcos_etcd.kubernetes import Cluster
-
-    class RangeOptions(TypedDict, total=False):
-        """The arguments of `SnapshotAtRevision.range` that choose keys."""
-
-        prefix: Key | Iterable[Key] | None
-        start: Key | None
-        end: Key | None
-        revision: int | None
-        limit: int | None
 
     class ArrowStream(Protocol):
         """A table that can be read through Arrow's PyCapsule interface."""
@@ -409,22 +400,38 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
 
     @hide_frames
     def to_pandas(
-        self, *, keys_only: bool = False, history: bool = False, **range_options: Unpack[RangeOptions]
+        self,
+        *,
+        prefix: Key | Iterable[Key] | None = None,
+        start: Key | None = None,
+        end: Key | None = None,
+        revision: int | None = None,
+        limit: int | None = None,
+        keys_only: bool = False,
+        history: bool = False,
     ) -> Any:  # noqa: ANN401 - pandas has no types
         """Return the keys as a `pandas.DataFrame`. The columns are the fields of `Entry`, and the `size` of the value.
 
         Keys that are valid UTF-8 are `str`, and other keys are `bytes`. Values are always `bytes`.
 
         Args:
+            prefix: See `range`.
+            start: See `range`.
+            end: See `range`.
+            revision: See `range`.
+            limit: See `range`.
             keys_only: Leave out the column `value`.
             history: Return all versions up to this revision, oldest first, with a column `deleted`.
-            range_options: The other arguments of `range`, such as `prefix`.
 
         Raises:
             MissingDependencyError: pandas is not installed.
         """
         pd = import_pandas()
-        entries = self._list_versions(**range_options) if history else self.range(**range_options)
+        entries: Iterable[Entry]
+        if history:
+            entries = self._list_versions(_encode_ranges(prefix, start, end), revision, limit)
+        else:
+            entries = self.range(prefix=prefix, start=start, end=end, revision=revision, limit=limit)
         rows = (
             (decode_key(key), None if keys_only else value, *numbers, len(value)) for key, value, *numbers in entries
         )
@@ -433,13 +440,14 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
             table["deleted"] = table["version"] == 0
         return table.drop(columns="value") if keys_only else table
 
-    def _list_versions(self, **options: Unpack[RangeOptions]) -> list[Entry]:
-        ranges = _encode_ranges(options.get("prefix"), options.get("start"), options.get("end"))
-        given = options.get("revision")
-        revision = self.revision if given is None else check_revision(given)
-        found = (run_quietly(tuple[Entry, ...], self._core.versions(one, revision=revision)) for one in ranges)
-        versions = sorted((entry for part in found for entry in part), key=lambda entry: entry.mod_revision)
-        return versions[: check_integer("limit", options.get("limit") or 0) or None]
+    def _list_versions(
+        self, ranges: list[dict[str, bytes | None]], revision: int | None, limit: int | None
+    ) -> list[Entry]:
+        chosen = self.revision if revision is None else check_revision(revision)
+        self._core.check_revision(chosen)
+        most = check_integer("limit", limit or 0) or None
+        found = (run_quietly(tuple[Entry, ...], self._core.versions(one, revision=chosen)) for one in ranges)
+        return sorted((entry for part in found for entry in part), key=lambda entry: entry.mod_revision)[:most]
 
     @hide_frames
     def kubernetes(self, encryption_config: StrPath | None = None, *, etcd_prefix: Key | None = None) -> Cluster:
