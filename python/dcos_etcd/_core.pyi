@@ -111,6 +111,7 @@ __all__ = [
     "list_backup_times",
     "list_changes",
     "list_included",
+    "list_kept_fields",
     "list_logins",
     "list_repository",
     "locate_source",
@@ -648,6 +649,7 @@ class KubernetesObject:
 
 def format_kubernetes(value: object, style: Literal["json", "yaml"], *, in_list: bool) -> str: ...
 def kubernetes_form(value: bytes) -> Literal["protobuf", "json", "cbor", "encrypted"] | None: ...
+def list_kept_fields(kind: str, old: dict[str, Any], live: dict[str, Any]) -> list[tuple[list[str], str, str]]: ...
 def kubernetes_resources() -> list[dict[str, Any]]: ...
 def find_kubernetes_roots(
     snapshot: SnapshotReader, revision: int, decoder: KubernetesDecoder

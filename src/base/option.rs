@@ -140,6 +140,7 @@ options! {
     MAX_DELAY = "--max-delay", "max_delay";
     MAX_DRILL_AGE = "--max-drill-age", "max_drill_age";
     MAX_RATE = "--max-rate", "max_rate";
+    MISSING = "--missing", "missing=True";
     NAME = "--name", "name";
     NO_ENCRYPTION = "--no-encryption", "no_encryption=True";
     PIN = "--pin", "pin";

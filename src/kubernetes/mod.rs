@@ -3,6 +3,7 @@
 //! | module | question |
 //! |---|---|
 //! | `authors` | Who has written a version? |
+//! | `backing` | Which fields describe a disk or a machine, and stay in an undo? |
 //! | `decode` | Which object does a value have? |
 //! | `layout` | Is a key of Kubernetes, and below which root? |
 //! | `lifecycle` | Who creates a deleted object again? |
@@ -13,6 +14,7 @@
 //! | `put_back` | Would a put-back harm the cluster? |
 
 mod authors;
+mod backing;
 mod decode;
 mod layout;
 mod lifecycle;
@@ -27,6 +29,7 @@ mod resources;
 mod revert;
 
 pub use self::authors::{Author, CONTROLLERS};
+pub use self::backing::{Backing, KeptField};
 pub use self::decode::{Decoder, Encrypted, Failure, Form, Keys, KmsFailure, MAX_LEN, Object, Style};
 pub use self::layout::{Layout, ObjectKey, all_roots, is_usual_root};
 pub use self::lifecycle::{OWN_TAINTS, Omission, find_maker, find_omission, revision_before_deletion};

@@ -16,7 +16,7 @@ use super::results::dict;
 use super::work::PyStartableTask;
 use crate::base::error::{Error, Result};
 use crate::kubernetes::{
-    self, Decoder, Failure, Form, Keys, Layout, Object, ObjectKey, Style, all_roots, is_usual_root, resources,
+    self, Backing, Decoder, Failure, Form, Keys, Layout, Object, ObjectKey, Style, all_roots, is_usual_root, resources,
 };
 
 /// Decodes stored values, with the keys of an encryption configuration.
@@ -164,6 +164,18 @@ impl PyObject {
 #[pyo3(signature = (value, style, *, in_list))]
 pub(super) fn format_kubernetes(value: &Bound<'_, PyAny>, style: &str, in_list: bool) -> PyResult<String> {
     Ok(print(&depythonize::<Value>(value)?, style, in_list)?)
+}
+
+/// See [`Backing::list_kept`]. Each field is its path, its name and the reason.
+#[pyfunction]
+pub(super) fn list_kept_fields(
+    kind: &str,
+    old: &Bound<'_, PyAny>,
+    live: &Bound<'_, PyAny>,
+) -> PyResult<Vec<(Vec<String>, &'static str, &'static str)>> {
+    let (old, live) = (Backing::of(kind, &depythonize(old)?), Backing::of(kind, &depythonize(live)?));
+    let kept = live.zip(old).map(|(live, old)| live.list_kept(&old)).unwrap_or_default();
+    Ok(kept.into_iter().map(|field| (field.path, field.name, field.reason)).collect())
 }
 
 fn print(value: &impl serde::Serialize, style: &str, in_list: bool) -> Result<String> {

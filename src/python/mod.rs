@@ -86,7 +86,7 @@ mod _core {
     #[pymodule_export]
     use super::kubernetes::{
         PyDecoder, PyObject, find_kubernetes_roots, format_kubernetes, kubernetes_form, kubernetes_resources,
-        parse_kubernetes_key, revision_before_deletion,
+        list_kept_fields, parse_kubernetes_key, revision_before_deletion,
     };
     #[pymodule_export]
     use super::location::{

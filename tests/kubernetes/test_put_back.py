@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import shlex
 from pathlib import Path
 
@@ -27,6 +28,8 @@ DEPLOYMENT = "/registry/deployments/shop/web"
 SERVICE = "/registry/services/specs/shop/web"
 CACHE = "/registry/shop.example/caches/shop/sessions"
 DEFINITION = "/registry/apiextensions.k8s.io/customresourcedefinitions/caches.shop.example"
+CLAIM, VOLUME = "/registry/persistentvolumeclaims/shop/uploads", "/registry/persistentvolumes/shop-uploads"
+NODE = "/registry/minions/worker-1"
 PORTS = "/registry/ranges/servicenodeports"
 DELETING = {"deletionTimestamp": "2026-01-02T03:04:05Z"}
 
@@ -186,16 +189,102 @@ def test_an_object_whose_owner_is_gone(scene: Scene) -> None:
     assert not scene.plan(key, CACHE).refusals
 
 
-def test_no_volume_is_deleted(scene: Scene) -> None:
-    claim, volume = "/registry/persistentvolumeclaims/shop/uploads", "/registry/persistentvolumes/shop-uploads"
-    scene.put(claim, scene.edit("PersistentVolumeClaim", "uploads", metadata={"uid": "new"}))
-    assert refused(scene.plan(claim)) == {"volume-deleted": [claim]}
+def edit_volume(scene: Scene, **spec: object) -> bytes:
+    return scene.edit("PersistentVolume", "shop-uploads", None, spec=spec)
 
-    scene.delete(claim)
-    retained = {"persistentVolumeReclaimPolicy": "Retain"}
-    scene.put(volume, scene.edit("PersistentVolume", "shop-uploads", None, spec=retained))
-    assert refused(scene.plan(volume)) == {"volume-deleted": [volume]}
-    assert not scene.plan(volume, claim).refusals
+
+def test_no_volume_is_deleted(scene: Scene) -> None:
+    scene.put(CLAIM, scene.edit("PersistentVolumeClaim", "uploads", metadata={"uid": "new"}))
+    assert refused(scene.plan(CLAIM)) == {"volume-deleted": [CLAIM]}
+
+    scene.delete(CLAIM, VOLUME)
+    recycled, retained = (edit_volume(scene, persistentVolumeReclaimPolicy=one) for one in ("Recycle", "Retain"))
+    assert refused(scene.plan(VOLUME)) == {"volume-deleted": [VOLUME]}
+    assert refused(scene.plan(VOLUME, old={VOLUME: recycled})) == {"volume-deleted": [VOLUME]}
+    assert not scene.plan(VOLUME, old={VOLUME: retained}).refusals
+    assert not scene.plan(VOLUME, CLAIM).refusals
+
+
+def test_a_retained_volume_does_not_get_the_policy_delete_back(scene: Scene) -> None:
+    scene.put(VOLUME, retained := edit_volume(scene, persistentVolumeReclaimPolicy="Retain"))
+    scene.delete(SETTINGS)
+    command = (scene.stored.backup, "--prefix=/registry/persistentvolumes/", f"--prefix={SETTINGS}", "--yes")
+
+    done = scene.run(*command)
+
+    assert (done.returncode, scene.read(VOLUME)) == (1, retained)
+    assert f"refused {VOLUME}: its policy must stay, because the old one could delete its disk; " in done.stderr
+    assert "with --missing" in done.stderr
+    assert " --object persistentvolumes/shop-uploads\n" in done.stderr
+    assert scene.run(*command, "--missing").returncode == 0
+    assert (scene.read(VOLUME), scene.read(SETTINGS)) == (retained, scene.values[SETTINGS])
+    assert scene.run(*command, "--force").returncode == 0
+    assert scene.read(VOLUME) == scene.values[VOLUME]
+
+
+def test_a_volume_gets_other_fields_and_the_policy_retain_back(scene: Scene) -> None:
+    old = edit_volume(scene, persistentVolumeReclaimPolicy="Retain", mountOptions=["ro"])
+
+    assert warnings_of(scene.plan(VOLUME, old={VOLUME: old})) == ""
+
+
+def test_a_disk_does_not_shrink(scene: Scene) -> None:
+    def resize(size: str) -> dict[str, bytes]:
+        capacity = {"capacity": {"storage": size}}
+        claim = scene.edit("PersistentVolumeClaim", "uploads", status=capacity)
+        return {CLAIM: claim, VOLUME: edit_volume(scene, **capacity)}
+
+    for key, value in resize("2Gi").items():
+        scene.put(key, value)
+
+    for size in ("1Gi", "2G", "2047Mi", "2e9", "2147483647", "unknown"):
+        assert refused(scene.plan(CLAIM, VOLUME, old=resize(size))) == {"live-field": [CLAIM, VOLUME]}, size
+    for size in ("2048Mi", "2147483648", "2147483648000m", "3G", "0.5Ti"):
+        assert warnings_of(scene.plan(CLAIM, VOLUME, old=resize(size))) == "", size
+
+
+def test_a_volume_stays_with_its_present_claim(scene: Scene) -> None:
+    other = CLAIM.replace("uploads", "other")
+    scene.put(other, scene.edit("PersistentVolumeClaim", "uploads", metadata={"name": "other", "uid": "new"}))
+    scene.put(VOLUME, edit_volume(scene, claimRef={"namespace": "shop", "name": "other", "uid": "new"}))
+
+    for old in (None, {VOLUME: edit_volume(scene, claimRef=None)}):
+        [refusal] = scene.plan(VOLUME, old=old).refusals
+        assert "its binding must stay" in refusal.message
+    scene.delete(other)
+    assert warnings_of(scene.plan(VOLUME)) == ""
+
+
+def test_a_node_keeps_its_network_and_its_machine(scene: Scene) -> None:
+    def node(uid: str = "1", labels: dict[str, str] | None = None, **spec: object) -> bytes:
+        metadata = {"name": "worker-1", "uid": uid, "labels": {zone: "a"} if labels is None else labels}
+        spec = {"podCIDR": "10.0.1.0/24", "providerID": "cloud://1"} | spec
+        return json.dumps({"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec}).encode()
+
+    def list_kept(live: bytes) -> list[str]:
+        scene.put(NODE, live)
+        refusals = scene.plan(NODE, old={NODE: node()}).refusals
+        return [name for refusal in refusals for name in re.findall(r"its ([\w ]+) must stay", refusal.message)]
+
+    zone = "topology.kubernetes.io/zone"
+    assert list_kept(node(podCIDR="10.0.2.0/24", podCIDRs=["10.0.2.0/24"])) == ["podCIDR"]
+    assert list_kept(node("2", {zone: "b"})) == ["machine labels"]
+    assert list_kept(node("2", {}, providerID="cloud://2")) == ["providerID", "machine labels"]
+    assert list_kept(node("2", {"team": "shop"})) == []
+    assert list_kept(node("1", {zone: "b"}, unschedulable=True)) == []
+
+
+def test_an_encrypted_volume_is_overwritten_only_after_its_check(scene: Scene) -> None:
+    other = "/registry/persistentvolumes/shop-db"
+    config = scene.config(("persistentvolumes", [scene.provider("secrets"), {"identity": {}}]))
+    old = {key: scene.encrypt(scene.values[key]) for key in (VOLUME, other)}
+    scene.put(other, old[other])
+    scene.put(VOLUME, scene.encrypt(edit_volume(scene, persistentVolumeReclaimPolicy="Retain")))
+
+    assert refused(scene.plan(VOLUME, old=old)) == {"unchecked": [VOLUME]}
+    assert refused(scene.plan(VOLUME, old=old, encryption_config=config)) == {"live-field": [VOLUME]}
+    scene.delete(VOLUME)
+    assert not scene.plan(VOLUME, old=old).refusals
 
 
 def test_node_ports_are_warnings_and_an_old_port_table_is_refused(scene: Scene) -> None:

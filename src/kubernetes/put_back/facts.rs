@@ -7,8 +7,9 @@ use serde_json::Value;
 use super::CheckOptions;
 use super::encryption::Seal;
 use super::findings::escape;
+use crate::kubernetes::backing::deletes_data;
 use crate::kubernetes::resources::split_version;
-use crate::kubernetes::{Failure, Form, KmsFailure, Object};
+use crate::kubernetes::{Backing, Failure, Form, KmsFailure, Object};
 use crate::snapshot::schema::KeyVersion;
 
 /// How much of a value can be read.
@@ -72,8 +73,11 @@ pub(super) struct Facts {
     pub(super) uid: String,
     pub(super) is_being_deleted: bool,
     pub(super) owners: Vec<Reference>,
-    /// The claim of a PersistentVolume that is deleted with its claim.
+    /// The PVC to which a PersistentVolume is bound.
     pub(super) claim: Option<Reference>,
+    /// True for a PersistentVolume that loses its data when its PVC is gone.
+    pub(super) deletes_data: bool,
+    pub(super) backing: Option<Box<Backing>>,
     pub(super) addresses: Vec<Address>,
     /// The holder of a Lease.
     pub(super) holder: Option<String>,
@@ -105,12 +109,14 @@ impl Facts {
             uid: text(value, "/metadata/uid"),
             is_being_deleted: object.metadata("deletionTimestamp").is_some(),
             owners: items(value, "/metadata/ownerReferences").map(Reference::of).collect(),
+            backing: Backing::of(object.kind(), value).filter(|_| group.is_empty()).map(Box::new),
             ..Self::default()
         };
         match (group, object.kind()) {
             ("", "Namespace") => facts.is_core_namespace = version == "v1",
             ("", "Service") => facts.addresses = Address::of_service(value),
-            ("", "PersistentVolume") if text(value, "/spec/persistentVolumeReclaimPolicy") == "Delete" => {
+            ("", "PersistentVolume") => {
+                facts.deletes_data = deletes_data(&text(value, "/spec/persistentVolumeReclaimPolicy"));
                 let claim = value.pointer("/spec/claimRef").map(Reference::of).filter(|claim| !claim.uid.is_empty());
                 facts.claim = claim.map(|claim| Reference { kind: "PersistentVolumeClaim".to_owned(), ..claim });
             }

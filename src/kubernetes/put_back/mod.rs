@@ -7,12 +7,14 @@
 //! | Module | Checks |
 //! |---|---|
 //! | `objects` | deletions in progress, namespaces, definitions, owners, replaced objects |
+//! | `disks` | the bindings of volumes, and the fields that describe a disk or a machine |
 //! | `encryption` | whether the API server can read a value |
 //! | `network` | node ports, cluster IPs, their tables, and the addresses of API servers |
 //!
 //! `review` decides from the snapshot which keys belong to Kubernetes. Other keys cause no request. An etcd without a
 //! cluster can't be harmed, so a copy into it gets only warnings.
 
+mod disks;
 mod encryption;
 mod facts;
 mod findings;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use super::disks;
 use super::facts::{Facts, Reference, State};
 use super::findings::{escape, quote};
 use super::place::Place;
@@ -33,7 +34,8 @@ impl<'a> ObjectCheck<'a> {
         for item in items {
             let Some(facts) = &item.stored else { continue };
             needed.extend([item.place.namespace_key(), item.place.definition_key()].into_iter().flatten());
-            for reference in facts.owners.iter().chain(&facts.claim) {
+            let live_claim = item.live.as_ref().and_then(|live| live.claim.as_ref());
+            for reference in facts.owners.iter().chain(&facts.claim).chain(live_claim) {
                 needed.extend(self.locate(review, &item.place, reference)?);
             }
         }
@@ -54,6 +56,8 @@ impl<'a> ObjectCheck<'a> {
             self.check_owners(review, item, facts, &future)?;
             if let Some(live) = &item.live {
                 check_update(review, item, facts, live);
+                let key = live.claim.as_ref().map(|claim| self.locate(review, &item.place, claim)).transpose()?;
+                disks::check_update(review, item, facts, live, key.flatten().and_then(|key| future.get(&key)));
             }
         }
         Ok(())
@@ -83,7 +87,7 @@ impl<'a> ObjectCheck<'a> {
     }
 
     /// The garbage collector deletes an object if none of its owners exists with the same UID. A volume with the policy
-    /// `Delete` goes the same way with its claim.
+    /// `Delete` or `Recycle` goes the same way with its claim.
     fn check_owners(&mut self, review: &mut Review<'_>, item: &Item<'_>, facts: &Facts, future: &Future) -> Result<()> {
         let key = &item.change.key;
         let is_gone = |target: &Option<Vec<u8>>, reference: &Reference| {
@@ -93,10 +97,11 @@ impl<'a> ObjectCheck<'a> {
             })
         };
         if let Some(claim) = &facts.claim
+            && facts.deletes_data
             && is_gone(&self.locate(review, &item.place, claim)?, claim)
         {
             let cause =
-                "its PVC is gone and its reclaim policy is Delete, so Kubernetes would delete the volume's data";
+                "its PVC is gone and its reclaim policy is Delete or Recycle, so Kubernetes would delete its data";
             let advice = || format!("put the PVC back with it, with another {PREFIX}");
             review.refusals.add("volume-deleted", key, cause, advice);
         }
@@ -248,8 +253,7 @@ fn check_update(review: &mut Review<'_>, item: &Item<'_>, stored: &Facts, live: 
     if stored.state != State::Readable || live.state != State::Readable {
         return;
     }
-    let has_disk = item.place.is("", "persistentvolumeclaims") || item.place.is("", "persistentvolumes");
-    if live.is_being_deleted && has_disk {
+    if live.is_being_deleted && item.place.is_disk() {
         let cause = "it is being deleted in the cluster, and its disk can be deleted with it";
         let advice = || "this is urgent: put it back before its pod ends".to_owned();
         review.warnings.add("deletion-stopped", key, cause, advice);

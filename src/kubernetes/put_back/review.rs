@@ -234,7 +234,7 @@ impl<'a> Review<'a> {
         let Some(rank) = self.ranks.get_mut(item.index) else { return };
         if item.place.is_namespace() || item.place.is_definition() {
             *rank = Rank::Parent;
-        } else if !facts.owners.is_empty() || facts.claim.is_some() {
+        } else if !facts.owners.is_empty() || (facts.claim.is_some() && facts.deletes_data) {
             *rank = if item.place.is("", "pods") { Rank::OwnedPod } else { Rank::Owned };
         }
     }

@@ -7,7 +7,6 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
-from dcos_etcd._calls.quantities import parse_size
 from dcos_etcd.kubernetes._diff import ABSENT, BOOKKEEPING, Difference, compare, to_changes
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._managers import list_owners
@@ -20,18 +19,6 @@ if TYPE_CHECKING:
     from dcos_etcd.kubernetes._resources import Object, Resource
 
 _FINALIZERS = ("metadata", "finalizers")
-_POLICY, _SIZE = "spec.persistentVolumeReclaimPolicy", "spec.capacity.storage"
-_NODE_IDENTITY = (("spec", "podCIDR"), ("spec", "podCIDRs"), ("spec", "providerID"))
-# The labels that describe the machine of a Node. The scheduler attaches disks by them.
-_MACHINE_LABELS = (
-    "topology.",
-    "failure-domain.beta.kubernetes.io/",
-    "beta.kubernetes.io/",
-    "kubernetes.io/arch",
-    "kubernetes.io/hostname",
-    "kubernetes.io/os",
-    "node.kubernetes.io/instance-type",
-)
 # Where controllers remove their own fields.
 _TIDIED = ("persistentvolumes", "persistentvolumeclaims", "pods", "jobs.batch", "serviceaccounts")
 _TIDIED_FIELDS = ("metadata.annotations", "metadata.finalizers")
@@ -71,10 +58,12 @@ def _set_taints(node: Object, taints: list[Object]) -> None:
 def split_differences(resource: Resource, old: Object, new: Object) -> tuple[list[Difference], list[Difference]]:
     """Return the fields that people have changed from `old` to `new`, and those that must stay as they are."""
     found: tuple[list[Difference], list[Difference]] = [], []
+    kept = [tuple(path) for path, _, _ in _list_kept(resource, old, new)]
     for one in compare(to_manifest(resource, old), to_manifest(resource, new), ignore=_IGNORED):
         owners = list_owners(old, one.old_at) if one.new is ABSENT else list_owners(new, one.new_at)
         if not _is_normalized(one, owners, has_managers=bool(Field(new)["metadata.managedFields"])):
-            found[_must_stay(resource, old, new, one, owners)].append(one)
+            is_kept = any(one.new_at[: len(path)] == path for path in kept)
+            found[is_kept or _must_stay(resource, old, new, one, owners)].append(one)
     return found
 
 
@@ -92,8 +81,6 @@ def _is_normalized(one: Difference, owners: list[Field], *, has_managers: bool) 
 def _must_stay(resource: Resource, old: Object, new: Object, one: Difference, owners: list[Field]) -> bool:
     if one.new_at == _FINALIZERS and set(Field(one.old).texts()) <= set(Field(one.new).texts()):
         return True  # the controller that has added one needs it
-    if one.path in _list_kept(resource, old, new) or (resource.name == "nodes" and _is_node_identity(old, new, one)):
-        return True
     if one.path == "spec.volumeName" and one.old is not ABSENT:
         return False
     # Endpoints are compared only if a person had written them. A list of taints has one owner for all its items.
@@ -108,35 +95,20 @@ def _must_stay(resource: Resource, old: Object, new: Object, one: Difference, ow
     return bool(owners) and all(map(is_controller, owners))
 
 
-def _is_node_identity(old: Object, new: Object, one: Difference) -> bool:
-    """A Node that has registered again may be another machine, in another zone."""
-    is_label = one.new_at[:2] == ("metadata", "labels") and str(one.new_at[-1]).startswith(_MACHINE_LABELS)
-    is_other_machine = Field(old)["spec.providerID"].text != Field(new)["spec.providerID"].text
-    is_registered = uid(old) != uid(new) and (is_other_machine or one.new is not ABSENT)
-    return one.new_at[:2] in _NODE_IDENTITY or (is_label and is_registered)
-
-
 def describe_kept(resource: Resource, old: Object, new: Object) -> str:
     """Say which changes of a volume are never undone. The text is empty if it has none."""
-    return "; ".join(_list_kept(resource, old, new).values())
+    kept = _list_kept(resource, old, new) if resource.name == "persistentvolumes" else []
+    return "; ".join(
+        f"its {name} stays {Field(new)['.'.join(path)].text}, because {reason}" for path, name, reason in kept
+    )
 
 
-def _list_kept(resource: Resource, old: Object, new: Object) -> dict[str, str]:
-    if resource.name != "persistentvolumes":
-        return {}
-    before, now, kept = Field(old), Field(new), {}
-    if now[_POLICY].text == "Retain" and before[_POLICY].text in ("Delete", "Recycle"):
-        kept[_POLICY] = "its policy stays Retain, because the old one could delete its disk"
-    if _may_have_grown(before[_SIZE].text, now[_SIZE].text):
-        kept[_SIZE] = f"its size stays {now[_SIZE].text}, because a disk does not shrink"
-    return kept
+def _list_kept(resource: Resource, old: Object, new: Object) -> list[tuple[list[str], str, str]]:
+    """Return the path, the name and the reason of each field that describes the present disk or machine.
 
-
-def _may_have_grown(before: str, now: str) -> bool:
-    try:
-        return parse_size(now) > parse_size(before)
-    except ValueError:
-        return now != before
+    The API server itself decides about the size of a PVC.
+    """
+    return _core.list_kept_fields(resource.kind, old, new) if resource.name in ("persistentvolumes", "nodes") else []
 
 
 def find_changes(resource: Resource, old: Object, new: Object, kept: Collection[Steps] = ()) -> list[Difference]:
