@@ -165,19 +165,23 @@ def test_a_span_that_ends_now_has_the_last_change(cluster, gateway, recorder):
     assert report.complete == (read(gateway) == {b"/a": b"1", b"/b": b"1"})
 
 
-def test_changes_after_the_recording_are_named(cluster, gateway, tmp_path):
+@pytest.mark.parametrize(
+    ("choice", "status"), [("--since=10m", 1), ("--revisions={}-", 1), ("--revisions={}- --exact-key=/a", 0)]
+)
+def test_changes_after_the_recording_are_named(choice, status, cluster, gateway, tmp_path):
     gateway.put(b"/a", b"1")
     gateway.put(b"/b", b"1")
     with dcos_etcd.Repository(tmp_path / "stopped").record_in_background(**cluster.access):
         last = gateway.transact([delete_op(b"/a")])
     gateway.transact([delete_op(b"/b")])
 
-    done = call_main(
-        "revert", tmp_path / "stopped", "--since=10m", "--deleted", "--yes", *cluster_flags(cluster.access)
-    )
+    flags = (*choice.format(last).split(), "--deleted", "--yes", *cluster_flags(cluster.access))
 
-    assert (done.returncode, read(gateway)) == (1, {b"/a": b"1"})
-    assert f"ends with revision {last}, so the later changes up to {last + 1} are missing" in done.stdout
+    done = call_main("revert", tmp_path / "stopped", *flags)
+
+    assert (done.returncode, read(gateway)) == (status, {b"/a": b"1"})
+    report = done.stdout if status else done.stderr
+    assert f"ends with revision {last}, so the later changes up to {last + 1} are missing" in report
 
 
 @pytest.mark.parametrize("choice", [{"revisions": "3-"}, {"since": "10m", "prefix": "/a", "deleted": True}])

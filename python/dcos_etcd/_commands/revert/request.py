@@ -68,6 +68,11 @@ class Request:
         return bool(self.namespaces or self.kind or self.objects)
 
     @property
+    def is_by_name(self) -> bool:
+        """True if each chosen key or object is named."""
+        return bool(self.objects or self.names or not self.prefixes)
+
+    @property
     def kinds(self) -> list[str]:
         return self.kind.split(",") if self.kind else []
 

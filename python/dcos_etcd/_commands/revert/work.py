@@ -173,7 +173,8 @@ class Work:
         if self.keys:
             caller.note = f"some changes may have been made; {advise_repeating(*span)}"
             apply_keys(self.span, self.request, caller, self.keys, ledger)
-        if self.gap and self.request.is_by_time:
+        # The gap can hide further keys of the mistake. An unrecorded change of a named key shows as a conflict.
+        if self.gap and (self.request.is_by_time or not self.request.is_by_name):
             ledger.refuse(RevertStep(key=b"", action="blocked"), self.gap)
         ledger.warnings += self.login_warnings
         ledger.warnings += filter(None, [self._leave_note(ledger, caller, is_complete=ledger.is_complete)])
