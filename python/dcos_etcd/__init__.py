@@ -140,7 +140,6 @@ if TYPE_CHECKING:
     from dcos_etcd._commands.put_back import plan_put_back as plan_put_back
     from dcos_etcd._commands.put_back import put_back as put_back
     from dcos_etcd._commands.read import Snapshot as Snapshot
-    from dcos_etcd._commands.read import SnapshotAtRevision as SnapshotAtRevision
     from dcos_etcd._commands.read import open as open
     from dcos_etcd._commands.repository import Repository as Repository
     from dcos_etcd._commands.restore import restore as restore
@@ -149,6 +148,7 @@ if TYPE_CHECKING:
     from dcos_etcd._commands.revert.api import revert as revert
     from dcos_etcd._commands.verify import status as status
     from dcos_etcd._commands.verify import verify as verify
+    from dcos_etcd._commands.view import SnapshotAtRevision as SnapshotAtRevision
     from dcos_etcd._core import __version__ as __version__
     from dcos_etcd._machine.discovery.api import discover_access as discover_access
     from dcos_etcd._machine.discovery.api import discover_member as discover_member
@@ -176,11 +176,12 @@ _NAMES = {
     "_commands.log.api": "log",
     "_commands.ping": "ping",
     "_commands.put_back": "PutBackPlan plan_put_back put_back",
-    "_commands.read": "Snapshot SnapshotAtRevision open",
+    "_commands.read": "Snapshot open",
     "_commands.repository": "Repository",
     "_commands.restore": "restore",
     "_commands.revert.api": "RevertPlan plan_revert revert",
     "_commands.verify": "status verify",
+    "_commands.view": "SnapshotAtRevision",
     "_core": "__version__",
     "_machine.discovery.api": "discover_access discover_member",
 }

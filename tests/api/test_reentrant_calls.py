@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from dcos_etcd._commands import read
+from dcos_etcd._commands import view
 from dcos_etcd.testing import Cluster, make_snapshot
 from support.paths import TESTS
 
@@ -42,7 +42,7 @@ def test_iterator_rejects_a_nested_next_and_loses_no_item() -> None:
         errors.append(str(caught.value))
         return batches.pop(0) if batches else []
 
-    items: Iterator[int] = read._flatten(next_batch)
+    items: Iterator[int] = view._flatten(next_batch)
 
     assert list(items) == [1, 2, 3]
     assert len(errors) == 3

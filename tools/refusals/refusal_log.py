@@ -31,7 +31,7 @@ GUARDED = ("_cluster/", "_commands/", "_machine/", "cli/", "dcos/")
 READ_ONLY = (
     *("_cluster/diagnose/", "_cluster/examine/", "_cluster/judge/", "_machine/discovery/"),
     *("_commands/compare.py", "_commands/drill/", "_commands/install_etcd.py", "_commands/ping.py"),
-    *("_commands/read.py", "_commands/route.py"),
+    *("_commands/read.py", "_commands/route.py", "_commands/view.py"),
     *("cli/_commands/diagnostic.py", "cli/_commands/get.py", "cli/_commands/objects/", "cli/_local_member.py"),
 )
 """The files and folders among them that change neither."""

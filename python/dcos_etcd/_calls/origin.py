@@ -5,6 +5,7 @@ from datetime import datetime, timezone
 from typing import NamedTuple
 
 from dcos_etcd import _core
+from dcos_etcd._calls.moments import choose_moment
 from dcos_etcd._calls.tasks import run_raw
 
 
@@ -13,6 +14,19 @@ class Origin(NamedTuple):
 
     path: str
     identities: _core.Identities
+
+    def open_newest(self) -> _core.SnapshotReader:
+        """Open the newest data. Its warnings are not issued, because the user has not asked for this data."""
+        moment = choose_moment(None, "latest" if _core.is_repository(self.path) else None)
+        task = _core.open_snapshot(
+            moment.source(self.path),
+            at_unix_seconds=moment.at,
+            revision=moment.revision,
+            keep_history=False,
+            salvage=False,
+            identities=self.identities,
+        )
+        return run_raw(task)
 
     def find_times(
         self, reader: _core.SnapshotReader, revisions: Iterable[int], at: int | None

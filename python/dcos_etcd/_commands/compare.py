@@ -27,8 +27,8 @@ from dcos_etcd._calls.results import issue_warnings
 from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._calls.times import is_newest
-from dcos_etcd._commands.read import SnapshotAtRevision, core_snapshot
 from dcos_etcd._commands.route import Route
+from dcos_etcd._commands.view import SnapshotAtRevision, core_snapshot
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
 from dcos_etcd.models._convert import build_model

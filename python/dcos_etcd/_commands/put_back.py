@@ -26,8 +26,9 @@ from dcos_etcd._calls.moments import check_revisions
 from dcos_etcd._calls.results import issue_warnings
 from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
-from dcos_etcd._commands.read import Snapshot, SnapshotAtRevision, core_snapshot
+from dcos_etcd._commands.read import Snapshot
 from dcos_etcd._commands.route import Route
+from dcos_etcd._commands.view import SnapshotAtRevision, core_snapshot
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, UnansweredWrites
 from dcos_etcd.models._convert import build_model

@@ -46,7 +46,7 @@ SECTIONS = {
         "_cluster.(diagnose.all_members|fleet.tunnel|recover.api|replace.api)": "Recovering a cluster",
         "_cluster.diagnose.member|_machine.discovery.api": "Discovery",
     },
-    "snapshots": {"_commands.read": "Snapshots"},
+    "snapshots": {"_commands.(read|view)": "Snapshots"},
     "models": {
         "models.arguments": "Arguments",
         "models.snapshot": "Backups and snapshots",

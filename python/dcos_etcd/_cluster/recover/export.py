@@ -20,7 +20,8 @@ from dcos_etcd.models import LeasedKeys, Member, RestoreNeeds, Salvage
 from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
-    from dcos_etcd._commands.read import Snapshot, SnapshotAtRevision
+    from dcos_etcd._commands.read import Snapshot
+    from dcos_etcd._commands.view import SnapshotAtRevision
     from dcos_etcd._core_types import Data, MemberExportOptions, SnapshotExportOptions
 
 

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.fleet.hosts import Fleet, Host
     from dcos_etcd._cluster.recover.export import ChosenData
     from dcos_etcd._cluster.recover.planning import Draft
+    from dcos_etcd._commands.view import SnapshotAtRevision
     from dcos_etcd._machine.journal import Recovery
     from dcos_etcd.models import MemberSetup
 
@@ -73,7 +74,7 @@ def _compare_members(fleet: Fleet, surveys: Mapping[str, Survey], data: ChosenDa
     return {host: shown.get(host, assumed) for host in hosts}
 
 
-def matches(past: calls.Past, backup: read.SnapshotAtRevision, key_count: int | None = None) -> bool | None:
+def matches(past: calls.Past, backup: SnapshotAtRevision, key_count: int | None = None) -> bool | None:
     """Return whether a backup has the past of a member, or `None` if a compaction has left nothing to compare."""
     if past.count is None and not past.digests:
         return None

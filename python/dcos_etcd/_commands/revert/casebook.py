@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._base.output.options import option, switch
-from dcos_etcd._commands.read import SnapshotAtRevision
 from dcos_etcd._commands.revert import fields, state
 from dcos_etcd._commands.revert.cases import DISKS, Case
 from dcos_etcd._commands.revert.choice import Choice
 from dcos_etcd._commands.revert.dependents import is_expected
 from dcos_etcd._commands.revert.kubectl import Api, Ref
+from dcos_etcd._commands.view import SnapshotAtRevision
 from dcos_etcd.exceptions import NoKubernetesDataError, ObjectDecodeError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._managers import is_rollback

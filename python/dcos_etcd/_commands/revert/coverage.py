@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 from dcos_etcd._base.output.commands import flag
 from dcos_etcd._base.output.formats import escape_bytes, list_some, unescape_bytes
 from dcos_etcd._base.output.options import option
-from dcos_etcd._commands.read import SnapshotAtRevision
 from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES
 from dcos_etcd._commands.revert.kubectl import Api, Ref
 from dcos_etcd._commands.revert.owners import list_owned_claims
 from dcos_etcd._commands.revert.request import run_core
+from dcos_etcd._commands.view import SnapshotAtRevision
 from dcos_etcd.exceptions import ObjectNotFoundError, Risk
 from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS
 
