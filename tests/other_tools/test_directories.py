@@ -249,11 +249,79 @@ def test_names_without_a_time_are_found_by_content(sample, tmp_path):
         (name, time, "modified") for name, time in zip(files, TIMES, strict=True)
     ]
     assert "backup-time" in Repository(tmp_path).check(max_age=10**10).not_checked
-    (tmp_path / "tuesday.db").touch()
-    value, warning = get(tmp_path)
-    assert value == "3"
-    assert "chosen by its modification time" in warning
-    assert "sunday.bin has 7" in warning
+    assert get(tmp_path) == ("7", "")
+
+
+def write_in_order(directory, files):
+    """Writes files whose modification times are an hour apart, the oldest first. Returns their paths."""
+    paths = [write_files(directory, {name: content}) for name, content in files.items()]
+    for number, path in enumerate(paths):
+        os.utime(path, ((TIMES[2] + number * HOUR).timestamp(),) * 2)
+    return paths
+
+
+@pytest.mark.parametrize("form", ["etcd.db.{}", "etcd-{}.db.gz"])
+def test_refuses_modification_times_that_contradict_the_revisions(form, sample, tmp_path):
+    # The newest data is further back than the files whose members are compared.
+    snapshots = [sample.snapshots[number] for number in (2, 1, 0, 0, 0, 0, 0, 0, 0, 0)]
+    encode = gzip.compress if form.endswith(".gz") else bytes
+    directory, target = tmp_path / "copy", tmp_path / "new"
+    files = {form.format(number): encode(snapshot) for number, snapshot in enumerate(snapshots)}
+    newest, *_, last_copied = write_in_order(directory, files)
+
+    for command, *flags in (
+        ["restore", "--data-dir", target],
+        ["verify"],
+        ["drill"],
+        ["get", "/key", "--revision", "7"],
+    ):
+        assert f"pass {newest} for the higher revision, or {last_copied}" in fail(command, directory, *flags)
+    assert not target.exists()
+    assert (get(newest)[0], get(last_copied)[0]) == ("7", "3")
+    assert get(directory, "--revision", "3")[0] == "3"
+    assert Repository(directory).check(max_age=10**10).alarms == ()
+    assert Repository(directory).list().snapshots[0].revision == 0  # not unpacked
+
+    newest.touch()
+    assert get(directory) == ("7", "")
+
+
+def test_a_copy_of_an_old_backup_does_not_replace_dated_ones(sample, tmp_path):
+    *_, newest = fill(tmp_path, cron, sample)
+    copy = write_files(tmp_path, {"copy.db": sample.snapshots[1]})
+    assert f"pass {newest} for the higher revision, or {copy}" in fail("verify", tmp_path)
+
+    copy.write_bytes(sample.snapshots[2])
+    assert get(tmp_path) == ("7", "")
+
+
+def test_a_time_needs_modification_times_in_the_order_of_the_revisions(sample, tmp_path):
+    first, second, _ = write_in_order(tmp_path, dict(zip(["a.db", "b.db", "c.db"], sample.snapshots, strict=True)))
+    at = (TIMES[2] + 1.5 * HOUR).isoformat()
+    value, warning = get(tmp_path, "--at", at)
+    assert (value, "chosen by its modification time" in warning) == ("5", True)
+
+    first.touch()
+    assert f"pass {second} for the higher revision, or {first}" in fail("get", tmp_path, "/key", "--at", at)
+
+
+def test_an_undated_backup_that_can_not_be_read_may_be_the_newest(sample, tmp_path):
+    directory, identity = tmp_path / "copy", age.KEYS[0].write(tmp_path / "key.txt")
+    locked, plain = write_in_order(directory, {"etcd.db.1": sample.encrypted[0], "etcd.db.2": sample.snapshots[1]})
+    error = fail("get", directory, "/key")
+    assert all(part in error for part in (str(locked), f"pass {plain}", "--identity"))
+    assert get(directory, "--identity", identity) == ("5", "")
+
+    write_in_order(directory, {locked.name: sample.snapshots[2][:8192], plain.name: sample.snapshots[1]})
+    value, warning = get(directory)
+    assert (value, f"{locked.name} is corrupt, and may be newer" in warning) == ("5", True)
+
+
+def test_advises_the_highest_revision_instead_of_a_corrupt_undated_backup(sample, tmp_path):
+    files = {"etcd.db.1": sample.snapshots[1], "etcd.db.2": sample.snapshots[0], "etcd.db.3": b"Error: timeout"}
+    best, *_ = write_in_order(tmp_path, files)
+
+    assert f"For the backup before it, pass {best}" in fail("verify", tmp_path)
 
 
 def test_opens_a_limited_number_of_unknown_files(tmp_path):
@@ -403,10 +471,8 @@ def test_the_clock_after_a_year_is_not_read_as_its_day(sample, tmp_path, form):
     for time, snapshot in ((TIMES[0] + 6 * HOUR, sample.snapshots[0]), (TIMES[1], sample.snapshots[1])):
         os.utime(write_files(tmp_path, {f"etcd-{time:{form}}.db": snapshot}), (time.timestamp(),) * 2)
 
-    value, warning = get(tmp_path)
-
-    assert value == "5"
-    assert "chosen by its modification time" in warning
+    assert {backup.time_source for backup in Repository(tmp_path).list().snapshots} == {"modified"}
+    assert get(tmp_path) == ("5", "")
 
 
 @pytest.mark.parametrize(

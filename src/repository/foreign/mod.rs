@@ -151,6 +151,11 @@ pub(super) fn is_known(file_name: &str) -> bool {
     Name::parse(file_name, u64::MAX).is_some_and(|name| name.tool != Tool::Unknown)
 }
 
+/// Returns whether a path has a calendar date. A long number does not count, because it may be no Unix time.
+pub(super) fn has_date(path: &str) -> bool {
+    times::find_all(path).any(|(stamp, _)| !matches!(stamp, Stamp::Unix(_)))
+}
+
 /// Returns the modification time as Unix time in seconds.
 fn modified_at(file: &ListedFile) -> u64 {
     file.modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())

@@ -2,11 +2,13 @@
 //!
 //! A revision is only in the database, which must be unpacked. So few backups are read.
 
+use std::cmp::Reverse;
+
 use super::{Plan, Timeline, Want};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
 use crate::repository::changes::gardener::{Name, Order};
-use crate::repository::foreign::{Contents, Found, TimeSource};
+use crate::repository::foreign::{Contents, Found, TimeSource, has_date};
 use crate::storage::Location;
 
 pub(super) const DAY: u64 = 24 * 3600;
@@ -67,13 +69,20 @@ impl Timeline {
     /// cluster had at `at`. Returns false while some are missing.
     ///
     /// # Errors
-    /// The error of a backup that can't be read, but may be good.
+    /// The error of a backup that can't be read, but may be good, and the errors of [`Self::check_order`].
     pub(super) fn locate(&self, revision: i64, at: Option<u64>) -> Result<bool> {
         let is_usable = |backup: &usize| {
             at.is_none_or(|at| self.stored(*backup).created_at <= at)
                 && !self.backups[*backup].flaw.as_ref().is_some_and(Error::is_damage)
         };
         let newest_first: Vec<_> = self.positions().rev().filter(is_usable).collect();
+        if let Some(&newest) = newest_first.first()
+            && let Err(error) = self.check_order(newest)
+            && self.stored(newest).revision < revision
+        {
+            // In a wrong order, a higher revision would seem to be of an abandoned timeline.
+            return Err(error);
+        }
         // The backups before `reached` have the revision, and the one at `lower` does not. The steps grow with the
         // distance from the newest backup, and then halve the rest.
         let (mut reached, mut lower) = (0, newest_first.len());
@@ -100,16 +109,18 @@ impl Timeline {
     /// Checks the choice of another tool's backup, and adds warnings about what it rests on.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] if several clusters use the directory.
+    /// [`Error::InvalidArgument`] if several clusters use the directory, and the errors of `check_order`.
     pub fn review_foreign(&self, mut plan: Plan, at: Option<u64>) -> Result<Plan> {
         let flag = self.choice.at;
         if !self.is_foreign() {
             return Ok(plan);
         }
         self.check_series(plan.backup, at)?;
+        if plan.revision.is_none() {
+            self.check_order(plan.backup)?;
+        }
         plan.warnings.extend(self.warn_about_series(plan.backup, at));
         plan.warnings.extend(self.warn_about_fall(&plan, at));
-        plan.warnings.extend(self.warn_about_order(&plan, at));
         plan.warnings.extend(self.warn_about_time(&plan, at));
         if self.is_stand_in {
             plan.warnings.push(format!(
@@ -123,23 +134,61 @@ impl Timeline {
         Ok(plan)
     }
 
-    /// Returns a warning if a backup that was read anyway seems older than the chosen one, but has a higher revision.
-    fn warn_about_order(&self, plan: &Plan, at: Option<u64>) -> Option<String> {
-        let stored = self.stored(plan.backup);
-        let is_unsure = stored.time_source == TimeSource::Modified && self.has_revision(plan.backup);
-        let earlier = (0..plan.backup).filter(|_| is_unsure && plan.revision.is_none() && at.is_none());
-        let highest = earlier.map(|other| self.stored(other)).max_by_key(|other| other.revision)?;
-        (highest.revision > stored.revision).then(|| {
-            format!(
-                "{} has the revision {}, but {} has {}. Unless the cluster was restored in between, that file is \
-                 newer: pass {}",
-                stored.name,
-                stored.revision,
-                highest.name,
-                highest.revision,
-                highest.location.quoted()
-            )
-        })
+    /// Returns whether only its modification time gives a backup its position.
+    fn is_undated(&self, backup: usize) -> bool {
+        let stored = self.stored(backup);
+        stored.time_source == TimeSource::Modified && !has_date(&stored.name)
+    }
+
+    /// Returns the backups whose revisions must confirm the position of an undated one: all other undated backups, and
+    /// the last dated one before it.
+    fn witnesses(&self, backup: usize) -> Vec<usize> {
+        if !self.is_undated(backup) {
+            return Vec::new();
+        }
+        let dated = (0..backup).rfind(|other| !self.is_undated(*other));
+        self.positions().filter(|other| *other != backup && self.is_undated(*other)).chain(dated).collect()
+    }
+
+    /// Refuses an undated backup unless the revisions confirm its position, because a copy or a download changes the
+    /// modification times. The highest revision is not chosen instead: a restore of the cluster can lower the revision.
+    fn check_order(&self, backup: usize) -> Result<()> {
+        let witnesses = self.witnesses(backup);
+        if witnesses.is_empty() {
+            return Ok(());
+        }
+        let read: Vec<_> = witnesses.into_iter().filter_map(|other| Some((other, self.contents(other)?))).collect();
+        let own = match self.contents(backup) {
+            Some(Ok(contents)) => contents.revision,
+            Some(Err(error)) if !error.is_damage() => return Err(error.duplicate()),
+            // Corruption is reported when the backup is used.
+            _ => return Ok(()),
+        };
+        let revisions = read.iter().filter_map(|&(other, read)| Some((read.as_ref().ok()?.revision, other)));
+        let higher = revisions.clone().filter(|&(revision, other)| other < backup && revision > own).max();
+        let lower = revisions.filter(|&(revision, other)| other > backup && revision < own).min();
+        let pair = higher.map(|(_, other)| [other, backup]).or(lower.map(|(_, other)| [backup, other]));
+        if let Some([earlier, later]) = pair.map(|pair| pair.map(|one| self.stored(one))) {
+            return Err(Error::invalid_argument(format!(
+                "the order of the backups is unknown: {} has the later modification time, but only revision {}, and {} \
+                 has revision {}. A copy or a download changes that time. Instead of the directory, pass {} for the \
+                 higher revision, or {} if the cluster was restored or replaced in between",
+                later.name,
+                later.revision,
+                earlier.name,
+                earlier.revision,
+                earlier.location.quoted(),
+                later.location.quoted()
+            )));
+        }
+        let mut errors = read.iter().filter_map(|&(other, read)| Some((other, read.as_ref().err()?)));
+        let Some((other, error)) = errors.find(|(_, error)| !error.is_damage()) else { return Ok(()) };
+        Err(Error::invalid_argument(format!(
+            "the order of the backups is unknown, because the revision of {} can't be read: {error}. To use the backup \
+             that its modification time selects, pass {} instead of the directory",
+            self.stored(other).name,
+            self.stored(backup).location.quoted()
+        )))
     }
 
     /// Returns a warning if the choice rests on a time that can be wrong.
@@ -149,6 +198,11 @@ impl Timeline {
         let (name, time) = (&stored.name, format_rfc3339(stored.created_at));
         match stored.time_source {
             _ if at.is_none() && (plan.revision.is_some() || self.backups.len() == 1) => None,
+            TimeSource::Modified if at.is_none() => {
+                let corrupt = self.witnesses(plan.backup).into_iter().rfind(|one| self.corruption(*one).is_some())?;
+                Some(format!("{} is corrupt, and may be newer than {name}", self.stored(corrupt).name))
+            }
+            // Revisions confirm the order of the backups, but not their times.
             TimeSource::Modified => Some(format!(
                 "{name} was chosen by its modification time, {time}, which changes when a file is copied: check that \
                  it is the backup that you mean"
@@ -169,7 +223,10 @@ impl Timeline {
         let is_candidate = |older: &usize| self.backups[*older].flaw.is_none() && !self.is_stranger(bad, *older);
         // Another series may be of another cluster.
         let older = self.newest_first(None).into_iter().skip_while(|one| *one != bad).skip(1);
-        let older: Vec<_> = older.filter(is_candidate).collect();
+        let mut older: Vec<_> = older.filter(is_candidate).collect();
+        if self.is_undated(bad) {
+            older.sort_by_key(|older| Reverse(self.stored(*older).revision));
+        }
         let own = older.iter().find(|older| self.stored(**older).series == self.stored(bad).series);
         let older = *own.or(older.first()).filter(|_| self.is_foreign())?;
         Some(format!("For the backup before it, pass {}", self.stored(older).location.quoted()))
