@@ -324,6 +324,15 @@ def test_advises_the_highest_revision_instead_of_a_corrupt_undated_backup(sample
     assert f"For the backup before it, pass {best}" in fail("verify", tmp_path)
 
 
+def test_dated_names_from_a_zone_further_east_are_not_compared(sample, tmp_path):
+    ahead = datetime.now().astimezone() + 10 * HOUR
+    for number, content in enumerate([b"Error: timeout", *sample.snapshots]):
+        write_files(tmp_path, {f"etcd-{ahead + number * HOUR:%F_%H%M%S}.db": content})
+
+    assert Repository(tmp_path).list().snapshots[-1].time_source == "modified"
+    assert get(tmp_path) == ("7", "")
+
+
 def test_opens_a_limited_number_of_unknown_files(tmp_path):
     write_files(tmp_path, {"x" * length: b"text" for length in range(1, 71)})
 
