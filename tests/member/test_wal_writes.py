@@ -12,7 +12,9 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd._calls.rewrite import Rewrite
+from dcos_etcd._cluster.examine import held
 from dcos_etcd._cluster.recover.export import export_member
+from dcos_etcd._machine.data_dir import open_stopped
 from dcos_etcd.testing import Cluster
 from support.etcd.flags import QUICK_START, STABLE_LEADER
 from support.etcd.gateway import (
@@ -392,3 +394,48 @@ def test_a_database_that_changes_is_copied_again(etcd_cluster):
     assert export(member, progress=lambda progress: write_during_copy(progress, 1))[0].revision == 2
     with pytest.raises(dcos_etcd.SnapshotError, match="stop its clients, or stop etcd on this member"):
         export(member, progress=lambda progress: write_during_copy(progress, 100))
+
+
+@pytest.mark.parametrize("write", ["put", "revoke", "delete-range"])
+def test_the_wal_changes_keys_from_the_start_of_the_database(write, etcd_cluster):
+    """Only the entries from the oldest key that the WAL refers to are read, by its name, its lease or a range."""
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
+    cluster.start()
+    lease = connect(cluster).grant_lease(3600)
+    connect(cluster).put(b"/old/key", b"stored", lease)
+    for key in (b"/other", b"/recent"):
+        connect(cluster).put(key, b"stored")
+    database = copy_database(cluster)
+    gateway = connect(cluster)
+    gateway.put(b"/recent", b"logged")
+    if write == "put":
+        gateway.put(b"/old/key", b"logged")
+    elif write == "revoke":
+        gateway.call("lease/revoke", {"ID": lease})
+    else:
+        gateway.transact([delete_op(b"/old/", b"/old0")])
+    expected = read_cluster(cluster)
+
+    assert export(crash(cluster, database))[1] == expected
+
+
+def test_the_hash_of_a_stopped_member_covers_its_wal(etcd_cluster):
+    """`recover` compares members by this hash, so the hash from the check of the pages must not replace it."""
+    cluster = etcd_cluster(1, extra_args=QUICK_START)
+    cluster.start()
+    connect(cluster).put(b"stored", b"")
+    database = copy_database(cluster)
+    connect(cluster).put(b"logged", b"")
+    cluster.stop()
+    [member] = cluster.members
+
+    def read_stopped():
+        data, opened = open_stopped(member.data_dir, None)
+        assert opened is not None
+        return held.read_keys(data, (), {}, opened)
+
+    expected = read_stopped()
+    member.db.write_bytes(database)
+
+    assert expected.key_count == 2
+    assert read_stopped() == expected
