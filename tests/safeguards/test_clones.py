@@ -111,6 +111,18 @@ def test_the_default_name_does_not_admit_a_clone(site):
         assert [cluster.endpoints[0] in message for cluster in (site.cluster, clone)] == [True, True]
 
 
+@pytest.mark.parametrize("site", [DEFAULT_NAME], ids=["default"], indirect=True)
+def test_the_default_name_at_the_same_address_does_not_admit_other_keys(site, tmp_path):
+    with Cluster.restored({f"/other/{number}": "value" for number in range(30)}, extra_args=QUICK_START) as other:
+        dcos_etcd.backup(tmp_path / "other.db", **other.access)
+    site.cluster.remove_data()
+    arguments = site.cluster.members[0].restore_arguments | {"initial_cluster_token": "new"}
+    dcos_etcd.restore(tmp_path / "other.db", **arguments)
+    site.cluster.start()
+
+    assert_refused(site, site.cluster)
+
+
 def test_the_same_name_at_another_address_needs_the_flag(site):
     with Cluster.restored(site.seed, extra_args=QUICK_START) as moved:
         assert moved.members[0].name == site.cluster.members[0].name
