@@ -176,10 +176,10 @@ def test_the_report_of_a_salvage_is_either_a_warning_or_a_risk(aged, tmp_path):
     data_dir = history.write(tmp_path / "etcd", moment.database, history.wal_at(-1))
     with tempfile.TemporaryFile() as target:
         export = pack(export_member(data_dir, target, salvage=True))
-    inexact = replace(export, salvage=replace(export.salvage, is_exact=False, is_complete=False))
+    exact, inexact = (replace(export, salvage=replace(export.salvage, is_exact=one)) for one in (True, False))
 
     [risk] = check_salvage(inexact)
 
     assert "was salvaged" in risk.message
-    assert (list(warn_about_salvage(export)), list(check_salvage(export))) == ([risk.message], [])
+    assert (list(warn_about_salvage(exact)), list(check_salvage(exact))) == ([risk.message], [])
     assert risk.message not in [*inexact.warnings, *warn_about_salvage(inexact)]
