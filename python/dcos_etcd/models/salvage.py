@@ -16,7 +16,8 @@ class Salvage:
         revision: The revision of the result.
         wal_writes: The number of writes that were taken from the WAL.
         missing_revisions: The first and the last revision of each range whose changes are missing, or may be.
-        uncertain_keys: The first 1,000 keys that may have been deleted. Bytes outside of ASCII are escaped.
+        uncertain_keys: The first 1,000 keys that may have been deleted, or be of another timeline. Bytes outside of
+            ASCII are escaped.
         uncertain_count: The number of such keys.
         doubts: The other reasons why the result is not exact.
         is_complete: True if no check has found a loss. The values may still be unchecked.

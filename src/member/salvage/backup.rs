@@ -48,6 +48,8 @@ pub(super) enum History {
 pub(super) struct Backup {
     pub(super) snapshot: VerifiedSnapshot,
     pub(super) history: History,
+    /// The newest revision that is known to be of the member's history. Later ones may be of another.
+    pub(super) confirmed: i64,
     /// Sorted by revision.
     entries: Vec<Found>,
     /// The buckets of the users and of the roles.
@@ -90,21 +92,21 @@ impl Backup {
         let mut backup = Self::new(snapshot)?;
         let shares_no_member = |own: EntryMap| !own.is_empty() && !own.keys().any(|id| members.contains_key(id));
         let own_members = || Rebuilt::new(pages, None, false).own_bucket(buckets::MEMBERS);
-        backup.history = if ids.is_none() && own_members().is_some_and(shares_no_member) {
-            History::Other("it has none of the members of this cluster".to_owned())
+        (backup.history, backup.confirmed) = if ids.is_none() && own_members().is_some_and(shares_no_member) {
+            (History::Other("it has none of the members of this cluster".to_owned()), 0)
         } else if wal.is_some_and(|wal| backup.has_replaced_end(wal)) {
-            History::Other("its last writes are of another leader than those in the WAL".to_owned())
+            (History::Other("its last writes are of another leader than those in the WAL".to_owned()), 0)
         } else {
             backup.compare(pages, progress)?
         };
         Ok(backup)
     }
 
-    /// Returns the result of a replay, compared with the pages.
+    /// Returns the result of a replay, compared with the pages. The WAL confirms all of its revisions.
     pub(super) fn from_replay(file: &File, pages: &Pages, progress: &dyn Progress) -> Result<Self> {
         let file = SnapshotFile::from_file(file, &pages.path, &Identities::default())?;
         let mut replayed = Self::new(VerifiedSnapshot::from_file(&file, true, progress)?)?;
-        replayed.history = replayed.compare(pages, progress)?;
+        (replayed.history, _) = replayed.compare(pages, progress)?;
         Ok(replayed)
     }
 
@@ -112,6 +114,7 @@ impl Backup {
         let read = |name| Ok((name, read_bucket(&snapshot, name)?));
         Ok(Self {
             history: History::Same,
+            confirmed: i64::MAX,
             entries: list_entries(&snapshot)?,
             access: [buckets::AUTH_USERS, buckets::AUTH_ROLES].into_iter().map(read).collect::<Result<_>>()?,
             auth_revision: read_bucket(&snapshot, buckets::AUTH)?.remove(buckets::AUTH_REVISION),
@@ -140,13 +143,15 @@ impl Backup {
         }
     }
 
-    /// Compares the revisions that the pages have too. One equal copy of an entry is enough.
+    /// Compares the revisions that the pages have too. One equal copy of an entry is enough. Also returns the newest
+    /// equal revision.
     ///
     /// A backup that the WAL does not reach is used only if the newest shared revision is equal, and so are at least
-    /// half of all shared revisions. If a compaction has removed all revisions that differ, another history is not
-    /// detected.
-    fn compare(&self, pages: &Pages, progress: &dyn Progress) -> Result<History> {
-        let (mut equal, mut different, mut last_difference) = (0, 0, None);
+    /// half of all shared revisions. Damage can explain a difference in the newest one, but not in the last two.
+    fn compare(&self, pages: &Pages, progress: &dyn Progress) -> Result<(History, i64)> {
+        let (mut equal, mut different, mut confirmed) = (0, 0, 0);
+        // The first and the last of the differing revisions after `confirmed`.
+        let mut fork: Option<(i64, i64)> = None;
         let end = pages.entries.partition_point(|entry| entry.at.revision.main <= self.revision());
         let shared = pages.entries.get(..end).unwrap_or_default().chunk_by(|a, b| a.at.revision == b.at.revision);
         for (done, copies) in shared.enumerate() {
@@ -159,18 +164,27 @@ impl Backup {
                 is_equal = is_equal || pages.read(copy).is_ok_and(|own| own == value || is_erased(&own, &value));
             }
             (equal, different) = (equal + u64::from(is_equal), different + u64::from(!is_equal));
-            last_difference = (!is_equal).then_some(found.at.revision.main);
+            let revision = found.at.revision.main;
+            if is_equal {
+                (confirmed, fork) = (revision, None);
+            } else {
+                fork = Some((fork.map_or(revision, |(first, _)| first), revision));
+            }
         }
-        Ok(match last_difference {
+        let history = match fork {
             _ if different > equal.max(1) => {
                 History::Other("it has another timeline, because most revisions that both have differ".to_owned())
             }
-            Some(revision) => History::Unknown(format!(
+            Some((first, last)) if first < last => History::Other(format!(
+                "it has another timeline, because all revisions that both have differ from {first} on"
+            )),
+            Some((revision, _)) => History::Unknown(format!(
                 "it may have another timeline, because the newest revision that both have differs ({revision})"
             )),
             None if equal == 0 => History::Unknown("no page has one of its revisions".to_owned()),
             None => History::Same,
-        })
+        };
+        Ok((history, confirmed))
     }
 
     pub(super) fn revision(&self) -> i64 {

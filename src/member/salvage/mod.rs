@@ -23,7 +23,7 @@
 //! | `backup` | decides whether a backup is of the member's history, and reads its entries |
 //! | `compare` | compares a result with another one, and with the WAL and the backup |
 //!
-//! If a member was started without its WAL, a replay of the new WAL lacks the older keys. This is detected only if most
+//! If a member was started without its WAL, a replay of the new WAL lacks the older keys. This is detected only if the
 //! revisions that the replay and the database share differ, or if the database has a later revision. A lost key can be
 //! named only if the WAL, the backup or a free page has it.
 
@@ -201,7 +201,7 @@ impl Site<'_> {
             match explain(attempt)? {
                 Ok(saved) => {
                     let is_newer = replayed.as_ref().is_none_or(|(revision, _)| saved.report.revision > *revision);
-                    if saved.is_replayed() && is_newer {
+                    if saved.is_replayed() && saved.link == Link::Found && is_newer {
                         let file = saved.file.try_clone().map_err(Error::io("opening the copy of", self.path))?;
                         replayed = Some((saved.report.revision, file));
                     }
@@ -277,14 +277,17 @@ impl Site<'_> {
             return Ok(Err(reason.to_owned()));
         }
         let mut saved = match self.add_wal(&backup.snapshot, &Salvage::new(Way::Backup))? {
-            Ok(saved) if saved.link != Link::Found => saved,
-            other => return Ok(other),
+            Ok(saved) => saved,
+            refused => return Ok(refused),
         };
         if complete.map_or(Ok(false), |complete| self.has_same_data(complete, &saved))? {
             saved.link = Link::Found;
         } else if saved.link == Link::Missing {
             return Ok(Err("its last write is not in the WAL, so it has another timeline".to_owned()));
-        } else {
+        } else if self.contradicts(&saved)? {
+            // Both timelines can repeat a write, such as a heartbeat, so the link alone is no proof.
+            return Ok(Err("it has another timeline, because the WAL leads from it to other revisions".to_owned()));
+        } else if saved.link == Link::Unknown {
             (saved.report.is_exact, saved.report.is_complete) = (false, false);
             saved.report.doubts.push(UNLINKED.to_owned());
         }
@@ -344,8 +347,12 @@ impl Site<'_> {
         let own = self.wal.as_ref().and_then(|wal| wal.metadata).map(|ids| hex_id(ids.node_id));
         let members = Rebuilt::new(&self.pages, None, false).own_bucket(buckets::MEMBERS);
         let is_foreign = own.zip(members).is_some_and(|(own, members)| !members.contains_key(own.as_bytes()));
-        Ok(!is_foreign
-            && !self.pages.entries.is_empty()
+        Ok(!is_foreign && self.contradicts(replay)?)
+    }
+
+    /// Returns whether the pages have another history than a replay.
+    fn contradicts(&self, replay: &Saved) -> Result<bool> {
+        Ok(!self.pages.entries.is_empty()
             && matches!(Backup::from_replay(&replay.file, &self.pages, self.progress)?.history, History::Other(_)))
     }
 

@@ -4,7 +4,8 @@
 //! compacted, together with the deletion of its key. So it is taken from a free page only if the tree has a hole at its
 //! revision, and then its key is uncertain.
 //!
-//! A backup of the same history replaces each entry that it has too, and fills the holes.
+//! A backup of the same history replaces each entry that it has too, and fills the holes. The histories may have parted
+//! in a hole after the last revision that both have, so a key that the backup supplies there is uncertain too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -139,7 +140,9 @@ impl<'a> Rebuilt<'a> {
                 let value = backup.map_or_else(|| self.pages.read(found), |backup| backup.read(found))?;
                 writer.write_entry(&found.at.to_bytes(), &value).map_err(failed)?;
                 let key = KeyValue::parse_message(&value).unwrap_or_default().key;
-                if found.at.revision.main <= compacted && !is_in_tree && !found.at.tombstone && !is_settled {
+                let may_be_deleted = found.at.revision.main <= compacted && !found.at.tombstone && !is_settled;
+                let may_be_foreign = backup.is_some_and(|backup| found.at.revision.main > backup.confirmed);
+                if !is_in_tree && (may_be_deleted || may_be_foreign) {
                     uncertain.insert(key.to_vec());
                 } else {
                     uncertain.remove(key);

@@ -54,7 +54,7 @@ pub struct Salvage {
     pub wal_writes: u64,
     /// The first and the last revision of each range whose changes are missing, or may be.
     pub missing_revisions: Vec<(i64, i64)>,
-    /// The first keys that may have been deleted, with escapes for all but ASCII.
+    /// The first keys that may have been deleted, or be of another timeline, with escapes for all but ASCII.
     pub uncertain_keys: Vec<String>,
     /// Number of such keys.
     pub uncertain_count: u64,
@@ -120,7 +120,7 @@ impl Salvage {
         }
         for (label, keys, count) in [
             ("keys that differ from their last write in the WAL", &self.suspect_keys, self.suspect_count),
-            ("keys that may have been deleted", &self.uncertain_keys, self.uncertain_count),
+            ("keys that may have been deleted, or be of another timeline", &self.uncertain_keys, self.uncertain_count),
             ("keys whose values nothing has checked", &self.unchecked_keys, self.unchecked_count),
         ] {
             parts.extend((count > 0).then(|| format!("{label} ({count}): {}", shorten(keys, count))));
