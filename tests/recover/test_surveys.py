@@ -90,3 +90,29 @@ def test_members_whose_data_is_out_of_sight_are_counted_by_their_answers(survey,
     scene = finding.Finder(Mock(), request).find()
 
     assert (list(scene.others), scene.old) == (["a1", "a2"], members[2:])
+
+
+@pytest.mark.parametrize(
+    ("hosts", "is_dead"), [(["a1", "a2"], False), (["a1", "a2"], True), (["a1", "a2", "root@a3"], True)]
+)
+def test_the_host_that_a_member_leaves_is_tried_once_even_if_it_is_not_named(survey, monkeypatch, hosts, is_dead):
+    members = tuple(Member(id=name, name=name, peer_urls=(f"http://{name}:2380",)) for name in ("a1", "a2", "a3"))
+    tried = []
+
+    def describe(host):
+        serving = replace(survey.status, answers=True, has_quorum=True, cluster_id="c", member_id=host)
+        setup = replace(survey.setup, name=host, peer_urls=(f"http://{host}:2380",))
+        return replace(survey, setup=setup, status=serving if host in ("a1", "a2") else survey.status)
+
+    def survey_hosts(_fleet, names, *_, **__):
+        tried.extend(names)
+        failures = {name: "no route" for name in names if is_dead and name.endswith("a3")}
+        return {name: describe(name) for name in names if name not in failures}, failures
+
+    monkeypatch.setattr(finding, "survey_hosts", survey_hosts)
+    monkeypatch.setattr(finding, "list_members", lambda *_: members)
+    request = finding.Request(name="a3", host="a4", hosts=hosts, unit=None, drop_writes=False, skip_peer_check=False)
+
+    scene = finding.Finder(Mock(), request).find()
+
+    assert (list(scene.old_hosts), sum(name.endswith("a3") for name in tried)) == ([] if is_dead else ["a3"], 1)

@@ -63,6 +63,9 @@ class Runtime(ABC):
         """Return those of the hosts that do not exist, if others do."""
         return []
 
+    def reaches_addresses(self) -> bool:
+        return False
+
     def share_network(self, _hosts: Iterable[str]) -> bool:
         """Return whether the members of these hosts have one loopback."""
         return False

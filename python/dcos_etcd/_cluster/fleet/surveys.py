@@ -22,10 +22,20 @@ if TYPE_CHECKING:
 
 
 def survey_hosts(
-    fleet: Fleet, hosts: Iterable[str], unit: str | None = None, recovery_id: str | None = None, *, as_is: bool = False
+    fleet: Fleet,
+    hosts: Iterable[str],
+    unit: str | None = None,
+    recovery_id: str | None = None,
+    *,
+    as_is: bool = False,
+    is_optional: bool = False,
 ) -> tuple[dict[str, Survey], dict[str, str]]:
-    """With `as_is`, a member that can't be recovered is no failure."""
-    return fleet.attempt(hosts, lambda host: host.call(calls.survey, unit=unit, recovery_id=recovery_id, as_is=as_is))
+    """With `as_is`, a member that can't be recovered is no failure. `Fleet.attempt` explains `is_optional`."""
+    return fleet.attempt(
+        hosts,
+        lambda host: host.call(calls.survey, unit=unit, recovery_id=recovery_id, as_is=as_is),
+        is_optional=is_optional,
+    )
 
 
 def check_one_cluster(fleet: Fleet, answers: Mapping[str, tuple[str, str] | None], unit: str | None = None) -> None:

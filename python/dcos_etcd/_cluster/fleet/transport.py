@@ -99,6 +99,10 @@ class Transport:
         given = {"--ssh": self.ssh, "--remote-command": self.remote_command}
         return [word for flag, words in given.items() if words for word in (flag, shlex.join(words))]
 
+    def reaches_addresses(self) -> bool:
+        """Return whether the address of a member can stand for its host."""
+        return True
+
     def share_network(self, _hosts: Iterable[str]) -> bool:
         return False
 

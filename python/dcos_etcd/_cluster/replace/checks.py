@@ -26,6 +26,8 @@ from dcos_etcd.models.advice import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from dcos_etcd._cluster.fleet.hosts import Fleet
     from dcos_etcd._cluster.judge.verdict import Step, Verdict
     from dcos_etcd._cluster.replace.finding import Request, Scene
@@ -34,10 +36,16 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Checked:
-    """A replacement that can be carried out. `warnings` begins with the messages of `risks`."""
+    """A replacement that can be carried out.
+
+    Attributes:
+        old_losses: What the others lack of the writes on each of `Scene.old_hosts`.
+        warnings: They begin with the messages of `risks`.
+    """
 
     risks: tuple[RecoveryRisk, ...]
     loss: Loss
+    old_losses: dict[str, Loss]
     warnings: list[str]
 
 
@@ -64,16 +72,33 @@ def check(fleet: Fleet, request: Request, scene: Scene) -> Checked:
         scene = survey_again(fleet, request, scene)  # it may be slow, and only ahead of their survey
         loss = find_loss(scene)
     check_consent(request, scene, loss)
-    return Checked(risks, loss, [*(risk.message for risk in risks), *loss.describe(), *_warn(scene, loss)])
+    old_losses = {host: _check_old_host(fleet, request, scene, host) for host in scene.old_hosts}
+    warnings = [*(risk.message for risk in risks), *loss.describe(), *_warn(scene, loss)]
+    warnings += (text for host, one in old_losses.items() for text in _warn_about_old_host(scene, host, one))
+    return Checked(risks, loss, old_losses, warnings)
+
+
+def _check_old_host(fleet: Fleet, request: Request, scene: Scene, host: str) -> Loss:
+    """Refuse to remove a member whose old machine has writes that the others lack, as if it were replaced there."""
+    in_place = replace(scene, host=host, target=scene.old_hosts[host])
+    if isinstance(find_loss(in_place).gap, copies.Gap):
+        in_place = _survey_others(fleet, request, in_place)
+    check_consent(request, in_place, loss := find_loss(in_place))
+    return loss
 
 
 def survey_again(fleet: Fleet, request: Request, scene: Scene) -> Scene:
     """The others come last, so that their logs are not older than that of the member."""
     target, failures = survey_hosts(fleet, [scene.host], request.unit)
-    others, more = survey_hosts(fleet, scene.others, request.unit, as_is=True)
-    if failures or more:
-        raise RecoveryError(describe_failures(failures | more))
-    return replace(scene, target=target[scene.host], others=others)
+    return replace(_survey_others(fleet, request, scene, failures), target=target[scene.host])
+
+
+def _survey_others(fleet: Fleet, request: Request, scene: Scene, earlier: dict[str, str] | None = None) -> Scene:
+    """Raise the `earlier` failures together with those of the others."""
+    others, failures = survey_hosts(fleet, scene.others, request.unit, as_is=True)
+    if failures := (earlier or {}) | failures:
+        raise RecoveryError(describe_failures(failures))
+    return replace(scene, others=others)
 
 
 def _find_risks(fleet: Fleet, scene: Scene) -> tuple[RecoveryRisk, ...]:
@@ -188,6 +213,15 @@ def _seems_healthy(scene: Scene) -> bool:
     return is_ours and is_listed and has_files and is_finished and target.inode is not None
 
 
+def _warn_about_old_host(scene: Scene, host: str, loss: Loss) -> Iterator[str]:
+    yield from loss.describe()
+    if loss.gap is not None:
+        data_dir = scene.old_hosts[host].setup.data_dir
+        yield f"keep {data_dir} on {host}: 'dcos-etcdctl put-back' can copy keys from there into the cluster"
+    if loss.is_open:
+        yield f"stop etcd on {host} yourself, because this command leaves it running"
+
+
 def _warn(scene: Scene, loss: Loss) -> list[str]:
     target, warnings = scene.target, [*scene.target.setup.warnings]
     own = target.to_evidence(scene.host)
@@ -205,9 +239,9 @@ def _warn(scene: Scene, loss: Loss) -> list[str]:
         warnings.append(f"{scene.host} has data from before the last recovery. It is kept, and not used")
     for old in scene.old:
         if not target.holds(old):
-            warnings.append(
-                f"{old.name or old.id} was at {', '.join(old.peer_urls)}. Its data was not compared with the cluster"
-            )
+            if not membership.is_covered(old, scene.old_hosts):
+                place = f"{old.name or old.id} was at {', '.join(old.peer_urls)}"
+                warnings.append(f"{place}. Its data was not compared with the cluster")
             if step := find_platform(target.setup).wording.forget_machine(membership.host_of(old)):
                 warnings.append(step)
     return warnings

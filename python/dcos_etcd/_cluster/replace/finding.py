@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.commands import DIAGNOSE, name_members_option
@@ -36,7 +36,11 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Request:
-    """The checked arguments of `plan_replacement`."""
+    """The checked arguments of `plan_replacement`.
+
+    Attributes:
+        seeks_old_host: False if a plan has already tried the old member's machine, which is slow if that is dead.
+    """
 
     name: str
     host: str | None
@@ -44,6 +48,7 @@ class Request:
     unit: str | None
     drop_writes: bool
     skip_peer_check: bool
+    seeks_old_host: bool = True
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -56,6 +61,7 @@ class Scene:
         members: The members of the cluster.
         old: Those of them that the new member replaces. An interrupted replacement may have left none, or a learner.
         namesakes: The machines that show that an entry with the old member's name belongs to another member.
+        old_hosts: The machine that the old member leaves for `host`, if it has answered.
     """
 
     host: str
@@ -64,6 +70,7 @@ class Scene:
     members: tuple[Member, ...]
     old: tuple[Member, ...]
     namesakes: tuple[str, ...] = ()
+    old_hosts: dict[str, Survey] = field(default_factory=dict)
 
     @property
     def unstarted(self) -> tuple[Member, ...]:
@@ -164,8 +171,22 @@ class Finder:
         others = self._serving(without={one.id for one in old})
         self._check_quorum(members, others)
         return Scene(
-            host=host, target=target, others=others, members=members, old=tuple(old), namesakes=tuple(namesakes)
+            host=host,
+            target=target,
+            others=others,
+            members=members,
+            old=tuple(old),
+            namesakes=tuple(namesakes),
+            old_hosts=self._find_old_hosts([one for one in old if one.name and not target.holds(one)]),
         )
+
+    def _find_old_hosts(self, moved: list[Member]) -> dict[str, Survey]:
+        """Return the machines of members that move. One that can't be examined is left out, because it may be gone."""
+        if self._request.seeks_old_host and self._fleet.access.transport.reaches_addresses():
+            tried = [host.rpartition("@")[2] for host in self._failures]
+            self._add_members((one for one in moved if not membership.is_named(one, tried)), is_optional=True)
+        holders = (next((host for host, one in self._surveys.items() if one.holds(member)), None) for member in moved)
+        return {host: self._surveys[host] for host in holders if host}
 
     def _find_namesakes(self, named: list[Member], host: str) -> dict[str, str]:
         """Return the other machines whose entries fit the name although their settings don't, with the entries' ids."""
@@ -203,16 +224,17 @@ class Finder:
         member = self._surveys[name].setup.name
         return member if names.count(member) == 1 else name
 
-    def _add(self, hosts: Iterable[str]) -> None:
+    def _add(self, hosts: Iterable[str], *, is_optional: bool = False) -> None:
         new = [host for host in dict.fromkeys(hosts) if host not in (*self._surveys, *self._failures)]
         for host in new:
             self._fleet.caller.report(RecoveryProgress(host=check_host(host, "the list of members"), step="checking"))
-        surveys, failures = survey_hosts(self._fleet, new, self._request.unit, as_is=True)
+        surveys, failures = survey_hosts(self._fleet, new, self._request.unit, as_is=True, is_optional=is_optional)
         self._surveys |= surveys
         self._failures |= failures
 
-    def _add_members(self, members: Iterable[Member]) -> None:
-        self._add([membership.host_of(one) for one in members if not membership.is_covered(one, self._surveys)])
+    def _add_members(self, members: Iterable[Member], *, is_optional: bool = False) -> None:
+        hosts = [membership.host_of(one) for one in members if not membership.is_covered(one, self._surveys)]
+        self._add(hosts, is_optional=is_optional)
 
     def _first_hosts(self) -> list[str]:
         """Return the masters, or this machine and the members in its data. The old machine may be gone."""

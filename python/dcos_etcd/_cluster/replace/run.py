@@ -93,7 +93,8 @@ def _list_effects(scene: Scene) -> tuple[object, ...]:
 class _Run:
     def __init__(self, fleet: Fleet, request: Request, planned: Scene, checked: checks.Checked) -> None:
         self._fleet, self._scene, self._planned = fleet, planned, checked
-        self._request = replace(request, host=planned.host, hosts=[*planned.others, *planned.namesakes])
+        hosts = [*planned.others, *planned.namesakes, *planned.old_hosts]
+        self._request = replace(request, host=planned.host, hosts=hosts, seeks_old_host=False)
         self._loss: Gap | Unknown | None = None
         self._mismatches = 0
         self._step: Step = "checking"
@@ -182,6 +183,8 @@ class _Run:
             raise RecoveryError("the members have changed since the plan was made; make a new plan")
         checked = checks.check(self._fleet, self._request, self._scene)
         checked.loss.check_growth(self._planned.loss)
+        for host, planned_loss in self._planned.old_losses.items():
+            checked.old_losses.get(host, planned_loss).check_growth(planned_loss)
         for host, now in self._scene.surveys.items():
             if host in planned.surveys and (change := find_changed_fact(planned.surveys[host], now)):
                 raise RecoveryError(f"{host}: {change} since the plan was made; make a new plan")
