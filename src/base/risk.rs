@@ -20,6 +20,8 @@ pub const LOCK_MOVED: &str = "lock-moved";
 pub const AUTH_OFF: &str = "auth-off";
 /// A salvage can't prove that it has saved all data.
 pub const SALVAGE_INEXACT: &str = "salvage-inexact";
+/// The source is a data directory whose WAL is missing, or can't be added to its database.
+pub const WAL_UNREAD: &str = "wal-unread";
 /// A prefix that limits what is written, left out or compared matches no key.
 pub const PREFIX_UNMATCHED: &str = "prefix-unmatched";
 
@@ -30,6 +32,7 @@ const CODES: &[&str] = &[
     LOCK_MOVED,
     AUTH_OFF,
     SALVAGE_INEXACT,
+    WAL_UNREAD,
     PREFIX_UNMATCHED,
     "emptied-cluster",
     "keys-dropped",

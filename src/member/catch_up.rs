@@ -52,7 +52,7 @@ pub(super) fn catch_up_from(
         Ok((copy, outcome)) => Ok(copy.with_wal_warning(format!("{subject}. {outcome}. {LIMIT}"))),
         Err(refusal) => {
             let warning = format!("{subject}. {}", explain(refusal, &file)?);
-            Ok(file.with_wal_warning(warning))
+            Ok(file.without_wal(warning))
         }
     }
 }
@@ -105,9 +105,10 @@ fn explain(refusal: Refusal, file: &SnapshotFile) -> Result<String> {
     const BY_ETCD: &str = "To keep the committed ones, start etcd with --force-new-cluster on a copy of the data \
                            directory, and take a backup of it";
     const MAYBE: &str = "Writes that are only in its WAL may be missing, because";
+    const ELSEWHERE: &str = "If etcd ran with --wal-dir, copy the files of that directory into member/wal";
     Ok(match refusal {
         Refusal::Failed(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => {
-            format!("{MAYBE} it has no member/wal. If etcd ran with --wal-dir, copy that directory to member/wal")
+            format!("{MAYBE} it has no member/wal. {ELSEWHERE}")
         }
         Refusal::Failed(Error::Corrupt { .. } | Error::StorageVersion { .. }) => {
             format!("{MAYBE} they are only added to a database that passes 'dcos-etcdctl verify', or with {SALVAGE}")
@@ -127,7 +128,7 @@ fn explain(refusal: Refusal, file: &SnapshotFile) -> Result<String> {
             );
             return Err(Error::MemberData { path, message });
         }
-        Refusal::Damage(cause) => format!("{MAYBE} the WAL can't be added: {cause}"),
+        Refusal::Damage(cause) => format!("{MAYBE} the WAL can't be added: {cause}. {ELSEWHERE}"),
         Refusal::NewerDatabase(file) => format!(
             "Its database is out of date: the leader has sent a newer one, which etcd has not installed. To read that \
              one, pass {}",

@@ -70,8 +70,14 @@ impl Content<'_> {
 }
 
 impl<R: ReadAt> Content<'_, R> {
+    /// Returns the risks that need no old data as evidence.
+    pub(super) fn list_risks(&self, outcome: Option<&RewriteOutcome>) -> Vec<Risk> {
+        let unread = self.snapshot.unread_wal().map(|warning| Risk::new(risk::WAL_UNREAD, warning.clone()));
+        unread.into_iter().chain(outcome.into_iter().flat_map(|outcome| self.check_prefixes(outcome))).collect()
+    }
+
     /// Returns a risk for each `--prefix` that keeps no live key, and each `--exclude-prefix` that leaves out nothing.
-    pub(super) fn check_prefixes(&self, outcome: &RewriteOutcome) -> Vec<Risk> {
+    fn check_prefixes(&self, outcome: &RewriteOutcome) -> Vec<Risk> {
         let place = format!("{} at revision {}", self.path.display(), self.revision);
         let kept = outcome.empty_prefixes.iter().map(|EmptyPrefix { prefix, versions }| {
             let found = if *versions > 0 { "only deleted keys" } else { "no live key" };

@@ -177,10 +177,10 @@ pub(super) fn list_warnings(
     rewritten: Option<&RewriteOutcome>,
 ) -> Vec<String> {
     let snapshot = plan.snapshot;
-    // The report of a salvage that is not exact is a risk.
+    // The report of a salvage that is not exact is a risk, and so is an unread WAL.
     let exact = snapshot.salvage().filter(|salvage| salvage.is_exact);
     let mut warnings = Vec::from_iter(exact.map(|salvage| salvage.describe(&plan.source.path())));
-    warnings.extend(snapshot.warn_about_file());
+    warnings.extend(snapshot.warn_about_file().into_iter().filter(|warning| Some(warning) != snapshot.unread_wal()));
     warnings.extend(plan.content().warnings(rewritten));
     warnings.extend(plan.content().rollback_warning(rewritten));
     warnings.extend(inputs.into_iter().flat_map(|inputs| warn_about_members(plan, inputs)));

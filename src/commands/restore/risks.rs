@@ -33,7 +33,7 @@ pub(super) fn check(
     }
     let inexact = plan.snapshot.salvage().filter(|salvage| !salvage.is_exact);
     risks.extend(inexact.map(|salvage| Risk::new(risk::SALVAGE_INEXACT, salvage.describe(&plan.source.path()))));
-    risks.extend(rewritten.into_iter().flat_map(|outcome| plan.content().check_prefixes(outcome)));
+    risks.extend(plan.content().list_risks(rewritten));
     plan.options.accepted.check(risks)
 }
 

@@ -51,6 +51,9 @@ impl Log {
             return Err(Refusal::NewerDatabase(path));
         }
         let (found, wal) = Entries::read(member, applied, spool, progress)?;
+        if wal.segments.is_empty() {
+            return Err(Refusal::Damage("it has no files".to_owned()));
+        }
         let is_foreign = |code| code == "wal-metadata-conflict";
         if let Some(defect) = wal.defects.iter().find(|defect| found.last_index == 0 || is_foreign(defect.code)) {
             return Err(Refusal::Damage(format!("it is corrupt ({defect})")));

@@ -18,6 +18,8 @@ pub struct Origin {
     pub warnings: Vec<String>,
     /// For a data directory or an archive of one, a warning that says whether the writes of its WAL are included.
     pub wal_warning: Option<String>,
+    /// True if the WAL could not be added. [`Self::wal_warning`] has the reason.
+    pub is_wal_unread: bool,
     /// Text around the snapshot.
     pub ignored: IgnoredText,
     /// The warning about that text.
@@ -34,6 +36,7 @@ impl Origin {
             number: None,
             warnings: Vec::new(),
             wal_warning: None,
+            is_wal_unread: false,
             ignored: IgnoredText::default(),
             text_warning: None,
             salvage: None,

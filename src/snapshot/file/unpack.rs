@@ -142,6 +142,12 @@ impl SnapshotFile {
         self.origin.wal_warning = Some(warning);
         self
     }
+
+    /// Notes that the WAL could not be added. `warning` says why.
+    pub fn without_wal(mut self, warning: String) -> Self {
+        self.origin.is_wal_unread = true;
+        self.with_wal_warning(warning)
+    }
 }
 
 fn warn_about_wal(path: &Path) -> String {

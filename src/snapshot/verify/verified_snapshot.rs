@@ -305,6 +305,12 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
         self.extracted.origin.salvage.as_ref()
     }
 
+    /// Returns the warning about a data directory whose WAL could not be added.
+    pub fn unread_wal(&self) -> Option<&String> {
+        let origin = &self.extracted.origin;
+        origin.wal_warning.as_ref().filter(|_| origin.is_wal_unread)
+    }
+
     /// Returns the verified database for reading.
     pub fn database(&self) -> &Database<R> {
         &self.database

@@ -15,8 +15,8 @@ from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath,
 from dcos_etcd._calls.moments import Revision, Time, choose_moment
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import StartableTask, run_raw
-from dcos_etcd.exceptions import Risk, SnapshotWarning
-from dcos_etcd.models import LeasedKeys, Member, RestoreNeeds, Salvage
+from dcos_etcd.exceptions import SnapshotWarning
+from dcos_etcd.models import LeasedKeys, Member, RecoveryRisk, RestoreNeeds, Salvage
 from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ class Export:
         salvage_warning: The report of the salvage.
         leased_keys: The keys that have a lease, by prefix.
         holders: The first of them that can be locks.
-        risks: The risks of the options.
+        risks: The risks of the source and of the options.
         needs: What a restored cluster needs besides the data.
     """
 
@@ -80,7 +80,7 @@ class Export:
     salvage_warning: str | None = None
     leased_keys: tuple[LeasedKeys, ...] = ()
     holders: tuple[Holder, ...] = ()
-    risks: tuple[Risk, ...] = ()
+    risks: tuple[RecoveryRisk, ...] = ()
     needs: RestoreNeeds | None = None
     key_count: int | None = None
 

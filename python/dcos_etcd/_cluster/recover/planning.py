@@ -461,12 +461,11 @@ class _Planner:
         moved = [] if source else locks.find_moved_locks(self._fleet, export, surveys, best)
         warnings += [locks.warn_about_unknown()] if moved is None else []
         warnings += [] if source else risks.warn_about_source(export, surveys)
-        options = [RecoveryRisk(code="prefix-unmatched", message=risk.message) for risk in export.risks]
         return [
             *own,
             *data,
             *locks.check_moved(moved or []),
             *([] if request.changes.disable_auth else risks.check_auth(surveys, stays_enabled=export.auth_enabled)),
-            *options,
+            *export.risks,
             *risks.check_salvage(export),
         ]

@@ -46,7 +46,8 @@ async def try_restore(drill: Drill, source: Source) -> int:
     moment: dict[str, Any] = {"at": source.at, "revision": source.revision, "identity": drill.identity}
     # Authentication is disabled, because the password is not known. Only this user can reach the servers.
     create = partial(task_factory(restore), source.path, disable_auth=True, progress=drill.progress, **moment)
-    create = partial(create, skip_hash_check=drill.skip_hash_check)
+    # The test replaces no data, and the warning about an unread WAL is in its result.
+    create = partial(create, skip_hash_check=drill.skip_hash_check, accept="wal-unread")
     await drill.call(delete_leftovers)
     with private_directory() as directory, ExitStack() as stack:
         try:

@@ -102,7 +102,7 @@ pub struct Export {
     pub needs: Needs,
     /// The first of them that can be locks and are text.
     pub holders: Vec<Holder>,
-    /// The risks of the options.
+    /// The risks of the source and of the options.
     pub risks: Vec<Risk>,
     /// The warning that only a snapshot gets, because the data of a member is current.
     #[serde(skip)]
@@ -238,7 +238,8 @@ fn scan(
 impl Export {
     /// Adds the warnings about the file and its recorded changes, and what only the manifest of a backup shows.
     fn add_origin(&mut self, about_file: Vec<String>, about_changes: Vec<String>, manifest: Option<&Manifest>) {
-        self.warnings.splice(..0, about_file);
+        let is_no_risk = |warning: &String| self.risks.iter().all(|risk| risk.message != *warning);
+        self.warnings.splice(..0, about_file.into_iter().filter(is_no_risk));
         self.warnings.extend(about_changes.into_iter().chain(self.rollback_warning.take()));
         let Some(manifest) = manifest else { return };
         self.time = self.cut_revision.is_none().then(|| manifest.created_at.clone());
@@ -284,7 +285,7 @@ fn describe<R: ReadAt>(
         leased_keys: leased.counts.clone(),
         needs: content.needs(outcome.as_ref()),
         holders: leased.list_holders(),
-        risks: outcome.iter().flat_map(|outcome| content.check_prefixes(outcome)).collect(),
+        risks: content.list_risks(outcome.as_ref()),
         rollback_warning: content.rollback_warning(outcome.as_ref()),
         warnings,
         path: content.path,

@@ -1,0 +1,77 @@
+"""A data directory whose WAL can't be added stops each command that would make its database the data of a cluster."""
+
+import shutil
+import tarfile
+
+import pytest
+
+import dcos_etcd
+from dcos_etcd.testing import Cluster
+from safeguards import sites
+from safeguards.restores import follow_hint, list_risks
+from support.command_line import call_main
+from support.etcd.flags import QUICK_START
+from support.etcd.gateway import connect
+
+
+@pytest.fixture(scope="module")
+def crashed(tmp_path_factory):
+    """The data directory `etcd`, and its separate `wal`, which alone has the key `/last`."""
+    directory = tmp_path_factory.mktemp("crashed")
+    with Cluster(1, extra_args=(*QUICK_START, f"--wal-dir={directory / 'wal'}")) as cluster:
+        [member] = cluster.members
+        connect(cluster).put(b"/first", b"1")
+        cluster.stop()
+        shutil.copytree(member.data_dir, directory / "etcd")
+        cluster.start()
+        connect(cluster).put(b"/last", b"1")
+    return directory
+
+
+@pytest.fixture
+def data_dir(crashed, tmp_path):
+    return shutil.copytree(crashed / "etcd", tmp_path / "etcd")
+
+
+def write(command, source, target):
+    return call_main(command, source, *["--data-dir"] * (command == "restore"), target, "--skip-hash-check")
+
+
+@pytest.mark.parametrize("command", ["restore", "export"])
+@pytest.mark.parametrize("form", ["directory", "empty member/wal", "archive"])
+def test_a_missing_wal_is_a_risk(data_dir, tmp_path, command, form):
+    source = tmp_path / "etcd.tar" if form == "archive" else data_dir
+    if form == "archive":
+        with tarfile.open(source, "w") as archive:
+            archive.add(data_dir, "etcd")
+    if form == "empty member/wal":
+        (data_dir / "member/wal").mkdir()
+
+    done = write(command, source, tmp_path / "new.db")
+
+    assert (list_risks(done), (tmp_path / "new.db").exists()) == (["wal-unread"], False)
+    assert "copy the files of that directory into member/wal" in done.stderr
+    accepted = follow_hint(done)
+    assert (accepted.returncode, accepted.stderr.count("may be missing")) == (0, 1)
+
+
+@pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+def test_the_advised_copy_brings_the_last_write(crashed, data_dir, tmp_path):
+    shutil.copytree(crashed / "wal", data_dir / "member/wal")
+
+    assert list_risks(write("export", data_dir, tmp_path / "new.db")) == []
+    with dcos_etcd.open(tmp_path / "new.db") as snapshot:
+        assert [entry.key for entry in snapshot.range()] == [b"/first", b"/last"]
+
+
+def test_the_database_file_and_a_drill_need_no_wal(data_dir, tmp_path):
+    assert list_risks(write("restore", data_dir / "member/snap/db", tmp_path / "new")) == []
+    drill = call_main("drill", data_dir, "--members=1", "--skip-hash-check")
+    assert (drill.returncode, "it has no member/wal" in drill.stdout + drill.stderr) == (0, True)
+
+
+def test_the_plan_of_a_recovery_has_the_risk(single, data_dir):
+    plan = single.plan(path=data_dir, skip_hash_check=True)
+
+    assert "wal-unread" in sites.list_risks(plan)
+    assert sum("it has no member/wal" in warning for warning in plan.warnings) == 1
