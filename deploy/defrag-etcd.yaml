@@ -32,7 +32,7 @@ spec:
             runAsGroup: 0
           containers:
             - name: defrag
-              image: localhost/dcos-etcd:0.7.0
+              image: localhost/dcos-etcd:0.8.0
               args: [defrag, --min-gain=100MiB, --yes]
               env:
                 - {name: ETCDCTL_ENDPOINTS, value: "https://127.0.0.1:2379"}
