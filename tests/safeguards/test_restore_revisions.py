@@ -10,8 +10,10 @@ import dcos_etcd
 from dcos_etcd.testing import make_snapshot
 from safeguards.restores import BILLION, THREE, Scene, unchanged
 from support.command_line import call_main
+from support.docs.documents import group_code_blocks
 from support.etcd.gateway import connect
 from support.etcd.releases import each_line
+from support.paths import ROOT
 from support.waiting import wait_for_next_second, wait_until
 
 
@@ -73,6 +75,25 @@ def test_a_second_restore_needs_the_value_that_it_names(etcd_cluster, tmp_path, 
     assert f"has revisions up to {seen}" in done.stderr
     scene.restore_all(f"--bump-revision={find_bump(done)}")
     assert (scene.read_owner(), connect(scene.cluster).read_revision()) == ("alice", 2 * BILLION + 2)
+
+
+def test_the_guide_goes_back_to_the_old_data_with_a_higher_revision(etcd_cluster, tmp_path):
+    [export] = group_code_blocks(ROOT / "docs/guide/restore.md")["Go back to the old data"]
+    scene, file = Scene(etcd_cluster, tmp_path, 3), tmp_path / "old.db"
+    scene.save()
+    scene.put("/app/owner", "bob")
+    scene.restore_all()
+    scene.cluster.start()
+    seen = scene.put("/app/owner", "carol")
+    data_dir = scene.members[0].data_dir
+    [old] = data_dir.parent.glob(f"{data_dir.name}.old-*")
+
+    done = call_main("export", old, file, *export.text.splitlines()[-1].split())
+    scene.cluster.stop()
+    scene.restore_all(f"--bump-revision={find_bump(scene.restore(path=file))}", path=file)
+
+    assert (done.returncode, scene.read_owner()) == (0, "bob")
+    assert connect(scene.cluster).read_revision() > seen
 
 
 @pytest.mark.parametrize("name", ["{}.bak", "{}/../etcd"])
