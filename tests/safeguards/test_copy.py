@@ -212,6 +212,23 @@ def test_a_wiped_and_refilled_original_stops_the_pruning(site, copy, sign):
         assert (copy.run(), copy.names()) == ([], [good.name, newest.name])
 
 
+def test_a_copy_of_the_copy_has_its_warning_about_a_wipe_until_that_is_accepted(site, copy, tmp_path):
+    good = back_up(site)
+    assert copy.run() == []
+    shutil.rmtree(site.path)
+    wait_for_next_second()
+    back_up(site)
+    assert "original-tampered" in copy.run()
+
+    call_main("copy", copy.path, tmp_path / "rescue")
+    [name] = copy.repository.check().acceptable
+    assert call_main("check", copy.path, "--accept", name).returncode == 0
+
+    with pytest.raises(dcos_etcd.SnapshotError, match=f"may have been wiped.*{good.name}"):
+        dcos_etcd.restore(tmp_path / "rescue", data_dir="restored", identity=copy.key.partition("=")[2])
+    assert call_main("copy", copy.path, tmp_path / "later").returncode == 0
+
+
 def test_a_restore_after_a_wipe_offers_the_recorded_changes(site, copy):
     revision = record(site)
     assert copy.run() == []

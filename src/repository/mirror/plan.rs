@@ -11,7 +11,7 @@ use crate::repository::changes::{ChangeFileList, ChangeFileName, hash_name};
 use crate::repository::drill::DrillFiles;
 use crate::repository::marks::{HoldReason, Mark, MarkKind};
 use crate::repository::timeline::{BackupProblem, MAX_CLOCK_DIFFERENCE, Timeline};
-use crate::repository::{AlertId, Budget, Repository, StoredBackup, Survey, is_refusal};
+use crate::repository::{AlertId, Budget, Repository, Sighting, StoredBackup, Survey, is_refusal};
 use crate::storage::ListedFile;
 use crate::storage::encryption::Identities;
 
@@ -198,8 +198,7 @@ impl Sides<'_> {
     /// Returns the catalog that the copy would have with all files. Removes the backups from `theirs` that are of no use.
     fn join(&self, theirs: &mut Catalog) -> Catalog {
         let mut both = self.copy.catalog();
-        theirs.marks.retain(is_copied);
-        both.marks.append(&mut theirs.marks);
+        both.marks.extend(select_marks(&theirs.marks));
         both.marks.sort_by(|a, b| (a.place, &a.file_name).cmp(&(b.place, &b.file_name)));
         both.marks.dedup();
         // An operator can do without these, so their defects must not fail each run.
@@ -298,7 +297,7 @@ impl Sides<'_> {
         let present: BTreeSet<_> = backups.iter().map(|backup| backup.name.clone()).collect();
         let known = theirs.backups.iter().filter(|backup| present.contains(&backup.name));
         let mut names: BTreeSet<_> = known.flat_map(|backup| self.find_own_marks(backup)).collect();
-        let offered: Vec<_> = theirs.marks.into_iter().filter(is_copied).collect();
+        let offered = select_marks(&theirs.marks);
         names.extend(offered.iter().map(|mark| mark.file_name.clone()));
         names.extend(theirs.histories.into_iter().map(|file| file.file_name));
         backups.extend(wanted.backups.iter().map(|backup| (*backup).clone()));
@@ -328,14 +327,25 @@ impl Sides<'_> {
     }
 }
 
-/// Returns whether a mark of the original counts in the copy too. Whoever has tampered with the original must not be able
-/// to accept that. A pin is among the marks of a catalog only if its backup is lost.
-fn is_copied(mark: &Mark) -> bool {
+/// Returns the marks of the original that count in the copy too. A pin is among the marks of a catalog only if its
+/// backup is lost.
+///
+/// Whoever has tampered with the original must not be able to accept that, so such an acceptance stays behind. If the
+/// original is itself a copy, its open warning travels, or a restore from the new copy would take the wiped data.
+fn select_marks(marks: &[Mark]) -> Vec<Mark> {
     let tampered: &str = HoldReason::OriginalTampered.into();
-    match mark.kind {
+    let is_copied = |mark: &&Mark| match mark.kind {
         MarkKind::Event | MarkKind::Reported | MarkKind::Shown | MarkKind::Pin | MarkKind::NoQuorum => false,
-        MarkKind::Held(reason) => reason != HoldReason::OriginalTampered,
+        MarkKind::Held(HoldReason::OriginalTampered) => {
+            !Sighting::new(tampered, mark.backup_name(), mark.place.0).is_accepted(marks)
+        }
         MarkKind::Acceptance => !mark.linked().is_some_and(|sighting| sighting.starts_with(tampered)),
-        MarkKind::Reset | MarkKind::Accepted | MarkKind::Lost | MarkKind::Repaired | MarkKind::WritesLost => true,
-    }
+        MarkKind::Held(_)
+        | MarkKind::Reset
+        | MarkKind::Accepted
+        | MarkKind::Lost
+        | MarkKind::Repaired
+        | MarkKind::WritesLost => true,
+    };
+    marks.iter().filter(is_copied).cloned().collect()
 }
