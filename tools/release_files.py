@@ -306,6 +306,17 @@ def write_dangers(release: Release, repository: str) -> None:
     release.run_in_danger("check", repository, *accepted)
 
 
+def write_copy(release: Release, repository: str) -> None:
+    """Writes a copy with two backups. Between them, its original was wiped, and went from encryption to plaintext."""
+    recipient = subprocess.check_output(["age-keygen", "-y", "identity.txt"], text=True).strip()
+    release.cluster.put("/app/key", "value")
+    for flag in (f"--recipient={recipient}", "--no-encryption"):
+        time.sleep(2)  # the names have whole seconds
+        release.run("backup", "original/", flag, *release.flags)
+        subprocess.run([release.program, "copy", "original/", repository], check=False)
+        shutil.rmtree("original")
+
+
 def main(program: str, etcd_dir: str, directory: str) -> None:
     """Writes all files."""
     binaries = EtcdBinaries.find(directories=[Path(etcd_dir).absolute()])
@@ -341,6 +352,8 @@ def main(program: str, etcd_dir: str, directory: str) -> None:
         write_files(Release(program, cluster), "files/")
     with Cluster(1, binaries=binaries) as cluster:
         write_dangers(Release(program, cluster), "dangers/")
+    with Cluster(1, binaries=binaries) as cluster:
+        write_copy(Release(program, cluster), "copy/")
 
 
 if __name__ == "__main__":

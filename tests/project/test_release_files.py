@@ -30,6 +30,7 @@ FORMATS = {
     "43b5fe8a17": 2,
     "c4f49b43cf": 2,
     "a390b9487b": 2,
+    "0.8.0": 2,
 }
 """The archive format of each release, from the oldest to the newest."""
 
@@ -41,6 +42,7 @@ HOLDS = sorted(RELEASES.glob("*/holds"))
 MIXED = sorted(RELEASES.glob("*/mixed"))
 FILES = sorted(RELEASES.glob("*/files"))
 DANGERS = sorted(RELEASES.glob("*/dangers"))
+COPIES = sorted(RELEASES.glob("*/copy"))
 HASHED = [path for path in REPOSITORIES if (path / "hashes").exists()]
 JOURNALS = sorted(RELEASES.glob("*/journal-*.json"))
 
@@ -49,6 +51,10 @@ pytestmark = pytest.mark.filterwarnings("ignore:.*copied to a temporary file:dco
 
 def name_of(path):
     return str(path.relative_to(RELEASES))
+
+
+def is_before(path, release):
+    return list(FORMATS).index(path.parent.name) < list(FORMATS).index(release)
 
 
 def read_expected_keys(path):
@@ -90,12 +96,13 @@ def test_each_release_has_small_files():
         (HASHED, "43b5fe8a17"),
         (FILES, "c4f49b43cf"),
         (DANGERS, "a390b9487b"),
+        (COPIES, "0.8.0"),
     )
     releases = list(FORMATS)
     for paths, first in first_releases:
         assert {path.parent.name for path in paths} == set(releases[releases.index(first) :])
     for release in RELEASES.iterdir():
-        assert sum(path.stat().st_size for path in release.rglob("*") if path.is_file()) <= 280_000, release.name
+        assert sum(path.stat().st_size for path in release.rglob("*") if path.is_file()) <= 320_000, release.name
 
 
 @pytest.mark.parametrize("path", ARCHIVES, ids=name_of)
@@ -125,7 +132,9 @@ def test_lists_reads_and_restores_a_repository(path, tmp_path):
     expected = {revision: keys for revision, keys in read_expected_keys(path).items() if revision in revisions}
     assert (backup.problem, recorded.backup_names, len(expected)) == (None, (backup.name,), 3)
     assert max(expected) == recorded.last_revision
-    assert [(drill.backup, drill.failure) for drill in listed.drills] == ([] if identity else [(backup.name, None)])
+    # Since 0.8.0, a drill tests the recorded changes too, and then names no backup.
+    drilled = backup.name if is_before(path, "0.8.0") else None
+    assert [(drill.backup, drill.failure) for drill in listed.drills] == ([] if identity else [(drilled, None)])
     assert listed.changes_saved_until >= recorded.started_at
 
     assert repository.prune(keep_last=1, keep_within=0).decisions[0].keep
@@ -352,7 +361,8 @@ def test_an_acceptance_ends_its_danger_and_an_inventory_shows_a_missing_key(path
 @pytest.mark.parametrize("path", DANGERS, ids=name_of)
 def test_the_next_job_reports_a_stored_event(path, tmp_path):
     repository = dcos_etcd.Repository(shutil.copytree(path, tmp_path / "copy"))
-    [message] = json.loads(next(path.glob("snapshots/*.event.keys-deleted")).read_text())
+    [stored] = json.loads(next(path.glob("snapshots/*.event.keys-deleted")).read_text())
+    message = stored if is_before(path, "0.8.0") else stored["message"]
     cluster, identity = Cluster(1, extra_args=QUICK_START), path.with_name("identity.txt")
     dcos_etcd.restore(repository.list().snapshots[-1], identity=identity, **cluster.members[0].restore_arguments)
 
@@ -373,15 +383,31 @@ def test_a_private_folder_returns_private(path, tmp_path):
     assert [stat.S_IMODE(folder.stat().st_mode) for folder in config.parents[:2]] == [0o700, 0o755]
 
 
+@pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+@pytest.mark.parametrize("path", COPIES, ids=name_of)
+def test_a_copy_keeps_its_hold_after_a_wipe_and_its_consent_to_plaintext(path, tmp_path):
+    repository = dcos_etcd.Repository(shutil.copytree(path, tmp_path / "copy"))
+    [consent] = tmp_path.glob("copy/snapshots/*.acceptance.no-encryption")
+
+    repository.prune(keep_last=1, keep_within=0)
+    [warning] = repository.check().acceptable
+    consent.unlink()
+
+    assert [backup.held for backup in repository.list()] == ["original-tampered", None]
+    assert warning.startswith("original-tampered-")
+    assert any(name.startswith("not-encrypted") for name in repository.check().acceptable)
+
+
 @pytest.mark.parametrize("path", JOURNALS, ids=name_of)
 def test_reads_every_field_of_a_recovery_journal(path, monkeypatch):
     monkeypatch.setattr(journal, "PATH", path)
-    _, kind, state = path.stem.split("-")
+    _, kind, state, *undo = path.stem.split("-")
     stored = json.loads(path.read_text())
 
     found = journal.read_journal()
 
     assert (found.setup.kind, found.state, found.is_finished) == (kind, state, state != "switching")
+    assert found.is_undone == (state == "undone" or bool(undo))
     assert found.side_dir == Path(stored["setup"]["data_dir"], f"recovery-{stored['recovery']['id']}")
     assert keep_fields(json.loads(json.dumps(to_json_value(found))), stored) == stored
 

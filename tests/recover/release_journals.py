@@ -20,7 +20,9 @@ from support.machines.kubeadm.node import SLOW
 
 def save_journal(member: Host, kind: str, directory: Path) -> None:
     content = member.host_path(JOURNAL).read_bytes()
-    (directory / f"journal-{kind}-{json.loads(content)['state']}.json").write_bytes(content)
+    journal = json.loads(content)
+    suffix = "-undo" if journal["recovery"].get("undoes") else ""
+    (directory / f"journal-{kind}-{journal['state']}{suffix}.json").write_bytes(content)
 
 
 def write_journals(site: Site, kind: str, directory: Path) -> None:
