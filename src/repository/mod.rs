@@ -93,6 +93,7 @@ pub use self::survey::{Budget, Survey, is_refusal};
 pub use self::timeline::LATEST;
 use crate::base::error::{Error, Result};
 use crate::snapshot::file::member_dir;
+use crate::storage::disk::check_source_mounted;
 use crate::storage::{Dir, Location};
 
 /// Directory of the archives and their manifests.
@@ -160,6 +161,11 @@ impl Repository {
         find(archive).or_else(|| find(&Location::local(archive.as_local()?.canonicalize().ok()?)))
     }
 
+    /// Returns an error if this is a local directory on a disk that is not mounted. Each listing begins here.
+    fn check_mounted(&self) -> Result<()> {
+        self.location.as_local().map_or(Ok(()), check_source_mounted)
+    }
+
     fn catalog(&self) -> Result<Catalog> {
         if let Some(path) =
             self.location.as_local().map(|path| path.components().as_path()).filter(|path| path.is_file())
@@ -167,6 +173,7 @@ impl Repository {
             let message = "it is one file and not a repository; pass its directory, or check it with 'verify'";
             return Err(Error::io("listing", path)(std::io::Error::new(std::io::ErrorKind::NotADirectory, message)));
         }
+        self.check_mounted()?;
         let files = self.snapshots.list()?;
         if files.is_empty()
             && let Some(path) = self.location.as_local()

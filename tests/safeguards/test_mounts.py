@@ -1,4 +1,4 @@
-"""Nothing is stored in the mount point of a disk that is not mounted. Each command gets an /etc/fstab of its own."""
+"""The mount point of an unmounted disk is not used in its place. Each command gets an /etc/fstab of its own."""
 
 import shutil
 import subprocess
@@ -90,10 +90,10 @@ def test_no_command_writes_to_the_mount_point(member, original, command):
         ("/dev/sdz {}/disk ext4 defaults", f"mkdir disk/other && {MOUNT} disk/other", "disk/other/etcd", False),
         ("/dev/sdz {}/disk ext4 defaults", "true", "disk2", False),
         ("/dev/sdz {}/disk ext4 defaults", "true", "disk/../etcd", False),
-        ("/dev/sdz {}/disk ext4 user,noauto", "true", "disk/etcd", False),
+        ("/dev/sdz {}/disk ext4 noauto,x-systemd.automount", f"{MOUNT} disk", "disk/etcd", False),
         (" #/dev/sdz {}/disk ext4 defaults", "true", "disk/etcd", False),
         ("tmpfs {}/disk tmpfs defaults", "true", "disk/etcd", False),
-        ("/dev/sdz\t{}/disk/\text4\tnoauto_da_alloc", "true", "disk/etcd", True),
+        ("/dev/sdz\t{}/disk/\text4\tuser,noauto", "true", "disk/etcd", True),
         ("/dev/sdz {}/link ext4", "ln -s disk link", "disk/etcd", True),
         ("/dev/sdz {}/disk ext4 defaults", "ln -s disk/missing link", "link/etcd", True),
         ("/dev/sdz {}/disk/inner ext4 defaults", f"{MOUNT} disk", "disk/inner/etcd", True),
@@ -104,6 +104,28 @@ def test_only_a_missing_disk_of_the_path_counts(original, line, prepare, path, i
     done = run(["restore", original, f"--data-dir={path}"], line, prepare)
 
     assert (done.returncode, REFUSAL in done.stderr) == (int(is_refused), is_refused), done.stderr
+
+
+@pytest.mark.parametrize("has_stray", [False, True])
+@pytest.mark.parametrize(
+    "command", ["list disk/etcd/", "check disk/etcd", "restore disk/etcd --data-dir=data", "copy disk/etcd/ other/"]
+)
+def test_no_command_reads_a_repository_in_the_mount_point(original, command, has_stray):
+    if has_stray:
+        shutil.copytree(original, "disk/etcd")
+
+    done = run(command.split())
+
+    text = " ".join((done.stdout + done.stderr).split())
+    assert (done.returncode, REFUSAL in text, "move them out" in text) == (1, True, has_stray), text
+
+
+def test_a_stray_backup_can_be_restored_by_its_path(original):
+    [archive] = shutil.copytree(original, Path("disk/etcd")).glob("snapshots/*.tar.zst")
+
+    done = run(["restore", archive, "--data-dir=data"])
+
+    assert done.returncode == 0, done.stderr
 
 
 def test_a_recorder_waits_for_a_disk_that_goes_missing(member):

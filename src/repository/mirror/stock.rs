@@ -33,6 +33,7 @@ pub struct Stock {
 impl Stock {
     /// Lists a repository. The backups come last, so that each listed change has its base among them.
     pub fn list(repository: &Repository) -> Result<Self> {
+        repository.check_mounted()?;
         let list = |folder| dir_of(repository, folder).list();
         // No restore needs these two, and a policy may grant no rights for them.
         let try_list =

@@ -16,7 +16,7 @@ const FSTAB: &str = "/etc/fstab";
 /// Number of symbolic links that Linux follows in one path.
 const MAX_LINKS: usize = 40;
 
-/// A disk that is mounted at boot.
+/// A disk in `/etc/fstab`. One with `noauto` counts too, because backup disks and encrypted disks often have that option.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Volume {
     /// The device, as `/etc/fstab` names it.
@@ -26,15 +26,22 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// Returns `None` for a comment, and for a line that need not be mounted or holds no lasting files.
+    /// Returns `None` for a comment, and for a line that holds no lasting files.
     fn parse(line: &[u8]) -> Option<Self> {
         let mut fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());
         let (source, target, kind) = (fields.next()?, fields.next()?, fields.next().unwrap_or_default());
-        let is_manual = fields.next().unwrap_or_default().split(|byte| *byte == b',').any(|option| option == b"noauto");
         let is_disk = !matches!(kind, b"swap" | b"tmpfs" | b"ignore");
         let target = PathBuf::from(OsString::from_vec(unescape_octal(target)));
-        (!source.starts_with(b"#") && is_disk && !is_manual && target.is_absolute())
+        (!source.starts_with(b"#") && is_disk && target.is_absolute())
             .then(|| Self { source: String::from_utf8_lossy(source).into_owned(), target })
+    }
+
+    fn explain(&self) -> String {
+        format!(
+            "its disk is not mounted: {FSTAB} mounts {} at {}. Mount it, or remove that line if the disk is gone for good",
+            self.source,
+            self.target.display()
+        )
     }
 }
 
@@ -59,12 +66,19 @@ pub fn find_unmounted(path: &Path) -> Option<Volume> {
 
 /// Returns an error if `path` belongs on a volume that is not mounted.
 pub fn check_mounted(path: &Path) -> Result<()> {
-    let Some(Volume { source, target }) = find_unmounted(path) else { return Ok(()) };
-    let message = format!(
-        "its disk is not mounted: {FSTAB} mounts {source} at {}. Mount it, or remove that line if the disk is gone for good",
-        target.display()
-    );
-    Err(Error::io("writing to", path)(io::Error::other(message)))
+    find_unmounted(path).map_or(Ok(()), |volume| Err(Error::io("writing to", path)(io::Error::other(volume.explain()))))
+}
+
+/// Does the same as [`check_mounted`] before a read. Backups in the mount point are not those of the disk, so they must
+/// not pass for the newest ones.
+pub fn check_source_mounted(path: &Path) -> Result<()> {
+    let Some(volume) = find_unmounted(path) else { return Ok(()) };
+    let mut message = volume.explain();
+    if fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some()) {
+        message += ". The files that are there now are on another disk. To use them, move them out of the mount point, or \
+                    pass the path of one backup file";
+    }
+    Err(Error::io("opening", path)(io::Error::other(message)))
 }
 
 /// Follows the symbolic links in an absolute path. A link to an unmounted disk is broken, so `canonicalize` would fail.
