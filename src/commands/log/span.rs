@@ -12,6 +12,7 @@ use crate::base::clock::{format_rfc3339, now_seconds};
 use crate::base::error::{Error, Result};
 use crate::base::option::{Choice, REVISIONS, SINCE, UNTIL};
 use crate::base::progress::Progress;
+use crate::repository::continuity::Past;
 use crate::repository::{KeyHash, Repository, RevertNote, Selection, open_reader};
 use crate::snapshot::read::KeyCursor;
 use crate::storage::Location;
@@ -351,10 +352,12 @@ impl Span {
         Ok(pulses.into_keys().collect())
     }
 
-    /// Notes in the repository that `keys` were written during `revisions`. Does nothing without recorded changes.
+    /// Notes in the repository that `keys` were written during `revisions`. Does nothing unless it has recorded changes, or
+    /// an open loss that the next backup may end.
     pub fn add_note(&self, revisions: (i64, i64), keys: &[Vec<u8>], complete: bool) -> Result<()> {
         let (span, keys) = ((self.first, self.last), keys.iter().map(|key| KeyHash::of(key)).collect());
-        let repository = Repository::detect(&self.location).filter(|_| self.bounds.1.time.is_some());
+        let has_loss = |one: &Repository| Past::read(one, now_seconds()).is_ok_and(|past| past.has_open_loss());
+        let repository = Repository::detect(&self.location).filter(|one| self.bounds.1.time.is_some() || has_loss(one));
         repository
             .map_or(Ok(()), |one| one.add_revert(&RevertNote { time: now_seconds(), span, revisions, keys, complete }))
     }

@@ -3,9 +3,10 @@
 use super::census::{Deletions, count_lasting};
 use super::names::Names;
 use super::past::Sampled;
-use super::sample::{Comparison, FEW_KEYS};
+use super::sample::{Comparison, FEW_KEYS, is_lasting};
 use super::{Course, Past};
 use crate::base::facts::{Member, clusters_differ};
+use crate::repository::catalog::parse_backup_name;
 use crate::repository::history::{HistoryEntry, Lineage, Live};
 use crate::snapshot::file::Manifest;
 use crate::snapshot::verify::HashedEntry;
@@ -111,7 +112,7 @@ impl<'a> Step<'a> {
     }
 
     /// Returns whether keys were deleted, but all of them were written again.
-    fn is_rewritten(&self) -> bool {
+    pub(super) fn is_rewritten(&self) -> bool {
         let (old, live) = (self.old.continuity, self.new.keys);
         let recreated = self.old_total().saturating_sub(count_lasting(live, old.sample.revision));
         let added = count_lasting(live, i64::MAX).checked_sub(self.old_total()).filter(|_| recreated > 0);
@@ -119,6 +120,23 @@ impl<'a> Step<'a> {
             .as_ref()
             .zip(added)
             .is_some_and(|(names, added)| names.remain_in(&Names::take(live), added, recreated))
+    }
+
+    /// Returns whether `revert` has undone the open loss after the old backup, and has written most of the keys again.
+    ///
+    /// It brings back the keys from just before the deletion, so their names can differ from those in any backup.
+    pub(super) fn is_reverted(&self) -> bool {
+        let loss = self.past.open_losses.iter().find(|loss| loss.before == self.old.name);
+        let Some((_, lost_by)) = loss.and_then(|loss| parse_backup_name(&loss.name)) else { return false };
+        let sample = &self.old.continuity.sample;
+        let notes = || self.past.reverts.iter().filter(|note| note.span.0 <= lost_by && note.span.1 > sample.revision);
+        let is_written = |key: &&HashedEntry| {
+            is_lasting(key, sample.is_kubernetes)
+                && notes().any(|note| (note.revisions.0..=note.revisions.1).contains(&key.created))
+        };
+        // Applications can create keys during the run too.
+        let written = self.new.keys.iter().filter(is_written).count().min(notes().map(|note| note.keys.len()).sum());
+        written as u64 * 2 > self.old_count() && !self.is_broken()
     }
 
     pub(super) fn deletions(&self) -> Deletions {
@@ -179,7 +197,7 @@ impl<'a> Step<'a> {
         let is_kubernetes = old.sample.is_kubernetes && !self.is_tiny();
         let Deletions { total, lost, unreplaced } = self.deletions();
         let has_shrunk = lost > total / 2 || unreplaced >= (total / THINNED_RATIO).max(FEW_KEYS);
-        if is_emptied && (!is_refilled || was_stable || is_kubernetes || self.is_broken()) {
+        if is_emptied && (!is_refilled || was_stable || is_kubernetes || self.is_broken()) && !self.is_reverted() {
             Course::Emptied
         } else if is_all_gone || has_shrunk || self.lacks_long_lived() {
             Course::Thinned

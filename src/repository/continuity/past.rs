@@ -5,12 +5,12 @@ use std::sync::OnceLock;
 
 use super::Continuity;
 use crate::base::error::{Error, Result};
-use crate::repository::catalog::manifest_name;
+use crate::repository::catalog::{manifest_name, parse_backup_name};
 use crate::repository::inventory::Files;
 use crate::repository::marks::{HoldReason, Loss, Mark, MarkKind};
 use crate::repository::plaintext::Encryption;
 use crate::repository::timeline::is_future;
-use crate::repository::{Danger, Repository, StoredBackup, StoredManifest};
+use crate::repository::{Danger, Repository, RevertNote, StoredBackup, StoredManifest};
 use crate::snapshot::file::Verdict;
 
 /// Number of backups among which one with a sample, or the source of a restore, is searched. Each needs a request.
@@ -29,6 +29,8 @@ pub struct Past {
     manifests: Vec<OnceLock<Result<Option<StoredManifest>>>>,
     /// The losses that were neither accepted nor repaired, oldest first.
     pub(super) open_losses: Vec<Loss>,
+    /// The runs of `revert` since the oldest of these losses.
+    pub(super) reverts: Vec<RevertNote>,
     /// The names of the backups that are marked for their included files.
     pub(super) file_marks: BTreeMap<String, HoldReason>,
     /// The position of the last backup before the newest change of the recipients, unless that change was accepted.
@@ -54,7 +56,10 @@ impl Past {
             backups.retain(|backup| !backup.without_quorum);
         }
         let manifests = backups.iter().map(|_| OnceLock::new()).collect();
-        let open_losses = Loss::find_all(&catalog.marks).into_iter().filter(Loss::is_open).collect();
+        let open_losses: Vec<_> = Loss::find_all(&catalog.marks).into_iter().filter(Loss::is_open).collect();
+        // A note that can't be read only leaves the alert open, and must not prevent a backup.
+        let since = open_losses.first().and_then(|loss| parse_backup_name(&loss.before));
+        let reverts = since.and_then(|(time, _)| repository.read_reverts(time).ok()).unwrap_or_default();
         let file_marks =
             Mark::file_holds(&catalog.marks).into_iter().map(|(name, reason)| (name.to_owned(), reason)).collect();
         let key_marks = catalog.marks.iter().filter(|mark| mark.kind == MarkKind::Held(HoldReason::RecipientDropped));
@@ -63,12 +68,17 @@ impl Past {
             backups.iter().position(|backup| backup.name == mark.backup_name() && is_open(backup))
         });
         let repository = repository.clone();
-        Ok(Self { repository, now, backups, is_encrypted, manifests, open_losses, file_marks, before_new_key })
+        Ok(Self { repository, now, backups, is_encrypted, manifests, open_losses, reverts, file_marks, before_new_key })
     }
 
     /// Returns whether the repository has no backup yet.
     pub fn is_empty(&self) -> bool {
         self.backups.is_empty()
+    }
+
+    /// Returns whether a loss was neither accepted nor repaired.
+    pub fn has_open_loss(&self) -> bool {
+        !self.open_losses.is_empty()
     }
 
     /// Returns the positions of the backups, newest first. Those from the future would stay the newest ones, even after the

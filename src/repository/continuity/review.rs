@@ -44,7 +44,7 @@ pub struct Review {
 impl Past {
     /// Reviews a new backup. `new` is `None` if its keys are unknown or may be stale. `recipients` are fingerprints.
     pub fn review(&self, new: Option<NewBackup<'_>>, recipients: &[String]) -> Review {
-        let mut review = Review { follows_loss: !self.open_losses.is_empty(), ..Review::default() };
+        let mut review = Review { follows_loss: self.has_open_loss(), ..Review::default() };
         self.review_recipients(recipients, &mut review);
         let Some(new) = new else { return review };
         let mut continuity = Continuity {
@@ -116,6 +116,8 @@ impl Past {
             let is_back = match self.find(name).map(|after| after.continuity.course) {
                 Some(Course::Emptied) => {
                     step.keys.has_same_names
+                        || step.is_rewritten()
+                        || step.is_reverted()
                         || step.has_first_keys()
                         || (last.is_broken() && step.course() == Course::Restored)
                 }
