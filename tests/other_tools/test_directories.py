@@ -305,6 +305,13 @@ def test_a_time_needs_modification_times_in_the_order_of_the_revisions(sample, t
     assert f"pass {second} for the higher revision, or {first}" in fail("get", tmp_path, "/key", "--at", at)
 
 
+def test_equal_modification_times_are_no_sign_of_a_restore(sample, tmp_path):
+    for path in write_in_order(tmp_path, dict(zip(["mon.db", "tue.db", "wed.db"], sample.snapshots, strict=True))):
+        os.utime(path, (TIMES[2].timestamp(),) * 2)
+
+    assert get(tmp_path, "--revision", "7") == ("7", "")
+
+
 def test_an_undated_backup_that_can_not_be_read_may_be_the_newest(sample, tmp_path):
     directory, identity = tmp_path / "copy", age.KEYS[0].write(tmp_path / "key.txt")
     locked, plain = write_in_order(directory, {"etcd.db.1": sample.encrypted[0], "etcd.db.2": sample.snapshots[1]})

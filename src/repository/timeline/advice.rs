@@ -260,13 +260,16 @@ impl Timeline {
 
     /// Returns a later backup with a lower revision, if the cluster has reached the revision again since then.
     pub(super) fn find_reuse(&self, way: Way<'_>, query: Query) -> Option<usize> {
-        if query.history.is_some() {
+        // A copy changes the modification times, so they are no sign of a restore.
+        let is_dated = |backup| self.stored(backup).time_source != TimeSource::Modified;
+        if query.history.is_some() || !is_dated(way.backup) {
             return None;
         }
         let end = way.recording.map_or(self.stored(way.backup).created_at, |recording| recording.last.last_arrival);
         let mut later = (0..=self.backup_at(query.at)?).filter(|backup| self.stored(*backup).created_at >= end);
         let restored = later.find(|backup| {
-            self.has_revision(*backup)
+            is_dated(*backup)
+                && self.has_revision(*backup)
                 && self.stored(*backup).revision < query.revision
                 && *backup != way.backup
                 && self.same_history(*backup, way.backup) != Same::Yes
