@@ -375,6 +375,7 @@ class Risk:
             back to an earlier holder. `salvage-inexact`: a salvage can't prove that it has saved all data.
             `wal-unread`: the source is a data directory whose WAL is missing or can't be added.
             `prefix-unmatched`: a prefix matches no key. `auth-off`: the restore would turn authentication off.
+            `second-cluster`: the member would get the data of another cluster.
         message: The evidence, the harm, and how to avoid it.
     """
 

@@ -18,6 +18,8 @@ pub const DATA_ELSEWHERE: &str = "data-elsewhere";
 pub const LOCK_MOVED: &str = "lock-moved";
 /// The replaced data has authentication enabled, and the restored data has not.
 pub const AUTH_OFF: &str = "auth-off";
+/// Two clusters have written to the repository, and the data may be that of the wrong one.
+pub const SECOND_CLUSTER: &str = "second-cluster";
 /// A salvage can't prove that it has saved all data.
 pub const SALVAGE_INEXACT: &str = "salvage-inexact";
 /// The source is a data directory whose WAL is missing, or can't be added to its database.
@@ -31,6 +33,7 @@ const CODES: &[&str] = &[
     DATA_ELSEWHERE,
     LOCK_MOVED,
     AUTH_OFF,
+    SECOND_CLUSTER,
     SALVAGE_INEXACT,
     WAL_UNREAD,
     PREFIX_UNMATCHED,
@@ -41,7 +44,6 @@ const CODES: &[&str] = &[
     "other-history",
     "other-target",
     "own-member-left-out",
-    "second-cluster",
     "stop-hook",
     "survivor-behind",
     "untested-engine",

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use super::search::{Search, Selection, advise_instead_of};
 use super::survey::{Budget, Survey};
-use super::timeline::{LATEST, Origin, Plan, Timeline};
+use super::timeline::{LATEST, Origin, Plan, Sharing, Timeline};
 use super::{Repository, Source, StoredBackup};
 use crate::base::clock::{format_rfc3339, now_seconds};
 use crate::base::error::{Error, Result};
@@ -86,6 +86,15 @@ pub struct SeenRevision {
     pub waiting_cluster: Option<String>,
 }
 
+/// What a repository shows besides the chosen data.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Findings<'a> {
+    /// Its highest revision, if the policy needs that.
+    pub highest: Option<&'a SeenRevision>,
+    /// For [`Policy::Member`], the signs of a second cluster.
+    pub sharing: Option<&'a Sharing>,
+}
+
 /// The result of [`choose`].
 pub struct Chosen<T> {
     /// What the command has made of the data.
@@ -102,14 +111,13 @@ pub struct Chosen<T> {
     pub data_time: Option<u64>,
 }
 
-/// Chooses the data, and passes it to `consume`, with the highest revision of the repository if the policy needs that.
-/// `consume` returns the last revision of the data, and its result.
+/// Chooses the data, and passes it to `consume`, which returns the last revision of the data, and its result.
 ///
 /// If it finds a damaged file, it is called again with the same data from other files.
 pub fn choose<'a, T>(
     request: Request<'a>,
     progress: &'a dyn Progress,
-    mut consume: impl FnMut(Source, Option<&SeenRevision>) -> Result<(i64, T)>,
+    mut consume: impl FnMut(Source, Findings<'_>) -> Result<(i64, T)>,
 ) -> Result<Chosen<T>> {
     let Request { location, selection, identities, .. } = request;
     let Some(options) = request.salvage else {
@@ -119,14 +127,14 @@ pub fn choose<'a, T>(
         return Err(Error::invalid_argument(format!("{AT} needs a repository, and {SALVAGE} a data directory")));
     }
     let file = salvage(location, options, identities, progress)?;
-    let (_, value) = consume(Source::File { file, revision: selection.revision }, None)?;
+    let (_, value) = consume(Source::File { file, revision: selection.revision }, Findings::default())?;
     Ok(Chosen { value, warnings: Vec::new(), reset_warning: None, sharing_warning: None, time: None, data_time: None })
 }
 
 fn search<'a, T>(
     mut request: Request<'a>,
     progress: &'a dyn Progress,
-    mut consume: impl FnMut(Source, Option<&SeenRevision>) -> Result<(i64, T)>,
+    mut consume: impl FnMut(Source, Findings<'_>) -> Result<(i64, T)>,
 ) -> Result<Chosen<T>> {
     let mut search = begin(&mut request, progress)?;
     let (highest, unlisted) = match request.policy {
@@ -150,7 +158,9 @@ fn search<'a, T>(
             Some((survey, plan)) => survey.ask(|timeline| timeline.guard_keys(plan, request.policy.verb()))?,
             None => None,
         };
-        match search.open().and_then(|source| consume(source.guard_keys(guard), highest.as_ref())) {
+        match search.open().and_then(|source| {
+            consume(source.guard_keys(guard), Findings { highest: highest.as_ref(), sharing: search.sharing.as_ref() })
+        }) {
             Ok((revision, value)) => {
                 let looked = looked.unwrap_or_else(|| search.look_for_other_data());
                 let (verb, is_cluster) = (request.policy.verb(), matches!(request.policy, Policy::Cluster));
@@ -160,7 +170,7 @@ fn search<'a, T>(
                 warnings.extend(search.warnings(&looked, revision, verb).into_iter().chain(unlisted));
                 warnings.extend(request.location.warnings());
                 let reset_warning = is_cluster.then(|| explain_reset(&mut search, request, progress)).flatten();
-                let sharing_warning = search.sharing_warning.filter(|_| is_cluster);
+                let sharing_warning = search.sharing.filter(|_| is_cluster).map(|sharing| sharing.warning);
                 return Ok(Chosen { value, warnings, reset_warning, sharing_warning, time, data_time });
             }
             Err(error) => search.reject(error)?,

@@ -69,7 +69,7 @@ pub(crate) use self::catalog::new_backup_name;
 use self::catalog::{Catalog, new_ordered_name};
 pub use self::catalog::{StoredBackup, backup_name};
 use self::changes::ChangeLog;
-pub use self::choose::{Chosen, OpenData, Peers, Policy, Request, SeenRevision, choose, open_reader, read};
+pub use self::choose::{Chosen, Findings, OpenData, Peers, Policy, Request, SeenRevision, choose, open_reader, read};
 pub use self::cluster_check::{Admission, ClusterIdentity};
 pub use self::dangers::{AlertId, Danger, Held};
 pub use self::drill::DrillResult;

@@ -12,7 +12,7 @@ use super::changes::gardener;
 use super::history::HistoryId;
 use super::source::open_base;
 use super::survey::Survey;
-use super::timeline::{Fact, FileState, LATEST, Plan, Timeline};
+use super::timeline::{Fact, FileState, LATEST, Plan, Sharing, Timeline};
 use super::{Repository, Source, foreign};
 use crate::base::clock::now_seconds;
 use crate::base::error::{CHANGES_MISSING, Error, OTHER_HISTORY, Result, strip_errno};
@@ -69,7 +69,7 @@ pub(super) struct Search<'a> {
     /// The backup of the plan, if it was verified to learn its revision.
     verified: Cell<Option<VerifiedSnapshot>>,
     /// What [`Self::look_for_other_data`] has found out about a second cluster.
-    pub(super) sharing_warning: Option<String>,
+    pub(super) sharing: Option<Sharing>,
 }
 
 impl<'a> Search<'a> {
@@ -84,9 +84,8 @@ impl<'a> Search<'a> {
         identities: &'a Identities,
         progress: &'a dyn Progress,
     ) -> Result<Self> {
-        let (survey, base, plan, verified, sharing_warning) = Default::default();
-        let mut search =
-            Self { location, selection, identities, progress, survey, base, plan, verified, sharing_warning };
+        let (survey, base, plan, verified, sharing) = Default::default();
+        let mut search = Self { location, selection, identities, progress, survey, base, plan, verified, sharing };
         let survey = Repository::detect(location).map(|repository| search.list(&repository)).transpose()?;
         if let Some(survey) = survey.filter(|survey| !means_data_dir(survey)) {
             if selection.revision.is_none() {
@@ -295,7 +294,7 @@ impl<'a> Search<'a> {
         } else {
             Ok(Vec::new())
         };
-        self.sharing_warning = survey.warn_about_sharing(Some(plan.backup));
+        self.sharing = survey.sharing(Some(plan.backup));
         // The backups can show a reset even if the changes can't be read.
         changes.and(survey.ask(|timeline| timeline.warn_about_reset(plan, ""))).map(drop)
     }
@@ -303,7 +302,8 @@ impl<'a> Search<'a> {
     /// Returns the warnings that the last source follows a reset, or that two clusters share its repository.
     pub(super) fn warn_about_risks(&self, verb: &str) -> Vec<String> {
         let Some((survey, plan)) = self.survey.as_ref().zip(self.plan.as_ref()) else { return Vec::new() };
-        survey.timeline().warn_about_reset(plan, verb).into_iter().chain(self.sharing_warning.clone()).collect()
+        let sharing = self.sharing.as_ref().map(|sharing| sharing.warning.clone());
+        survey.timeline().warn_about_reset(plan, verb).into_iter().chain(sharing).collect()
     }
 
     /// Returns the other warnings about the last source, which ends at `revision`. Reads no file. `looked` is the result of

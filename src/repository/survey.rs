@@ -11,7 +11,7 @@ use super::changes::{ChangeFileName, ChangeLog, gardener};
 use super::drill::DrillFiles;
 use super::foreign::{self, Contents, Found};
 use super::tail::Tail;
-use super::timeline::{Fact, FileState, Holder, ManifestFacts, Timeline, Want};
+use super::timeline::{Fact, FileState, Holder, ManifestFacts, Sharing, Timeline, Want};
 use super::{Leftovers, Repository, StoredBackup, StoredManifest};
 use crate::base::error::{Error, Result};
 use crate::base::option::READ_ALL;
@@ -264,12 +264,17 @@ impl<'a> Survey<'a> {
         ))
     }
 
-    /// Returns [`Timeline::warn_about_sharing`] for a backup, or for the newest one. A failed read must not prevent a
-    /// restore, so it gives a warning too.
+    /// Returns [`Timeline::warn_about_sharing`] for a backup, or for the newest one.
     pub fn warn_about_sharing(&mut self, backup: Option<usize>) -> Option<String> {
+        self.sharing(backup).map(|sharing| sharing.warning)
+    }
+
+    /// Returns [`Timeline::sharing`] likewise. A failed read must not prevent a restore, so it gives a warning too.
+    pub(super) fn sharing(&mut self, backup: Option<usize>) -> Option<Sharing> {
         let backup = backup.or(self.timeline.positions().next_back())?;
-        self.ask(|timeline| timeline.warn_about_sharing(backup))
-            .unwrap_or_else(|error| Some(format!("can't check whether a second cluster uses this repository: {error}")))
+        self.ask(|timeline| timeline.sharing(backup)).unwrap_or_else(|error| {
+            Some(Sharing::unknown(format!("can't check whether a second cluster uses this repository: {error}")))
+        })
     }
 
     /// Reads the newest backups of another tool, which have no manifest that would show damage. Stops after the first

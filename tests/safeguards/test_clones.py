@@ -75,6 +75,27 @@ def test_the_advised_command_hands_the_repository_over(site, clone):
     assert_refused(site, clone)
 
 
+def test_a_restore_stops_before_it_gives_the_original_the_data_of_a_clone(site, clone, tmp_path):
+    def restore(source, cluster, *flags):
+        [member] = cluster.members
+        peers = [
+            f"--initial-cluster={member.name}={member.peer_url}",
+            f"--initial-advertise-peer-urls={member.peer_url}",
+        ]
+        return call_main("restore", source, f"--data-dir={tmp_path}/new", f"--name={member.name}", *peers, *flags)
+
+    site.back_up(ALLOW, cluster=clone)
+
+    done = restore(site.path, site.cluster)
+
+    assert (done.returncode != 0, "[second-cluster]" in done.stderr, (tmp_path / "new").exists()) == (True, True, False)
+    assert site.seed in done.stderr
+    assert restore(site.seed, site.cluster, "--dry-run").returncode == 0
+    assert restore(site.path, site.cluster, "--dry-run", "--accept=second-cluster").returncode == 0
+    # The clone may be the same cluster after a move.
+    assert restore(site.path, clone).returncode == 0
+
+
 def test_the_recorder_of_the_old_cluster_stops_after_a_handover(site, clone):
     with record(site.path, site.cluster.endpoints, "--max-delay=10ms") as recorder:
         wait_until(lambda: site.back_up(ALLOW, cluster=clone) and recorder.process.poll() is not None)

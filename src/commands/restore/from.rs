@@ -45,8 +45,9 @@ pub fn restore(
     };
     let request =
         Request { location, selection, identities: &options.identities, policy, salvage: options.salvage.as_ref() };
-    let chosen = choose(request, progress, |source, highest| {
-        let options = RestoreOptions { repository_revision: highest.cloned(), ..options_for(&source, options) };
+    let chosen = choose(request, progress, |source, found| {
+        let (repository_revision, sharing) = (found.highest.cloned(), found.sharing.cloned());
+        let options = RestoreOptions { repository_revision, sharing, ..options_for(&source, options) };
         let mut report = restore_source(&source, &destination, &options, progress, move_hooks)?;
         report.warnings.extend(missing_keys::warn(&missing_keys::archive(&source, location), &report.needs));
         Ok((report.revision, report))

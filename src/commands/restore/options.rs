@@ -9,6 +9,7 @@ use crate::base::option::{EXCLUDE_PREFIX, PREFIX, REVISION};
 use crate::base::risk::Accepted;
 use crate::member::SalvageOptions;
 use crate::repository::SeenRevision;
+use crate::repository::timeline::Sharing;
 use crate::snapshot::raft::BootstrapConfig;
 use crate::snapshot::verify::DatabaseSummary;
 use crate::storage::encryption::Identities;
@@ -65,6 +66,8 @@ pub struct RestoreOptions {
     pub accepted: Accepted,
     /// The highest revision in the repository of the snapshot, which the new revision must exceed.
     pub repository_revision: Option<SeenRevision>,
+    /// `Some` if a second cluster has written to that repository.
+    pub sharing: Option<Sharing>,
     /// `--skip-hash-check`: accepts a database that has no SHA-256 at its end, or a wrong one.
     pub skip_hash_check: bool,
     /// `--salvage`: saves what is left of a damaged data directory.
@@ -92,6 +95,7 @@ impl RestoreOptions {
             bump_revision: None,
             accepted: Accepted::default(),
             repository_revision: None,
+            sharing: None,
             skip_hash_check: false,
             salvage: None,
             identities: Identities::default(),

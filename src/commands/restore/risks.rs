@@ -27,6 +27,7 @@ pub(super) fn check(
     let mut risks = Vec::new();
     if let Some(inputs) = inputs {
         risks.extend(check_peers(plan, inputs));
+        risks.extend(check_cluster(plan));
         risks.extend(check_place(plan, inputs));
         risks.extend(check_auth(plan, inputs));
         risks.extend(check_locks(plan, inputs, progress)?);
@@ -66,6 +67,15 @@ fn check_peers(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<Ris
         );
         Risk::new(risk::LEAVES_PEERS, message)
     })
+}
+
+/// Finds a member of one cluster that would get the data of another one, which has written to the repository after it.
+fn check_cluster(plan: &RestorePlan<'_>) -> Option<Risk> {
+    let sharing = plan.options.sharing.as_ref()?;
+    let own = plan.membership.members.iter().find(|member| member.id == plan.membership.local_id)?;
+    let url = sharing.find_displaced(&own.peer_urls)?;
+    let message = format!("the member at {url} would get the data of another cluster, because {}", sharing.warning);
+    Some(Risk::new(risk::SECOND_CLUSTER, message))
 }
 
 /// Finds member data near a directory that should be replaced, but has none. etcd would not serve the restored data.

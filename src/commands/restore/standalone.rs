@@ -63,8 +63,8 @@ pub fn write_standalone(
     let policy = Policy::Member { raises_revision: options.bump_revision.is_some(), verb: "pass", peers: None };
     let request =
         Request { location, selection, identities: &options.identities, policy, salvage: options.salvage.as_ref() };
-    let chosen = choose(request, progress, |source, highest| {
-        let options = RestoreOptions { repository_revision: highest.cloned(), ..options_for(&source, options) };
+    let chosen = choose(request, progress, |source, found| {
+        let options = RestoreOptions { repository_revision: found.highest.cloned(), ..options_for(&source, options) };
         write(&source, target, &options, progress)
     })?;
     let mut written = chosen.value;

@@ -81,6 +81,7 @@ pub use self::recording::FileFacts;
 use self::recording::Recording;
 pub use self::refusals::KeyGuard;
 pub use self::resets::Reset;
+pub use self::sharing::Sharing;
 pub use self::states::State;
 pub use self::window::{Excerpt, Window};
 use super::changes::gardener::Order;

@@ -151,7 +151,7 @@ pub fn export_snapshot(
     let selection = Selection { at: options.at, revision: options.rewrite.revision, ..Selection::default() };
     let request =
         Request { location, selection, identities: &options.identities, policy: Policy::Cluster, salvage: None };
-    let chosen = choose(request, progress, |source, highest| {
+    let chosen = choose(request, progress, |source, found| {
         let manifest = match &source {
             Source::File { file, .. } | Source::Backup { file, .. } => file.manifest(),
             Source::BackupWithChanges(composite) => composite.backup.manifest(),
@@ -161,7 +161,7 @@ pub fn export_snapshot(
         }
         let mut prepared = prepare(&source, target.clear()?, options, progress)?;
         let export = &mut prepared.export;
-        export.highest_revision = export.highest_revision.max(highest.map(|seen| seen.revision));
+        export.highest_revision = export.highest_revision.max(found.highest.map(|seen| seen.revision));
         Ok((export.revision, prepared))
     })?;
     let Prepared { mut export, database, is_copied } = chosen.value;
