@@ -36,9 +36,9 @@ def empty(site):
     assert list_alerts(site) == ["cluster-reset"]
 
 
-def revert(site, revision, prefix="/"):
+def revert(site, revision, prefix="/", source=None):
     flags = [f"--revisions={revision}", f"--prefix={prefix}", "--yes", *cluster_flags(site.cluster.access)]
-    done = call_main("revert", site.path, *flags)
+    done = call_main("revert", source or site.path, *flags)
     assert done.returncode == 0, done.stderr
 
 
@@ -47,13 +47,16 @@ def list_alerts(site):
     return [alarm.id for alarm in site.repository.check().alarms]
 
 
-@pytest.mark.parametrize(("deleted", "added"), [("/none", 3), ("/none", 50), ("/app/19", 3)])
-def test_a_revert_ends_the_alert_whatever_has_changed_since_the_last_backup(site, deleted, added):
+@pytest.mark.parametrize(
+    ("deleted", "added", "is_named"), [("/none", 3, True), ("/none", 50, True), ("/app/19", 3, False)]
+)
+def test_a_revert_ends_the_alert_whatever_has_changed_since_the_last_backup(site, deleted, added, is_named):
     delete(site, deleted)
     revision = write(site, "/new/", added)
     empty(site)
 
-    revert(site, revision + 1)
+    # `log` advises the path of the backup that has the deletion.
+    revert(site, revision + 1, source=site.repository.list().snapshots[-1].path if is_named else None)
 
     assert list_alerts(site) == []
     with dcos_etcd.open(site.path) as snapshot:

@@ -357,7 +357,10 @@ impl Span {
     pub fn add_note(&self, revisions: (i64, i64), keys: &[Vec<u8>], complete: bool) -> Result<()> {
         let (span, keys) = ((self.first, self.last), keys.iter().map(|key| KeyHash::of(key)).collect());
         let has_loss = |one: &Repository| Past::read(one, now_seconds()).is_ok_and(|past| past.has_open_loss());
-        let repository = Repository::detect(&self.location).filter(|one| self.bounds.1.time.is_some() || has_loss(one));
+        let recorded = Repository::detect(&self.location).filter(|_| self.bounds.1.time.is_some());
+        // Without a recorder, `log` advises a `revert` with the path of a backup.
+        let around = || Repository::detect(&self.location).or_else(|| Some(Repository::containing(&self.location)?.0));
+        let repository = recorded.or_else(|| around().filter(has_loss));
         repository
             .map_or(Ok(()), |one| one.add_revert(&RevertNote { time: now_seconds(), span, revisions, keys, complete }))
     }
