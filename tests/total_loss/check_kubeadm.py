@@ -172,7 +172,12 @@ def test_the_bucket_and_the_private_key_bring_the_control_plane_back(tmp_path):
         wait_for_backup(new, list_jobs(new))
         assert "cp4" in paste(new, "dcos-etcdctl objects --env-file rescue.env --at now nodes")
 
-        # `kubeadm join` generates the manifest of a further node from the stored settings.
-        new.run(f"{READ_SETTINGS} > /root/stored.yaml")
-        generate = "kubeadm init phase control-plane apiserver --config /root/stored.yaml --dry-run"
-        assert f"--encryption-provider-config={CONFIG}" in new.run(generate)
+        joined = control_plane.add_machine(cluster, "cp5")
+        control_plane.point_endpoint(new, [joined])
+        write_keys(joined, "new")
+        cluster.planes.append(joined)
+        cluster.join(joined, new)
+        ask = f"kubectl --server https://{joined.ip}:6443"
+        wait_until(lambda: new.machine.run(*ask.split(), "get", "secret", "app").returncode == 0)
+        new.run(f"{ask} create secret generic joined --from-literal password={SECRET}")
+        assert new.run(f"{ETCDCTL} get /registry/secrets/default/joined | grep -ac k8s:enc:aescbc:v1:new") == "1\n"
