@@ -57,6 +57,21 @@ pub(super) fn catch_up_from(
     }
 }
 
+/// Returns true if `database` is the file `member/snap/db`, and the WAL beside it would change nothing.
+///
+/// etcd 3.4 saves the applied index only when a key changes. So the last requests in its WAL can look like lost writes
+/// even after a clean stop.
+pub(crate) fn is_up_to_date(database: &VerifiedSnapshot, progress: &dyn Progress) -> Result<bool> {
+    let path = database.path().canonicalize().unwrap_or_default();
+    let Some(dir) = path.ancestors().nth(2).filter(|_| path.ends_with("member/snap/db")) else { return Ok(false) };
+    let member = MemberFiles::Dir(dir.to_owned());
+    with_temp_file(&path, |spool, dir| match Replay::run_unchecked(database, &member, spool, dir, progress) {
+        Ok(replay) => Ok(replay.is_whole && !replay.has_changes()),
+        Err(Refusal::Failed(Error::Interrupted)) => Err(Error::Interrupted),
+        Err(_) => Ok(false),
+    })
+}
+
 /// Returns the database with the WAL, and a text that says what the WAL has added.
 fn add_wal(
     file: &SnapshotFile,
@@ -105,7 +120,9 @@ fn explain(refusal: Refusal, file: &SnapshotFile) -> Result<String> {
     const BY_ETCD: &str = "To keep the committed ones, start etcd with --force-new-cluster on a copy of the data \
                            directory, and take a backup of it";
     const MAYBE: &str = "Writes that are only in its WAL may be missing, because";
-    const ELSEWHERE: &str = "If etcd ran with --wal-dir, copy the files of that directory into member/wal";
+    // A WAL in the original would hide the separate directory from a later restore.
+    const ELSEWHERE: &str =
+        "If etcd ran with --wal-dir, copy the files of that directory into member/wal of a copy of the data directory";
     Ok(match refusal {
         Refusal::Failed(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => {
             format!("{MAYBE} it has no member/wal. {ELSEWHERE}")

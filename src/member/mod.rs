@@ -41,6 +41,7 @@ mod verify;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use catch_up::is_up_to_date;
 pub use catch_up::{catch_up, open_snapshot};
 pub use copy::read_stored_members;
 pub(crate) use copy::{copy_quiet, read_blocks};

@@ -58,7 +58,7 @@ def test_warns_about_writes_only_in_the_wal(snapshot: Path, etcd_cluster: Cluste
     assert "its WAL has no later writes" in dcos_etcd.verify(member.db, skip_hash_check=True).warnings[0]
     member.db.write_bytes(old_database)
 
-    report = restore(member.db, tmp_path / "copy", skip_hash_check=True)
+    report = restore(member.db, tmp_path / "copy", skip_hash_check=True, accept="wal-unread")
     assert "lacks committed writes that are in its WAL (5)" in report.warnings[0]
 
 

@@ -8,10 +8,11 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster
 from safeguards import sites
-from safeguards.restores import follow_hint, list_risks
+from safeguards.restores import Scene, follow_hint, list_risks
 from support.command_line import call_main
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
+from support.etcd.releases import oldest_and_newest
 
 
 @pytest.fixture(scope="module")
@@ -24,7 +25,9 @@ def crashed(tmp_path_factory):
         cluster.stop()
         shutil.copytree(member.data_dir, directory / "etcd")
         cluster.start()
+        # etcd saves the commit index of a write only with the next one.
         connect(cluster).put(b"/last", b"1")
+        connect(cluster).put(b"/last", b"2")
     return directory
 
 
@@ -62,6 +65,49 @@ def test_the_advised_copy_brings_the_last_write(crashed, data_dir, tmp_path):
     assert list_risks(write("export", data_dir, tmp_path / "new.db")) == []
     with dcos_etcd.open(tmp_path / "new.db") as snapshot:
         assert [entry.key for entry in snapshot.range()] == [b"/first", b"/last"]
+
+
+@pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+@pytest.mark.parametrize("command", ["restore", "export"])
+def test_a_database_file_that_lacks_committed_writes_is_a_risk(crashed, data_dir, tmp_path, command):
+    shutil.copytree(crashed / "wal", data_dir / "member/wal")
+    database = data_dir / "member/snap/db"
+
+    done = write(command, database, tmp_path / "new.db")
+
+    assert (list_risks(done), (tmp_path / "new.db").exists()) == (["wal-unread"], False)
+    assert f"pass the data directory {data_dir} " in done.stderr
+    accepted = follow_hint(done)
+    assert (accepted.returncode, accepted.stderr.count("lacks committed writes")) == (0, 1)
+    assert call_main("verify", database, "--skip-hash-check").returncode == 0
+    assert call_main("get", database, "/first").returncode == 0
+
+
+@oldest_and_newest
+def test_a_database_file_with_all_writes_is_no_risk(etcd_cluster, tmp_path):
+    scene = Scene(etcd_cluster, tmp_path)
+    # etcd 3.4 does not save the index of these requests.
+    for _ in range(2):
+        connect(scene.cluster).grant_lease(600)
+        scene.cluster.etcdctl("del", "/missing")
+    scene.cluster.stop()
+
+    for command in ("restore", "export"):
+        assert list_risks(write(command, scene.members[0].db, tmp_path / f"{command}.db")) == []
+
+
+def test_only_the_plan_with_the_database_file_lacks_the_writes_of_a_member(single):
+    [member] = single.members
+    member.stop()
+    old_database = member.db.read_bytes()
+    member.start()
+    connect(single.cluster).put(b"/last", b"1")
+    connect(single.cluster).put(b"/last", b"2")
+    member.stop()
+    member.db.write_bytes(old_database)
+
+    assert "wal-unread" in sites.list_risks(single.plan(path=member.db, skip_hash_check=True))
+    assert sites.list_risks(single.plan(from_member=member.name)) == []
 
 
 def test_the_database_file_and_a_drill_need_no_wal(data_dir, tmp_path):

@@ -50,7 +50,7 @@ class RecoveryRisk(Risk):
             `own-member-left-out`: the default hosts lack the member of this machine. `survivor-behind`: another member
             has newer data than the survivor. `emptied-cluster`: the cluster had lost its data before this backup.
             `salvage-inexact`: the data of a corrupt member could not be saved exactly.
-            `wal-unread`: the source is a data directory whose WAL is missing or can't be added.
+            `wal-unread`: the source is a member's data, and writes in its WAL may be lost.
             `other-history`: the survivor is the best copy, but another member has
             writes of its own. `lock-moved`: a key with a lease has another holder now. `prefix-unmatched`: a prefix
             matches no key. `keys-dropped`: `prefix` drops all other keys. `other-target`: on the command line, an

@@ -11,6 +11,7 @@ use super::options::RestoreOptions;
 use super::staged_member::StagedMember;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
+use crate::member::is_up_to_date;
 use crate::repository::changes::BuiltDatabaseFacts;
 use crate::repository::{Composite, Source};
 use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
@@ -24,12 +25,21 @@ pub(super) struct Database {
 }
 
 impl Database {
+    /// Takes a database without recorded changes.
+    pub(super) fn new(mut snapshot: VerifiedSnapshot, progress: &dyn Progress) -> Result<Self> {
+        if snapshot.unread_wal().is_some() && is_up_to_date(&snapshot, progress)? {
+            snapshot.clear_unread_wal();
+        }
+        Ok(Self { snapshot, built: None })
+    }
+
     /// Verifies the database of a source in place, or in a temporary file.
     pub(super) fn open(source: &Source, options: &RestoreOptions, progress: &dyn Progress) -> Result<Self> {
         match source {
             Source::File { file, .. } | Source::Backup { file, .. } => {
-                Ok(VerifiedSnapshot::for_rewrite(file, options.skip_hash_check, options.rewrite.compact, progress)?
-                    .into())
+                let snapshot =
+                    VerifiedSnapshot::for_rewrite(file, options.skip_hash_check, options.rewrite.compact, progress)?;
+                Self::new(snapshot, progress)
             }
             Source::BackupWithChanges(composite) => {
                 with_temp_file(composite.backup.path(), |file, _| build(options, composite, file, progress))
@@ -46,7 +56,10 @@ impl Database {
     ) -> Result<Self> {
         let composite = match source {
             Source::File { file, .. } | Source::Backup { file, .. } => {
-                return Ok(VerifiedSnapshot::extract(file, target, options.skip_hash_check, progress)?.into());
+                return Self::new(
+                    VerifiedSnapshot::extract(file, target, options.skip_hash_check, progress)?,
+                    progress,
+                );
             }
             Source::BackupWithChanges(composite) => composite,
         };
@@ -74,12 +87,6 @@ impl Database {
             error => error,
         })?;
         Ok(Self { snapshot, built })
-    }
-}
-
-impl From<VerifiedSnapshot> for Database {
-    fn from(snapshot: VerifiedSnapshot) -> Self {
-        Self { snapshot, built: None }
     }
 }
 

@@ -16,9 +16,10 @@ pub struct Origin {
     pub number: Option<usize>,
     /// Other warnings about the file around the database.
     pub warnings: Vec<String>,
-    /// For a data directory or an archive of one, a warning that says whether the writes of its WAL are included.
+    /// For the data of a member, a warning that says whether the writes of its WAL are included.
     pub wal_warning: Option<String>,
-    /// True if the WAL could not be added. [`Self::wal_warning`] has the reason.
+    /// True if the WAL could not be added, or if a database file lacks committed writes of it.
+    /// [`Self::wal_warning`] has the reason.
     pub is_wal_unread: bool,
     /// Text around the snapshot.
     pub ignored: IgnoredText,

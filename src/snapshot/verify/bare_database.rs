@@ -8,6 +8,7 @@ use std::path::Path;
 
 use bbolt::{Database, ReadAt};
 
+use crate::base::advice::shell_word;
 use crate::snapshot::file::Origin;
 use crate::snapshot::raft::wal::{WalSummary, read_wal_dir};
 use crate::snapshot::schema::open_key_space;
@@ -19,6 +20,28 @@ const PATH_IN_DATA_DIR: &str = "member/snap/db";
 /// Advice for a database that lacks writes.
 const FROM_MEMBER: &str = "'dcos-etcdctl recover --from-member HOST' restores the cluster with these writes";
 
+/// A text about the database of a member.
+struct Finding {
+    text: String,
+    /// True if the WAL beside the database has committed writes that the database lacks.
+    lacks_writes: bool,
+}
+
+impl From<String> for Finding {
+    fn from(text: String) -> Self {
+        Self { text, lacks_writes: false }
+    }
+}
+
+/// Notes in `origin` if a single file is the database of a member, and if it lacks committed writes of its WAL.
+pub(super) fn note_member<R: ReadAt>(path: &Path, origin: &mut Origin, has_hash_trailer: bool, database: &Database<R>) {
+    if origin.wal_warning.is_none()
+        && let Some(found) = warn_about_copy(path, has_hash_trailer, database)
+    {
+        (origin.wal_warning, origin.is_wal_unread) = (Some(found.text), found.lacks_writes);
+    }
+}
+
 /// Returns the warnings of `origin`, and one if the database is that of a member.
 pub(crate) fn warn_about_origin<R: ReadAt>(
     path: &Path,
@@ -26,7 +49,7 @@ pub(crate) fn warn_about_origin<R: ReadAt>(
     has_hash_trailer: bool,
     database: &Database<R>,
 ) -> Vec<String> {
-    let member = origin.wal_warning.clone().or_else(|| warn_about_copy(path, has_hash_trailer, database));
+    let member = origin.wal_warning.clone().or_else(|| Some(warn_about_copy(path, has_hash_trailer, database)?.text));
     member.into_iter().chain(origin.file_warnings().cloned()).collect()
 }
 
@@ -35,7 +58,7 @@ pub(crate) fn warn_about_origin<R: ReadAt>(
 ///
 /// The meta pages of a snapshot differ only in the transaction id, because bbolt's `Tx.WriteTo` writes the same meta
 /// twice. The meta pages of a server's database also differ in other fields.
-fn warn_about_copy<R: ReadAt>(path: &Path, has_hash_trailer: bool, database: &Database<R>) -> Option<String> {
+fn warn_about_copy<R: ReadAt>(path: &Path, has_hash_trailer: bool, database: &Database<R>) -> Option<Finding> {
     if has_hash_trailer {
         return None;
     }
@@ -47,6 +70,7 @@ fn warn_about_copy<R: ReadAt>(path: &Path, has_hash_trailer: bool, database: &Da
                  missing, and the copy may be inconsistent if etcd was running",
                 path.display()
             )
+            .into()
         })
     })
 }
@@ -64,28 +88,31 @@ pub(crate) fn warn_about_meta<R: ReadAt>(path: &Path, database: &Database<R>) ->
 }
 
 /// Returns a warning if a running etcd has locked the file, or if the file is in the data directory of a member.
-fn warn_about_member(path: &Path, applied_index: Option<u64>) -> Option<String> {
+fn warn_about_member(path: &Path, applied_index: Option<u64>) -> Option<Finding> {
     if open_trusted(path).is_ok_and(|file| flock_holder(&file).is_some()) {
         return Some(format!(
             "{} is not a snapshot but the database of a running etcd, which may change while it is read; take a backup \
              instead",
             path.display()
-        ));
+        ).into());
     }
     let resolved = path.canonicalize().ok()?;
     resolved.ends_with(PATH_IN_DATA_DIR).then(|| {
-        let wal_dir = resolved.ancestors().nth(2).unwrap_or(&resolved).join("wal");
-        let missing = applied_index.and_then(|index| describe_writes(&read_wal_dir(&wal_dir).ok()?, index));
-        let missing = missing.as_deref().unwrap_or("writes that are only in its WAL are missing");
-        format!("{} is not a snapshot but the database file of a member: {missing}", path.display())
+        let data_dir = resolved.ancestors().nth(3).unwrap_or(&resolved);
+        let describe = |index| describe_writes(&read_wal_dir(&data_dir.join("member/wal")).ok()?, index, data_dir);
+        let unknown = || "writes that are only in its WAL are missing".to_owned().into();
+        let found = applied_index.and_then(describe).unwrap_or_else(unknown);
+        let text = format!("{} is not a snapshot but the database file of a member: {}", path.display(), found.text);
+        Finding { text, ..found }
     })
 }
 
 /// Describes the writes in a WAL that come after `applied_index`. Returns `None` if a damaged WAL may hide them.
-fn describe_writes(wal: &WalSummary, applied_index: u64) -> Option<String> {
+fn describe_writes(wal: &WalSummary, applied_index: u64, data_dir: &Path) -> Option<Finding> {
     let commit = wal.hard_state.map_or(0, |state| state.commit);
     let uncommitted = wal.writes_after(commit.max(applied_index));
-    Some(match (wal.writes_after(applied_index) - uncommitted, uncommitted) {
+    let committed = wal.writes_after(applied_index) - uncommitted;
+    let text = match (committed, uncommitted) {
         (0, 0) if !wal.defects.is_empty() => return None,
         (0, 0) => {
             "its WAL has no later writes. To compare it with the earlier ones, pass the data directory".to_owned()
@@ -95,12 +122,13 @@ fn describe_writes(wal: &WalSummary, applied_index: u64) -> Option<String> {
             "it lacks the last writes of its WAL ({uncommitted}), which may have been acknowledged. They are not \
              marked as committed, so etcd applies them only with a quorum. {FROM_MEMBER}"
         ),
-        (committed, _) => format!(
-            "it lacks committed writes that are in its WAL ({committed}), and a restore from it loses them. \
-             {FROM_MEMBER}. Or let etcd apply them, which needs no quorum: stop every member that has lost its data, \
-             start etcd on this one, wait some seconds, and stop it"
+        _ => format!(
+            "it lacks committed writes that are in its WAL ({committed}), and a restore from it loses them. To include \
+             them, pass the data directory {} instead",
+            shell_word(data_dir)
         ),
-    })
+    };
+    Some(Finding { text, lacks_writes: committed > 0 })
 }
 
 #[cfg(test)]
@@ -121,8 +149,9 @@ mod tests {
             (13, "the last writes of its WAL (1)"),
             (14, "no later writes"),
         ] {
-            let found = describe_writes(&wal, applied_index).unwrap();
-            assert!(found.contains(text), "{found}");
+            let found = describe_writes(&wal, applied_index, Path::new("data")).unwrap();
+            assert!(found.text.contains(text), "{}", found.text);
+            assert_eq!(found.lacks_writes, applied_index < 12);
         }
     }
 
@@ -134,7 +163,12 @@ mod tests {
         for (path, warned) in [(snap.join("db"), true), (directory.path().join("db"), false)] {
             fs::write(&path, b"x").unwrap();
             let warning = warn_about_member(&path, None);
-            assert_eq!(warning.is_some_and(|text| text.contains("is not a snapshot")), warned, "{}", path.display());
+            assert_eq!(
+                warning.is_some_and(|found| found.text.contains("is not a snapshot")),
+                warned,
+                "{}",
+                path.display()
+            );
         }
     }
 }

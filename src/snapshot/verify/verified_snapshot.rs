@@ -16,6 +16,7 @@ use crate::storage::Location;
 use crate::storage::disk::while_syncing;
 use crate::storage::encryption::Identities;
 
+use super::bare_database::note_member;
 use super::checked::{CheckedDatabase, SummarizedDatabase, extract_checked, file_warnings};
 use super::content::DatabaseSummary;
 use super::free_list;
@@ -120,7 +121,9 @@ impl VerifiedSnapshot {
             let result = CheckedDatabase::locate(path, source, Some(&mut newest), progress)?;
             Ok(HashedDatabase { extracted, sha256: [0; 32], result })
         });
-        let snapshot = Self::in_place(snapshot_file, database, accepted, progress)?;
+        let mut snapshot = Self::in_place(snapshot_file, database, accepted, progress)?;
+        // The caller reads the WAL itself.
+        snapshot.clear_unread_wal();
         Ok(Self { newest: snapshot.free_list_warning.is_none().then_some(newest), ..snapshot })
     }
 
@@ -207,7 +210,7 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
         accepted: Accepted,
         progress: &dyn Progress,
     ) -> Result<Self> {
-        let HashedDatabase { extracted, sha256, result: mut checked } = database;
+        let HashedDatabase { mut extracted, sha256, result: mut checked } = database;
         let skip_hash_check = accepted.any_hash;
         let mut defects = Vec::from_iter(hash_defect(&extracted, sha256, skip_hash_check));
         if let (Some(defect), Some(len)) = (defects.first_mut(), checked.valid_len())
@@ -253,6 +256,7 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
             );
             return Err(Error::Corrupt { path, defects: vec![Defect::new(TRANSFER, message)] });
         }
+        note_member(path, &mut extracted.origin, extracted.trailer.is_some(), &database);
         // A salvage has written its file itself, and has a report of its own.
         let mut file_warnings =
             if extracted.origin.salvage.is_some() { Vec::new() } else { file_warnings(path, &extracted, &database) };
@@ -305,10 +309,16 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
         self.extracted.origin.salvage.as_ref()
     }
 
-    /// Returns the warning about a data directory whose WAL could not be added.
+    /// Returns the warning about a data directory whose WAL could not be added, or about a database file that lacks
+    /// committed writes of its WAL.
     pub fn unread_wal(&self) -> Option<&String> {
         let origin = &self.extracted.origin;
         origin.wal_warning.as_ref().filter(|_| origin.is_wal_unread)
+    }
+
+    /// Notes that no write of the WAL is lost.
+    pub(crate) fn clear_unread_wal(&mut self) {
+        self.extracted.origin.is_wal_unread = false;
     }
 
     /// Returns the verified database for reading.

@@ -200,7 +200,7 @@ fn prepare(source: &Source, target: &File, options: &ExportOptions, progress: &d
             let snapshot = VerifiedSnapshot::for_rewrite(file, options.skip_hash_check, rewrite.compact, progress)?;
             // Packing drops a broken list of free pages.
             is_copied = copy.is_some() && snapshot.free_list_warning().is_none();
-            (snapshot.into(), None)
+            (Database::new(snapshot, progress)?, None)
         }
         Source::BackupWithChanges(composite) => {
             let build = |file: &File, dir: &Path| {
