@@ -373,7 +373,8 @@ class Risk:
         code: The stable name, which `accept` takes. `leaves-peers`: the restored member would not work with the peers
             of the replaced one. `data-elsewhere`: etcd seems to use another directory. `lock-moved`: a lock would go
             back to an earlier holder. `salvage-inexact`: a salvage can't prove that it has saved all data.
-            `wal-unread`: the source is a data directory whose WAL is missing or can't be added.
+            `wal-unread`: the source is a member's data, and writes in its WAL may be lost.
+            `wal-elsewhere`: the replaced data has no WAL, so etcd may replay one from a separate directory.
             `prefix-unmatched`: a prefix matches no key. `auth-off`: the restore would turn authentication off.
             `second-cluster`: the member would get the data of another cluster.
         message: The evidence, the harm, and how to avoid it.

@@ -88,6 +88,17 @@ pub enum Error {
         message: String,
     },
 
+    /// The separate WAL directory of a restore is not empty. No option replaces it.
+    #[error("{message}")]
+    WalDirNotEmpty {
+        /// The WAL directory.
+        path: PathBuf,
+        /// The error message.
+        message: String,
+        /// The next step.
+        hint: String,
+    },
+
     /// The data directory is in use by a running etcd or by a second restore.
     #[error("{message}")]
     InUse {

@@ -14,6 +14,8 @@ use crate::base::option::{ACCEPT, either};
 pub const LEAVES_PEERS: &str = "leaves-peers";
 /// etcd seems to use another directory than the restored one.
 pub const DATA_ELSEWHERE: &str = "data-elsewhere";
+/// The replaced data has no WAL, so etcd may replay one from a separate directory.
+pub const WAL_ELSEWHERE: &str = "wal-elsewhere";
 /// A lock would go back to an earlier holder.
 pub const LOCK_MOVED: &str = "lock-moved";
 /// The replaced data has authentication enabled, and the restored data has not.
@@ -22,7 +24,8 @@ pub const AUTH_OFF: &str = "auth-off";
 pub const SECOND_CLUSTER: &str = "second-cluster";
 /// A salvage can't prove that it has saved all data.
 pub const SALVAGE_INEXACT: &str = "salvage-inexact";
-/// The source is a data directory whose WAL is missing, or can't be added to its database.
+/// The source is a data directory whose WAL is missing or can't be added, or a database file that lacks committed
+/// writes of the WAL beside it.
 pub const WAL_UNREAD: &str = "wal-unread";
 /// A prefix that limits what is written, left out or compared matches no key.
 pub const PREFIX_UNMATCHED: &str = "prefix-unmatched";
@@ -31,6 +34,7 @@ pub const PREFIX_UNMATCHED: &str = "prefix-unmatched";
 const CODES: &[&str] = &[
     LEAVES_PEERS,
     DATA_ELSEWHERE,
+    WAL_ELSEWHERE,
     LOCK_MOVED,
     AUTH_OFF,
     SECOND_CLUSTER,

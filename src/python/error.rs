@@ -37,6 +37,9 @@ fn to_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
         Error::DataDirNotEmpty { path, message: _ } => {
             ("RestoreDestinationNotEmptyError", dict!(py, path: path.as_os_str()))
         }
+        Error::WalDirNotEmpty { path, hint, message: _ } => {
+            ("RestoreDestinationNotEmptyError", dict!(py, path: path.as_os_str(), _hint: hint, _shell_hint: hint))
+        }
         Error::InUse { path, message: _ } => ("DataDirInUseError", dict!(py, path: path.as_os_str())),
         Error::NoSpace { path, needed, free } => {
             ("NoDiskSpaceError", dict!(py, path: path.as_os_str(), needed: needed, free: free))

@@ -73,4 +73,4 @@ def test_data_that_is_read_or_replaced_is_named(etcd_cluster, tmp_path):
     assert warns(old, tmp_path / "new", salvage=True)
     assert [len(list(warn_about_v2_keys({}, source))) for source in (old, backup, "s3://bucket/")] == [1, 0, 0]
     shutil.rmtree(old / "member/wal")
-    assert warns(backup, old, existing="keep")
+    assert warns(backup, old, existing="keep", accept="wal-elsewhere")

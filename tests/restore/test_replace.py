@@ -196,6 +196,8 @@ def elsewhere(disk: Path) -> Path:
     (disk / "elsewhere").mkdir()
     (disk / "elsewhere" / "file").write_text("precious")
     (disk / "m.etcd" / "member" / "snap").mkdir(parents=True)
+    (disk / "m.etcd" / "member" / "wal").mkdir()
+    (disk / "m.etcd" / "member" / "wal" / "0.wal").touch()
     (disk / "m.etcd" / "extra").mkdir()
     return disk / "elsewhere"
 

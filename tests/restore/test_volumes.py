@@ -98,7 +98,8 @@ def test_another_user_restores_to_volumes_of_root(archive, is_mounted):
             os.seteuid(NOBODY[0])
             try:
                 dcos_etcd.restore(source, data_dir=data_dir, wal_dir=wal_dir)
-                reports = [dcos_etcd.restore(source, data_dir=data_dir, existing=how) for how in ("keep", "discard")]
+                place = {"data_dir": data_dir, "wal_dir": data_dir / "member/wal"}
+                reports = [dcos_etcd.restore(source, **place, existing=how) for how in ("keep", "discard")]
             finally:
                 os.seteuid(0)
 

@@ -16,8 +16,8 @@ THREE = "m1=http://127.0.0.1:1380,m2=http://127.0.0.1:2380,m3=http://127.0.0.1:3
 class Scene:
     """A running cluster whose key `/app/owner` is `alice`."""
 
-    def __init__(self, etcd_cluster, directory, size=1):
-        self.cluster, self.directory = etcd_cluster(size, extra_args=QUICK_START), directory
+    def __init__(self, etcd_cluster, directory, size=1, flags=()):
+        self.cluster, self.directory = etcd_cluster(size, extra_args=[*QUICK_START, *flags]), directory
         self.members, self.file, self.repository = self.cluster.members, directory / "etcd.tar.zst", directory / "repo"
         self.cluster.start()
         self.put("/app/owner", "alice")

@@ -18,6 +18,8 @@ SIDE = "recovery-1"
 def make_member(data_dir, content="old"):
     (data_dir / "member/snap").mkdir(parents=True)
     (data_dir / "member/snap/db").write_text(content)
+    (data_dir / "member/wal").mkdir()
+    (data_dir / "member/wal/0.wal").touch()
     return data_dir
 
 

@@ -19,10 +19,6 @@ def corrupt_database(member):
     member.db.write_bytes(b"corrupt" * 1000)
 
 
-def remove_wal(member):
-    shutil.rmtree(member.wal_dir)
-
-
 def move_aside(member):
     member.data_dir.rename(f"{member.data_dir}.bak")
 
@@ -38,7 +34,7 @@ def start_empty(member):
 
 
 @pytest.mark.damages
-@pytest.mark.parametrize("accident", [repr, corrupt_database, remove_wal, move_aside, empty_disk, start_empty])
+@pytest.mark.parametrize("accident", [repr, corrupt_database, move_aside, empty_disk, start_empty])
 def test_after_an_accident(scene, accident):
     scene.hold("/service/leader", "host-1")
     scene.save()

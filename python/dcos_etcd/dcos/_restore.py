@@ -134,8 +134,8 @@ def restore(
             existing="discard" if discard_old else existing,
             copy_entries=_COPY_ENTRIES,
             owner=hooks.owner,
-            # DC/OS fixes the data directory, so a member beside it is only a copy.
-            accept=[*read_accepted(accept), "data-elsewhere"],
+            # DC/OS fixes the data directory, so a member beside it is only a copy. It has no `wal-dir`.
+            accept=[*read_accepted(accept), "data-elsewhere", "wal-elsewhere"],
             **options,
         )
         loses_network = docker_network.has_calico(master.root) or _has_v2_keys(master.data_dir)

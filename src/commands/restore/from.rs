@@ -63,7 +63,10 @@ fn check_destination(location: &Location, options: &RestoreOptions) -> Result<Re
     let destination = RestoreDestination::check(options).inspect_err(|error| {
         // A restore that was killed after its last rename is complete, and only its temporary directories are left.
         let is_source_kept = !is_in_temp_dir(&path.canonicalize().unwrap_or_default());
-        if matches!(error, Error::DataDirNotEmpty { .. }) && !options.dry_run && is_source_kept {
+        if matches!(error, Error::DataDirNotEmpty { .. } | Error::WalDirNotEmpty { .. })
+            && !options.dry_run
+            && is_source_kept
+        {
             options.wal_dir.iter().chain([&options.data_dir]).for_each(|dir| remove_leftovers(dir));
         }
     })?;

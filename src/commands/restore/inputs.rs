@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf, absolute};
 
 use super::old_members::{find_beside, find_kept};
+use super::old_wal::explain_filled;
 use super::options::{DEFAULT_WAL_DIR, OldDirPolicy, RestoreOptions};
 use crate::base::error::{Error, Result};
 use crate::base::option::{DATA_DIR, DISCARD_OLD, REPLACE, WAL_DIR};
@@ -45,7 +46,10 @@ impl RestoreDestination {
             .map_err(|error| explain_interrupted(error, options))?;
         let wal_dir = match wal_dir_in_data_dir {
             Some(inside) => WalDestination::InDataDir(inside),
-            None => WalDestination::Separate(DirDestination::check(&options.wal_path(), "wal-dir", false)?),
+            None => WalDestination::Separate(
+                DirDestination::check(&options.wal_path(), "wal-dir", false)
+                    .map_err(|error| explain_filled(error, options))?,
+            ),
         };
         let destination = Self { data_dir, wal_dir };
         destination.check_unused(options)?;

@@ -34,6 +34,7 @@ mod missing_keys;
 mod old_dir;
 mod old_members;
 mod old_revisions;
+mod old_wal;
 mod options;
 mod plan;
 mod report;

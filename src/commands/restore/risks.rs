@@ -5,6 +5,7 @@ use std::path::Path;
 use super::inputs::RestoreInputs;
 use super::locks;
 use super::old_members::{inspect, is_moved_aside, own_urls};
+use super::old_wal;
 use super::options::DEFAULT_CLUSTER;
 use super::plan::RestorePlan;
 use super::rewrite::RewriteOutcome;
@@ -29,6 +30,7 @@ pub(super) fn check(
         risks.extend(check_peers(plan, inputs));
         risks.extend(check_cluster(plan));
         risks.extend(check_place(plan, inputs));
+        risks.extend(old_wal::check_missing(inputs));
         risks.extend(check_auth(plan, inputs));
         risks.extend(check_locks(plan, inputs, progress)?);
     }

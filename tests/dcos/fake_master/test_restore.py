@@ -177,6 +177,16 @@ def test_fails_if_another_program_locks_a_file(machine: FakeMaster, archive: Pat
     assert machine.read_state_dir() == before
 
 
+def test_replaces_a_member_that_has_lost_its_wal(machine: FakeMaster, archive: Path) -> None:
+    machine.write_old_member()
+    segment = machine.data_dir / "member/wal/0000000000000000-0000000000000000.wal"
+    segment.unlink()
+
+    restore_on_master(machine, archive)
+
+    assert segment.exists()
+
+
 def test_fails_if_the_port_of_etcd_is_in_use(
     machine: FakeMaster, mesos_dns: FakeMesosDns, archive: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

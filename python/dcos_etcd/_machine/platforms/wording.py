@@ -167,6 +167,7 @@ class Wording:
             f"Stop etcd on all machines, and copy {file} to each. Restore it there with the NAME and data directory "
             "DIR of the member:",
             restore_member(file, "DIR", cluster),
+            "Add --wal-dir with the member's wal-dir." if controls.wal_dir else None,
             "If etcd does not run as the user who restores, add --owner with etcd's user. When all members are "
             "restored, start etcd on all of them.",
         )
