@@ -86,6 +86,8 @@ def test_killed_restore_with_replace_keeps_the_old_data(archive: Path, tmp_path:
     def make_old_member() -> None:
         (data_dir / "member" / "snap").mkdir(parents=True)
         (data_dir / "member" / "snap" / "precious").touch()
+        (data_dir / "member" / "wal").mkdir()
+        (data_dir / "member" / "wal" / "0.wal").touch()
 
     make_old_member()
     for _ in trace_command(tmp_path, "restore", archive, f"--data-dir={data_dir}", "--replace").kill_at_chosen_points():
@@ -149,7 +151,7 @@ def test_late_signal_reports_a_complete_archive(
 def test_late_signal_reports_a_complete_data_directory(archive: Path, tmp_path: Path) -> None:
     """The signal comes while the old and the new directory are exchanged."""
     data_dir = tmp_path / "m.etcd"
-    (data_dir / "member" / "snap").mkdir(parents=True)
+    (data_dir / "member" / "wal").mkdir(parents=True)
     flags = [f"--data-dir={data_dir}", "--discard-old"]
 
     report, errors = trace_command(tmp_path, "restore", archive, *flags).run("--interrupt-at", "exchange")
