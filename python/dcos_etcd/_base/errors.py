@@ -40,12 +40,13 @@ class EtcdError(Exception):
     def __init__(self, message: str, **details: Any) -> None:  # noqa: ANN401 - each class declares the types
         super().__init__(message)
         self.message = message
+        # The details of an unpickled exception have its notes, which replace this one.
+        if (hint := details.get("_hint", self._hint)) is not None:
+            add_note(self, f"hint: {hint}")
         if self._errno is not None:
             details |= {"errno": self._errno, "strerror": os.strerror(self._errno), "filename": details["path"]}
         for name, value in details.items():
             setattr(self, name, value)
-        if self._hint is not None:
-            add_note(self, f"hint: {self._hint}")
 
     def __str__(self) -> str:
         return self.message
