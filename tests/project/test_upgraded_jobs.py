@@ -24,6 +24,7 @@ DANGERS = {
     "holds": {"cluster-reset"},
     "files": {"files-dropped"},
     "dangers": {"files-dropped"},
+    "copy": {"original-tampered"},
     "marks": set(),
     "mixed": set(),
 }
