@@ -86,6 +86,19 @@ def add_application(node, worker):
     node.run(f"kubectl create secret generic app --from-literal password={SECRET}; kubectl create -f /root/app.json")
 
 
+def check_joined_node(cluster, new):
+    """A further control-plane node encrypts Secrets, although nobody has edited its manifest."""
+    joined = control_plane.add_machine(cluster, "cp5")
+    control_plane.point_endpoint(new, [joined])
+    write_keys(joined, "new")
+    cluster.planes.append(joined)
+    cluster.join(joined, new)
+    ask = f"kubectl --server https://{joined.ip}:6443"
+    wait_until(lambda: new.machine.run(*ask.split(), "get", "secret", "app").returncode == 0)
+    new.run(f"{ask} create secret generic joined --from-literal password={SECRET}")
+    assert new.run(f"{ETCDCTL} get /registry/secrets/default/joined | grep -ac k8s:enc:aescbc:v1:new") == "1\n"
+
+
 def test_the_guide_leads_from_the_cron_job_to_a_recovery(tmp_path):
     (_, drill), [recover] = KUBERNETES["Test the backups"], KUBERNETES["Restore the cluster"]
     [defrag] = group_code_blocks(ROOT / "docs/guide/maintain.md")["Defragment on a schedule"]
@@ -171,13 +184,4 @@ def test_the_bucket_and_the_private_key_bring_the_control_plane_back(tmp_path):
         new.run("kubectl -n kube-system delete jobs --all --cascade=foreground")
         wait_for_backup(new, list_jobs(new))
         assert "cp4" in paste(new, "dcos-etcdctl objects --env-file rescue.env --at now nodes")
-
-        joined = control_plane.add_machine(cluster, "cp5")
-        control_plane.point_endpoint(new, [joined])
-        write_keys(joined, "new")
-        cluster.planes.append(joined)
-        cluster.join(joined, new)
-        ask = f"kubectl --server https://{joined.ip}:6443"
-        wait_until(lambda: new.machine.run(*ask.split(), "get", "secret", "app").returncode == 0)
-        new.run(f"{ask} create secret generic joined --from-literal password={SECRET}")
-        assert new.run(f"{ETCDCTL} get /registry/secrets/default/joined | grep -ac k8s:enc:aescbc:v1:new") == "1\n"
+        check_joined_node(cluster, new)
