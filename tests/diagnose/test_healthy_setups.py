@@ -17,7 +17,8 @@ arguments = json.loads(sys.argv[2])
 if tls := arguments.pop("tls", None):
     arguments["tls"] = dcos_etcd.Tls(**tls)
 report = operator.attrgetter(sys.argv[1])(dcos_etcd)(**arguments)
-print(json.dumps({"healthy": report.ok, "findings": list(map(dataclasses.asdict, report.findings))}))
+findings = [dataclasses.asdict(finding) | {"advice": finding.advice} for finding in report.findings]
+print(json.dumps({"healthy": report.ok, "findings": findings}))
 """
 
 

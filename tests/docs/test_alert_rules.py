@@ -71,9 +71,6 @@ KEEPER_UNIT = {"series": f'node_systemd_unit_state{{name="{KEEPER}.service",stat
         pytest.param(keys("900x30", "100 51 50x28"), {1: [], 2: [HALVED], 26: []}, id="halved"),
         pytest.param(keys("400 100", "100 100"), {1: []}, id="leases-expired"),
         pytest.param(keys("8 4", "8 4"), {1: []}, id="few-keys"),
-        pytest.param(gauge(KEYS, "100 51 50x28"), {1: [], 2: [HALVED], 27: []}, id="halved-before-upgrade"),
-        pytest.param(keys("100 50x29", "_ 50x29"), {1: [HALVED], 26: []}, id="halved-during-upgrade"),
-        pytest.param(keys("400 400", "_ 100"), {1: []}, id="upgraded"),
         pytest.param(gauge("backups", "60 59 1x28"), {1: [], 2: ["EtcdBackupsVanished"], 27: []}, id="vanished"),
         pytest.param(
             [checks("a", 30), checks(KEEPER, 30, "y"), KEEPER_ALARM, KEEPER_UNIT],

@@ -122,7 +122,7 @@ def test_functions(cluster, repository, closed):
             (repository.restore, {"data_dir": "data", "dry_run": True}),
             (dcos_etcd.Repository("new").record, {"endpoints": closed}),
             (dcos_etcd.compare, {"a": path, "b": cluster.endpoints}),
-            (dcos_etcd.plan_put_back, {"snapshot": path, "prefix": "/", **live}),
+            (dcos_etcd.plan_put_back, {"path": path, "prefix": "/", **live}),
             (dcos_etcd.diagnose, live),
             (dcos_etcd.plan_recovery, {"path": path, "ssh": "/bin/false", "hosts": "127.0.0.1"}),
             (aio.member_list, live),
