@@ -62,3 +62,7 @@ mod python;
 mod client_tests;
 
 pub use base::error::{Error, Result};
+
+// Only the benchmarks use this crate, so Cargo would report it as unused. Cargo.toml says why it is no dev-dependency.
+#[cfg(feature = "bench")]
+use divan as _;

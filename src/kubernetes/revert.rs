@@ -206,7 +206,7 @@ impl Divider<'_> {
                     && self.span.filter.contains(&key)
                     && self.parse(&key).is_some_and(is_inside);
                 if is_content {
-                    let touch = candidates.get(&key).map(|known| known.touch).unwrap_or_default();
+                    let touch = candidates.get(&key).map_or_default(|known| known.touch);
                     let judged = self.find_whole(&key, revision)?;
                     candidates.insert(key, Candidate { touch, judged, is_deleted: true, owned: None });
                 }

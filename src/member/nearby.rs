@@ -31,7 +31,7 @@ pub fn has_data(data_dir: &Path) -> bool {
 /// `path` need not exist. Unreadable directories, and old data that a restore or a recovery has kept, are left out.
 pub fn find_nearby(path: &Path) -> Vec<PathBuf> {
     let above = || path.ancestors().skip(1).take(MAX_LEVELS);
-    let beside = above().find(|parent| parent.exists()).map(list_candidates).unwrap_or_default();
+    let beside = above().find(|parent| parent.exists()).map_or_default(list_candidates);
     let candidates = above().map(Path::to_owned).chain(list_candidates(path)).chain(beside);
     candidates.filter(|candidate| candidate != path && has_data(candidate)).collect()
 }

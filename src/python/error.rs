@@ -167,7 +167,7 @@ fn os_error(py: Python<'_>, failed_action: &str, path: &Path, io_error: &io::Err
         return Ok(PyOSError::new_err((errno, strerror)));
     }
     let exception = py.get_type::<PyOSError>().call1((errno, strerror, path.as_os_str()))?;
-    // Python 3.10 has no `add_note`.
-    exception.setattr("__notes__", vec![format!("while {failed_action}")])?;
-    Ok(PyErr::from_value(exception))
+    let error = PyErr::from_value(exception);
+    error.add_note(py, format!("while {failed_action}"))?;
+    Ok(error)
 }

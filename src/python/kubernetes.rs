@@ -174,7 +174,7 @@ pub(super) fn list_kept_fields(
     live: &Bound<'_, PyAny>,
 ) -> PyResult<Vec<(Vec<String>, &'static str, &'static str)>> {
     let (old, live) = (Backing::of(kind, &depythonize(old)?), Backing::of(kind, &depythonize(live)?));
-    let kept = live.zip(old).map(|(live, old)| live.list_kept(&old)).unwrap_or_default();
+    let kept = live.zip(old).map_or_default(|(live, old)| live.list_kept(&old));
     Ok(kept.into_iter().map(|field| (field.path, field.name, field.reason)).collect())
 }
 

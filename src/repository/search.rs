@@ -385,7 +385,7 @@ pub fn newest_archive(location: &Location, identities: &Identities, progress: &d
     search.choose()?;
     let Some((survey, plan)) = search.planned() else {
         let named = gardener::Name::locate(location).map(|(name, _)| name.last_revision);
-        let mut warnings = named.map(|named| search.warn_about_full(named)).unwrap_or_default();
+        let mut warnings = named.map_or_default(|named| search.warn_about_full(named));
         warnings.extend(location.warnings());
         return Ok(Archive { location: location.clone(), warnings, advice: None });
     };

@@ -68,7 +68,7 @@ impl Location {
     /// Removes and returns the [`Self::warnings`].
     #[cfg(feature = "client")]
     pub fn take_warnings(&self) -> Vec<String> {
-        self.as_remote().map(Remote::take_warnings).unwrap_or_default()
+        self.as_remote().map_or_default(Remote::take_warnings)
     }
 
     /// Returns the location of a path on this machine, even if it looks like a URL.

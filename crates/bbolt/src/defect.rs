@@ -57,7 +57,7 @@ impl Defect {
 impl std::error::Error for Defect {}
 
 /// Puts the defect into an I/O error, so that a function that returns `io::Result` can report a defect.
-/// [`io::Error::downcast`] returns the defect.
+/// `io::Error::downcast` returns the defect.
 impl From<Defect> for io::Error {
     fn from(defect: Defect) -> Self {
         Self::other(defect)

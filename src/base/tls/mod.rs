@@ -33,7 +33,7 @@ pub(crate) fn config(
     is_off: bool,
 ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
     let provider = Arc::new(default_provider());
-    let roots = roots.map(OnceLock::from).unwrap_or_default();
+    let roots = roots.map_or_default(OnceLock::from);
     let verifier = Verifier { roots, algorithms: provider.signature_verification_algorithms, is_off };
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| Error::invalid_argument(format!("TLS can't be used: {error}")))?;

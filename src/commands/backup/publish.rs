@@ -94,7 +94,7 @@ impl Publisher {
         });
         let inventory = inventory.map(|inventory| inventory.with_roots(&self.include));
         let new = Files { summary: manifest.included, inventory: inventory.as_ref(), member_id: &manifest.member_id };
-        let holds = past.map(|past| past.file_holds(new, has_quorum)).unwrap_or_default();
+        let holds = past.map_or_default(|past| past.file_holds(new, has_quorum));
         (inventory, holds)
     }
 
@@ -139,7 +139,7 @@ impl Publisher {
     ) -> Review {
         let revision = manifest.check.and_then(|check| check.revision);
         let new = keys.zip(revision).map(|(keys, revision)| NewBackup { manifest, revision, keys, observation });
-        self.admission.past.as_ref().map(|past| past.review(new, &self.fingerprints)).unwrap_or_default()
+        self.admission.past.as_ref().map_or_default(|past| past.review(new, &self.fingerprints))
     }
 
     /// Writes the marks and the manifest of an archive. The repository lists the backup from then on.

@@ -190,7 +190,7 @@ async fn ask(connector: &EndpointConnector, endpoint: &EndpointUrl) -> (Endpoint
     match Box::pin(connector.connect(endpoint)).await {
         Ok(connected) => {
             Box::pin(request_facts(&connected, &mut facts)).await;
-            connection = Some(connected).filter(|_| facts.reachable);
+            connection = facts.reachable.then_some(connected);
         }
         Err(failure) => {
             facts.denied = failure.is_denied();
@@ -241,8 +241,8 @@ async fn request_facts(connection: &Connection, facts: &mut EndpointFacts) {
     if facts.reachable {
         // A read that failed because there is no auth token is left out, because the member can still be healthy.
         let is_meaningful = |failure: &Option<RequestFailure>| !failure.as_ref().is_some_and(is_caused_by_no_token);
-        facts.linearizable = Some(linearizable).filter(|_| is_meaningful(&read_failure));
-        facts.serializable = Some(serializable).filter(|_| is_meaningful(&own_failure));
+        facts.linearizable = is_meaningful(&read_failure).then_some(linearizable);
+        facts.serializable = is_meaningful(&own_failure).then_some(serializable);
     }
     facts.is_proxy = list.as_ref().is_ok_and(MemberList::is_from_proxy);
     if let Some(list) = list.ok().filter(|_| !facts.is_proxy) {
@@ -377,7 +377,7 @@ async fn take_sample(answer: &EndpointAnswers) -> Option<StatusSample> {
     let MemberStatus { member_id, raft_term, raft_index, revision, .. } = request_status(answer).await?;
     let endpoint = answer.facts.endpoint.clone();
     let sample = StatusSample { endpoint, raft_term, raft_index, revision };
-    Some(sample).filter(|_| Some(member_id) == answer.facts.member_id)
+    (Some(member_id) == answer.facts.member_id).then_some(sample)
 }
 
 async fn request_status(endpoint: &EndpointAnswers) -> Option<MemberStatus> {

@@ -174,7 +174,7 @@ impl Job<'_> {
         // The time is that of the data, as far as it is known, so that an old state does not look new.
         let asked = self.options.at.filter(|at| *at <= now).map(format_rfc3339);
         let time = asked.or(origin.map(|origin| origin.created_at.clone())).unwrap_or_else(|| format_rfc3339(now));
-        let members = origin.map(|origin| origin.members.clone()).unwrap_or_default();
+        let members = origin.map_or_default(|origin| origin.members.clone());
         let revision = data.bumped_revision.unwrap_or(data.revision);
         Ok((data, Manifest::made(time, revision, members, size, hex(sha256.as_ref()))))
     }

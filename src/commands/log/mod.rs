@@ -340,7 +340,7 @@ fn collect(
     on_change: &mut dyn FnMut(&Change<'_>) -> Result<()>,
     progress: &dyn Progress,
 ) -> Result<Log> {
-    let undone = source.notes().map(Notes::list_undone).unwrap_or_default();
+    let undone = source.notes().map_or_default(Notes::list_undone);
     let (mut entries, mut activity, mut starts) = (EntryMaker::new(leases), Activity::default(), Vec::<Stamp>::new());
     let is_snapshot = source.snapshot().is_some();
     namer.reset(lead);

@@ -250,7 +250,7 @@ impl PutBackPlan {
         access: &ClusterAccess,
         progress: &dyn Progress,
     ) -> Result<(Self, Vec<(Vec<u8>, Exemption)>, u64)> {
-        let start = selection.keys.first().map(|one| one.key.clone()).unwrap_or_default();
+        let start = selection.keys.first().map_or_default(|one| one.key.clone());
         let cluster = ClusterKeyReader::open(access, &start, None, None).await?;
         selection.versions.prepare(selection.keys.iter().map(|one| one.revision), progress)?;
         let snapshot_revision = selection.keys.iter().map(|one| one.revision).min().unwrap_or(1);

@@ -74,7 +74,7 @@ fn advise_move(wal_dir: &str, old_dir: &Path) -> String {
     let target = shell_word(&own);
     let mut unused = (1..u16::MAX).map(|number| own.with_extension(format!("unused-{number}")));
     let unused = if lacks_wal(old_dir) { None } else { unused.find(|path| !path.exists()) };
-    let set_aside = unused.map(|path| format!("mv {target} {} && ", shell_word(path))).unwrap_or_default();
+    let set_aside = unused.map_or_default(|path| format!("mv {target} {} && ", shell_word(path)));
     format!(
         "{set_aside}mkdir -p {target} && find {wal_dir}/ -maxdepth 1 -type f \\( -name '*.wal*' -o -name '?.tmp' \\) \
          -exec mv -t {target} {{}} +"

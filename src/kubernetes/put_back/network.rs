@@ -74,7 +74,7 @@ impl<'a> NetworkCheck<'a> {
     }
 
     pub(super) fn add_service(&mut self, item: &Item<'a>) {
-        let kept = item.live.as_ref().map(|live| live.addresses.as_slice()).unwrap_or_default();
+        let kept = item.live.as_ref().map_or_default(|live| live.addresses.as_slice());
         for address in item.stored.iter().flat_map(|stored| &stored.addresses).filter(|one| !kept.contains(one)) {
             self.0.entry(item.place.root.to_owned()).or_default().claimed.insert(address.clone(), &item.change.key);
         }

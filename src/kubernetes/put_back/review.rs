@@ -301,7 +301,7 @@ impl<'a> Review<'a> {
             let identities = source.find(" --identity").and_then(|start| source.get(start..)).unwrap_or_default();
             format!("{}{identities}", shell_word(&*snapshot.path().to_string_lossy()))
         };
-        let namespace = place.namespace.map(|name| format!("{}/", quote(name))).unwrap_or_default();
+        let namespace = place.namespace.map_or_default(|name| format!("{}/", quote(name)));
         let is_encrypted = item.stored.as_ref().is_some_and(|facts| facts.seal.is_some());
         let config = if is_encrypted { " --encryption-config CONFIG_OF_THAT_TIME" } else { "" };
         let (resource, name) = (quote(place.full_resource()), quote(place.name));

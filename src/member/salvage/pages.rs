@@ -86,7 +86,7 @@ pub(super) struct Pages {
 
 impl Pages {
     pub(super) fn scan(source: Option<FileSource>, path: &Path, progress: &dyn Progress) -> Result<Self> {
-        let metas = source.as_ref().map(valid_metas).unwrap_or_default();
+        let metas = source.as_ref().map_or_default(valid_metas);
         let page_size = metas.first().map_or(USUAL_PAGE_SIZE, |meta| meta.page_size);
         let (roots, entries, nodes) = Default::default();
         let mut pages = Self { path: path.to_owned(), source: None, page_size, metas, roots, entries, nodes };

@@ -170,7 +170,7 @@ impl Timeline {
     }
 
     fn describe(&self, way: Way<'_>, revision: i64) -> String {
-        let cluster = self.backup_cluster(way.backup).map(|id| format!(" (cluster {id})")).unwrap_or_default();
+        let cluster = self.backup_cluster(way.backup).map_or_default(|id| format!(" (cluster {id})"));
         let is_recorded = way.recording.is_some() || self.stored(way.backup).revision == revision;
         let time = format_rfc3339(self.time_of(way, revision));
         if is_recorded { format!("of {time}{cluster}") } else { format!("in the backup of {time}{cluster}") }

@@ -150,7 +150,7 @@ impl Timeline {
             ". The newest loss came before the backup of {}. {}{}",
             format_rfc3339(self.stored(reset.after).created_at),
             self.advise_reset(reset, Some(last), verb),
-            counts.map(|(first, newest)| format!(". The number of keys is {first}, and {newest}")).unwrap_or_default()
+            counts.map_or_default(|(first, newest)| format!(". The number of keys is {first}, and {newest}"))
         ))
     }
 

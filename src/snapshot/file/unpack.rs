@@ -112,7 +112,7 @@ impl SnapshotFile {
     /// Returns the path with which another command reads the same database, such as `FILE#2`.
     pub fn given_path(&self) -> PathBuf {
         let mut path = self.path.clone().into_os_string();
-        path.push(self.origin.number.map(|number| format!("#{number}")).unwrap_or_default());
+        path.push(self.origin.number.map_or_default(|number| format!("#{number}")));
         path.into()
     }
 

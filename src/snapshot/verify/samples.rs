@@ -79,7 +79,7 @@ impl Samples {
                 continue;
             }
             let copy = sample.get_or_insert_with(|| {
-                let (key, value) = KeyValue::parse_message(message).map(|kv| (kv.key, kv.value)).unwrap_or_default();
+                let (key, value) = KeyValue::parse_message(message).map_or_default(|kv| (kv.key, kv.value));
                 Arc::new(Sample { etcd_key: key.to_vec(), value: value.to_vec(), revision, crc })
             });
             selection.add(rank, Arc::clone(copy));

@@ -57,7 +57,7 @@ fn read_roots(file: &Setting) -> Result<Vec<CertificateDer<'static>>> {
 /// Adds the proxies, by the rules of Python, in which the tools of the stores are written. The crate `reqwest` would also
 /// silently skip a variable that ends with a line break.
 pub(super) fn with_proxies(mut builder: ClientBuilder) -> Result<ClientBuilder> {
-    let exceptions = find_proxy_setting("no_proxy").map(|list| list.text).unwrap_or_default();
+    let exceptions = find_proxy_setting("no_proxy").map_or_default(|list| list.text);
     for scheme in PROXY_SCHEMES {
         let Some(setting) = find_proxy_setting(&format!("{scheme}_proxy")) else { continue };
         let (address, exceptions) = (setting.with_scheme("http").line()?, exceptions.clone());
@@ -90,6 +90,6 @@ fn is_exception(entry: &str, url: &Url) -> bool {
         return false;
     }
     // The matcher has no ports, and its `*` matches no address.
-    let matcher = Matcher::builder().all("http://proxy").no(host.trim_matches(['[', ']'])).build();
+    let matcher = Matcher::builder().all("http://proxy").no(host.trim_matches(['[', ']'])).build_lossy();
     host == "*" || url.as_str().parse().is_ok_and(|uri| matcher.intercept(&uri).is_none())
 }

@@ -112,7 +112,7 @@ impl HttpService for HttpsClient {
 
 /// Returns the host and the port of a URI.
 fn server_name(uri: &Uri) -> String {
-    let port = uri.port().map(|port| format!(":{port}")).unwrap_or_default();
+    let port = uri.port().map_or_default(|port| format!(":{port}"));
     format!("{}{port}", uri.host().unwrap_or_default())
 }
 

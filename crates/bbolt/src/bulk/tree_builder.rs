@@ -223,7 +223,7 @@ impl OpenBranch {
         self.key_bytes = self.children.iter().map(|child| child.key.len()).sum();
         let elements: Vec<_> = written.iter().map(|child| (child.key.as_slice(), child.pgid)).collect();
         let pgid = out.append(encode_branch(&elements).map_err(input_error)?)?;
-        let key = written.into_iter().next().map(|child| child.key).unwrap_or_default();
+        let key = written.into_iter().next().map_or_default(|child| child.key);
         Ok(ChildPageRef { key, pgid })
     }
 }

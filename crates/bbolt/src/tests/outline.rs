@@ -41,7 +41,7 @@ pub(super) fn assert_same_result(source: &impl ReadAt) {
     let mut file = vec![0; len];
     source.read_exact_at(&mut file, 0).unwrap();
 
-    assert!(outline(&file, 10_000).ok().and_then(content) == content(&file));
+    assert_eq!(outline(&file, 10_000).ok().and_then(content), content(&file));
 }
 
 fn database(entries: EntryMap) -> Vec<u8> {

@@ -70,7 +70,7 @@ fn check_pair(endpoints: &[EndpointFacts], first: &EndpointFacts, second: &Endpo
 /// Returns what `from` shows about a fault of its link with `to`.
 fn list_signs(endpoints: &[EndpointFacts], from: &EndpointFacts, to: &EndpointFacts) -> Vec<String> {
     let listed = to.member_id.and_then(|id| known_members(endpoints).remove(&id));
-    let urls = listed.map(|member| member.peer_urls.join(" ")).unwrap_or_default();
+    let urls = listed.map_or_default(|member| member.peer_urls.join(" "));
     let (own, peer) = (name(from), format!("{} ({urls})", name(to)));
     let mut signs = Vec::new();
     if from.links.unreached_leader == to.member_id {
@@ -78,7 +78,7 @@ fn list_signs(endpoints: &[EndpointFacts], from: &EndpointFacts, to: &EndpointFa
     }
     let deaf = [from, to].into_iter().find(|entry| entry.links.hears_all == Some(false));
     if is_among(to, &from.links.inactive_peers) && (deaf.is_some() || from.links.hears_all.is_none()) {
-        let missed = deaf.map(|entry| format!(", and {} misses heartbeats", name(entry))).unwrap_or_default();
+        let missed = deaf.map_or_default(|entry| format!(", and {} misses heartbeats", name(entry)));
         signs.push(format!("{peer} is no active peer in the metrics of {own}{missed}"));
     }
     signs

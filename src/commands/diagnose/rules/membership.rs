@@ -90,7 +90,7 @@ pub(super) fn check_cluster_ids(endpoints: &[EndpointFacts], findings: &mut Vec<
     }
     let evidence = clusters
         .iter()
-        .map(|(id, members)| format!("cluster {}: {}", id.map(hex_id).unwrap_or_default(), join_endpoints(members)));
+        .map(|(id, members)| format!("cluster {}: {}", id.map_or_default(hex_id), join_endpoints(members)));
     let mut advice = steps![
         "If these are different clusters, give only the endpoints of one. If they should be one cluster, a member was \
          restored or started with another backup, other flags or another list of members: stop that member before \
@@ -100,7 +100,7 @@ pub(super) fn check_cluster_ids(endpoints: &[EndpointFacts], findings: &mut Vec<
     let has_stray = clusters.values().any(|members| members.iter().all(|entry| !entry.given));
     for (id, members) in clusters.iter().filter(|(_, members)| !has_stray || members.iter().all(|entry| !entry.given)) {
         let urls: Vec<&str> = members.iter().map(|entry| entry.endpoint.as_str()).collect();
-        advice.push(format!("Check the cluster {} separately:", id.map(hex_id).unwrap_or_default()));
+        advice.push(format!("Check the cluster {} separately:", id.map_or_default(hex_id)));
         advice.push(Command::own(&["diagnostic", "--endpoints", &urls.join(",")], &[Need::Login]));
     }
     findings.push(Severity::Critical.for_cluster(

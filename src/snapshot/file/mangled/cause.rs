@@ -139,7 +139,7 @@ impl Cause {
                 format!("it is encoded as {name}{charset}. {}", undo(&format!("{convert}{filter}")))
             }
             Self::Answer { language, title } => {
-                let title = title.as_ref().map(|title| format!(" ({title})")).unwrap_or_default();
+                let title = title.as_ref().map_or_default(|title| format!(" ({title})"));
                 format!("it is a text file with {language}{title}, such as the error page of a server. {FETCH_AGAIN}")
             }
             Self::Keys => "it is a text file with keys as JSON, as 'get' prints them, and JSON can't be imported. \

@@ -51,7 +51,7 @@ impl SnapshotFile {
         let copy = FileSource::new(copy.try_clone().map_err(Error::io("opening the copy of", &self.path))?, len);
         // The advised commands can't repair an entry of an archive.
         let is_entry = self.layout == Layout::Archive || self.origin.entry.is_some();
-        let text = examine_database(&copy, &self.path, Some(self.format.codec).filter(|_| !is_entry))?;
+        let text = examine_database(&copy, &self.path, (!is_entry).then_some(self.format.codec))?;
         let (mut origin, mut ignored) = (self.origin.clone(), IgnoredText::default());
         ignored.add_after(&[&text, outer_text].concat());
         origin.ignore(&ignored, &self.path);

@@ -297,7 +297,7 @@ fn name_entry(mut error: Error, name: &str) -> Error {
 fn cause(error: &Error) -> String {
     match error {
         Error::NotASnapshot { reason, .. } => reason.clone(),
-        Error::Corrupt { defects, .. } => defects.first().map(|defect| defect.message.clone()).unwrap_or_default(),
+        Error::Corrupt { defects, .. } => defects.first().map_or_default(|defect| defect.message.clone()),
         other => other.to_string(),
     }
 }

@@ -74,7 +74,7 @@ fn reads_lzw_without_the_first_clear_code() {
     let cleared = compress(Codec::Lzw, &snapshot);
     let shifted: Vec<u8> =
         (1..cleared.len()).map(|at| cleared[at] >> 1 | cleared.get(at + 1).unwrap_or(&0) << 7).collect();
-    assert!(content(&shifted) == (Codec::Lzw, snapshot));
+    assert_eq!(content(&shifted), (Codec::Lzw, snapshot));
 }
 
 #[test]

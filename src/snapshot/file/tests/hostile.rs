@@ -107,7 +107,7 @@ fn rejects_entry_sizes_over_the_limit_or_the_file_length() {
     assert_eq!("tar-entry", defect_code(&valid_tar().add_header(b"manifest.json", b'0', huge).finish()));
     assert_eq!("tar-entry", defect_code(&valid_tar().add_header(b"key_revisions.bin", b'0', huge).finish()));
     assert_eq!("truncated", defect_code(&valid_tar().add_header(b"manifest.json", b'0', 16 << 20).finish()));
-    for kind in [b'x', b'g'] {
+    for kind in *b"xg" {
         assert_eq!("tar-entry", defect_code(&TarBuilder::default().add_header(b"x", kind, huge).finish()));
         assert_eq!("truncated", defect_code(&TarBuilder::default().add_header(b"x", kind, 1 << 20).finish()));
     }

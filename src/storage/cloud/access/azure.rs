@@ -75,7 +75,7 @@ pub(super) fn connect(container: &str) -> Result<Bucket> {
         let provider = credentials(&mut options, &builder, &kind, &client)?;
         let provider =
             if kind == MANAGED_IDENTITY { explained(provider, no_credentials) } else { named(provider, &origin) };
-        let account = options.get(Key::AccountName).map(|name| name.text.clone()).unwrap_or_default();
+        let account = options.get(Key::AccountName).map_or_default(|name| name.text.clone());
         let reader = TagReader { client, credentials: Arc::clone(&provider), account };
         builder = builder.with_credentials(provider).with_http_connector(reader);
     }

@@ -113,7 +113,7 @@ impl KeyFile {
 
     /// Returns the header with which the client logs in at the token service, if the file names a client.
     fn client_header(&self) -> Option<(HeaderName, HeaderValue)> {
-        let secret = self.get("/client_secret").map(|secret| secret.text).unwrap_or_default();
+        let secret = self.get("/client_secret").map_or_default(|secret| secret.text);
         let basic = base64::prelude::BASE64_STANDARD.encode(format!("{}:{secret}", self.get("/client_id")?.text));
         Some((http::header::AUTHORIZATION, format!("Basic {basic}").parse().ok()?))
     }

@@ -110,7 +110,7 @@ impl Service {
         if status.is_success() {
             return Ok(body);
         }
-        let detail = describe_error(&body).map(|detail| format!(" ({detail})")).unwrap_or_default();
+        let detail = describe_error(&body).map_or_default(|detail| format!(" ({detail})"));
         Err(refusal(Failure::Status(status), format!("answered {status}{detail}")))
     }
 }
