@@ -4,12 +4,17 @@
 #
 # It uses no feature of BuildKit, because the Docker packages of some distributions lack Buildx.
 
-# To use a mirror, set these with --build-arg. The Python image must not have an older glibc than the Rust image.
-ARG RUST_IMAGE=docker.io/library/rust:1.95-slim-trixie
-ARG PYTHON_IMAGE=docker.io/library/python:3.13-slim-trixie
+# To use a mirror, set these with --build-arg.
+ARG RUST_IMAGE=docker.io/library/rust:1.100-slim-trixie
+ARG PYTHON_IMAGE=docker.io/library/python:3.15-slim-trixie
 
-FROM ${RUST_IMAGE} AS compiler
-RUN apt-get update && apt-get install --yes --no-install-recommends make python3-venv
+FROM ${RUST_IMAGE} AS rust
+
+FROM ${PYTHON_IMAGE} AS compiler
+RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev make
+COPY --from=rust /usr/local/cargo /usr/local/cargo
+COPY --from=rust /usr/local/rustup /usr/local/rustup
+ENV CARGO_HOME=/usr/local/cargo RUSTUP_HOME=/usr/local/rustup PATH=/usr/local/cargo/bin:$PATH
 WORKDIR /source
 COPY . .
 RUN make image-wheels && mv target/image-wheels /wheels && rm -r target

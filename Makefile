@@ -226,8 +226,7 @@ dist: $(BUILDER) LICENSE-crates.txt ## Build the wheel and the sdist in dist/, a
 	@# The files in the source package have an old time, so Cargo would reuse the project's code from the last build.
 	cargo clean --quiet --release --target host-tuple --package dcos-etcd --package bbolt
 	$(MATURIN_BUILD) --release --locked --zig --sdist --out dist --target-dir $(CURDIR)/target
-	@for python in python3.13t python3.14t; do ! command -v $$python >/dev/null \
-		|| $(MATURIN_BUILD) --release --locked --zig --out dist --interpreter $$python || exit 1; done
+	@! command -v python3.15t >/dev/null || $(MATURIN_BUILD) --release --locked --zig --out dist --interpreter python3.15t
 	$(BIN)/python tools/distributions.py check
 	@touch $(DIST)
 
@@ -274,8 +273,8 @@ test-arm64: $(BUILDER) LICENSE-crates.txt etcd-binaries target/arm64-rust target
 	rm -rf target/arm64/wheel
 	PATH="$(CURDIR)/target/arm64-rust/bin:$$PATH" $(MATURIN_BUILD) --profile $(WHEEL_PROFILE) --locked --zig \
 		--target aarch64-unknown-linux-gnu --target-dir target/arm64 --out target/arm64/wheel
-	$(PIP_INSTALL) --upgrade --only-binary=:all: --platform manylinux2014_aarch64 --python-version 3.13 \
-		--target target/arm64-python/lib/python3.13/site-packages target/arm64/wheel/*.whl pytest pytest-timeout trustme
+	$(PIP_INSTALL) --upgrade --only-binary=:all: --platform manylinux2014_aarch64 --python-version 3.15 \
+		--target target/arm64-python/lib/python3.15/site-packages target/arm64/wheel/*.whl pytest pytest-timeout trustme
 	tools/arm64_python.sh -m pytest $(STRICT) $(ARGS) tests/project/check_arm64.py tests/project/test_release_files.py
 
 test-image: $(TOOLS) $(MODULE) etcd-binaries nodes target/docker $(TEST_IMAGE) ## Load the image into Docker and containerd, and run each command in it
@@ -294,7 +293,7 @@ audit: target/auditors ## Compare the crates with the RustSec advisories. Needs 
 lock: ## Pin the Python tools in tools/constraints.txt. ARGS=--upgrade takes the newest
 	$(PYTHON) -m venv target/uv
 	target/uv/bin/python -m pip install --quiet --constraint $(CONSTRAINTS) uv
-	target/uv/bin/uv pip compile --quiet --universal --python-version=3.10 --no-annotate \
+	target/uv/bin/uv pip compile --quiet --universal --python-version=3.15 --no-annotate \
 		--custom-compile-command='make lock' --group dev --group dist --group lock --output-file=$(CONSTRAINTS) $(ARGS)
 
 # One process, because several tests write into the same page.
@@ -345,8 +344,8 @@ large-database:
 setup: $(TOOLS) ## Install the development tools in .venv
 
 $(BUILDER): pyproject.toml $(CONSTRAINTS)
+	@$(PYTHON) -c 'import sys; sys.version_info >= (3, 15) or sys.exit("$(PYTHON) is older than 3.15: choose another one with make PYTHON=...")'
 	@$(PYTHON) tools/build_backend.py
-	@$(PYTHON) -c 'import sys; sys.version_info >= (3, 10) or sys.exit("$(PYTHON) is older than 3.10: choose another one with make PYTHON=...")'
 	@command -v cargo > /dev/null || { echo "Rust is missing: install it from https://rustup.rs" >&2; exit 1; }
 	@command -v $(CC) > /dev/null || { echo "a C compiler is missing: install gcc or clang" >&2; exit 1; }
 	@echo "==> Installing the build tools in $(VENV): a few seconds. Then the Rust core is compiled: $(COLD_BUILD)"
@@ -413,7 +412,7 @@ target/old-pytest: | $(TOOLS)
 
 target/cpython:
 	rm -rf $@.new
-	$(MICROMAMBA) --prefix $(CURDIR)/$@.new --relocate-prefix /opt/dcos-etcd/python python=3.13
+	$(MICROMAMBA) --prefix $(CURDIR)/$@.new --relocate-prefix /opt/dcos-etcd/python python=3.15
 	mv $@.new $@
 
 # The Python and the pytest of DC/OS.
@@ -429,11 +428,11 @@ target/centos7:
 # A Rust of its own, because a Rust that rustup has not installed can't add a target.
 target/arm64-rust:
 	rm -rf $@
-	$(MICROMAMBA) --prefix $(CURDIR)/$@ rust=1.94 rust-std-aarch64-unknown-linux-gnu=1.94 || { rm -rf $@; false; }
+	$(MICROMAMBA) --prefix $(CURDIR)/$@ rust=1.100 rust-std-aarch64-unknown-linux-gnu=1.100 || { rm -rf $@; false; }
 
 target/arm64-python:
 	rm -rf $@
-	$(MICROMAMBA) --prefix $(CURDIR)/$@ --platform linux-aarch64 python=3.13 sysroot_linux-aarch64=2.17 || { rm -rf $@; false; }
+	$(MICROMAMBA) --prefix $(CURDIR)/$@ --platform linux-aarch64 python=3.15 sysroot_linux-aarch64=2.17 || { rm -rf $@; false; }
 
 target/docker: tools/docker_programs.sh
 	rm -rf $@

@@ -131,7 +131,7 @@ def answers_read(cluster: Cluster) -> bool:
     """Return whether a linearizable read returns a key of the database."""
     try:
         return bool(connect(cluster).range(key_name(0).encode()))
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return False
 
 

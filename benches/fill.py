@@ -81,7 +81,7 @@ def write_aged_database(path: Path, keys: int) -> None:
 
 
 @contextmanager
-def stopped_server(directory: Path) -> Generator[Cluster, None, None]:
+def stopped_server(directory: Path) -> Generator[Cluster]:
     """Create a cluster of one member in a temporary directory below `directory`, without starting it."""
     with (
         tempfile.TemporaryDirectory(dir=directory) as data,
@@ -91,7 +91,7 @@ def stopped_server(directory: Path) -> Generator[Cluster, None, None]:
 
 
 @contextmanager
-def run_server(directory: Path, snapshot: Path | None = None) -> Generator[Cluster, None, None]:
+def run_server(directory: Path, snapshot: Path | None = None) -> Generator[Cluster]:
     """Run a server that is empty, or has the data of `snapshot`. A restore keeps the order of the pages."""
     with stopped_server(directory) as cluster:
         if snapshot:

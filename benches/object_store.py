@@ -8,7 +8,7 @@ from __future__ import annotations
 import itertools
 import os
 import shutil
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 
@@ -65,7 +65,7 @@ def measure_large_repository(bench: Benchmark) -> None:
     with run_server(bench.directory) as cluster:
         dcos_etcd.backup(f"{repository}/", **cluster.access)
     [archive], [manifest] = repository.glob("snapshots/*.tar.zst"), repository.glob("snapshots/*.json")
-    newest = datetime.now(timezone.utc)
+    newest = datetime.now(UTC)
     for number in range(1, BACKUPS_IN_LARGE_REPOSITORY):
         name = f"{newest - timedelta(hours=number):%Y%m%dT%H%M%SZ}-r1-{number:06x}"
         archive.with_name(f"{name}.tar.zst").hardlink_to(archive)

@@ -25,7 +25,7 @@ WORK = {
 
 PROGRAM = """
 import itertools, sys, time
-sys.path[:0] = [{client!r}] * (sys.version_info < (3, 10))
+sys.path[:0] = [{client!r}] * (sys.version_info < (3, 15))
 started = time.perf_counter()
 import dcos_etcd
 {code}

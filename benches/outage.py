@@ -150,5 +150,5 @@ def serves(master: Master) -> bool:
     """Return whether a member answers a linearizable read."""
     try:
         return bool(master.connect().range(key_name(0).encode()))
-    except (OSError, http.client.HTTPException, GatewayError, ValueError):
+    except OSError, http.client.HTTPException, GatewayError, ValueError:
         return False

@@ -78,7 +78,7 @@ class Client:
         self.ended = threading.Event()
 
     @contextmanager
-    def running(self) -> Generator[None, None, None]:
+    def running(self) -> Generator[None]:
         """Write from before the block until after it."""
         with ThreadPoolExecutor(len(self.urls)) as pool:
             writers = [pool.submit(self.write, url) for url in self.urls]

@@ -116,7 +116,7 @@ def measure_plans(bench: Benchmark, plane: Any, repository: Path) -> list[list[s
 
 
 @contextmanager
-def run_plane(directory: Path, repository: Path) -> Generator[Any, None, None]:
+def run_plane(directory: Path, repository: Path) -> Generator[Any]:
     """Run an API server with the last state of the repository, and without controllers."""
     directory.mkdir()
     with dcos_etcd.open(repository, revision=find_last_revision(repository)) as snapshot:

@@ -112,7 +112,7 @@ def create_parser(description: str | None, *, rounds: int = 3) -> argparse.Argum
 
 
 @contextmanager
-def open_benchmark(parser: argparse.ArgumentParser, *, gib: float) -> Generator[Benchmark, None, None]:
+def open_benchmark(parser: argparse.ArgumentParser, *, gib: float) -> Generator[Benchmark]:
     """Parse the options, describe the machine, and create the directory of a benchmark.
 
     Args:

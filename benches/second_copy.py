@@ -8,7 +8,7 @@ from __future__ import annotations
 import itertools
 import os
 import shutil
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 
@@ -39,7 +39,7 @@ def take_backups(directory: Path) -> None:
 def multiply(repository: Path, count: int) -> None:
     """Link the newest backup under earlier names, one for each hour, until the repository has so many."""
     files = sorted(repository.glob("snapshots/*"))[-2:]
-    now = datetime.now(timezone.utc)
+    now = datetime.now(UTC)
     for hours in range(len(list(repository.glob("snapshots/*.json"))), count):
         for file in files:
             stamp = f"{now - timedelta(hours=hours):%Y%m%dT%H%M%SZ}"

@@ -8,7 +8,7 @@ import re
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, NamedTuple
 
 from put_revisions import ObjectsToPut, PutConnection
@@ -80,7 +80,7 @@ def fill_file(connection: PutConnection, puts: list[bytes], changes: Path) -> No
 
 def create_old_files() -> dict[str, bytes]:
     """Return stand-ins for the backups and the encrypted changes of last month. `prune` does not open them."""
-    start = datetime.now(timezone.utc) - timedelta(days=30)
+    start = datetime.now(UTC) - timedelta(days=30)
     files: dict[str, bytes] = {}
     for number in range(0, PRUNED_CHANGE_FILES, PRUNED_CHANGE_FILES // PRUNED_BACKUPS):
         name = f"snapshots/{format_time(start + timedelta(seconds=number))}-r{number + 2}-4f2a9c"

@@ -49,7 +49,7 @@ def write_until(ended: threading.Event, cluster: Cluster, endpoints: Sequence[st
                 gateway.call("kv/txn", {"success": [put_op(b"/bench/client", b"value")]}, retries=0)
                 successes.append(time.perf_counter())
             break
-        except (OSError, http.client.HTTPException, GatewayError):
+        except OSError, http.client.HTTPException, GatewayError:
             failed += 1
     pairs = itertools.pairwise([*successes, time.perf_counter()])
     return Writes(failed, max(after - before for before, after in pairs))

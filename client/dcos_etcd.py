@@ -1,4 +1,4 @@
-"""`dcos_etcd` for Python 3.6 to 3.9. Each call runs in the Python of the bundle, which is a child process.
+"""`dcos_etcd` for Python 3.6 to 3.14. Each call runs in the Python of the bundle, which is a child process.
 
 This file is both ends of the pipe: the child runs it as a program. Plain values and exceptions are copied. Any other
 object stays in its process, and the other end gets a proxy.
@@ -34,7 +34,7 @@ IS_CHILD = __name__ == "__main__"
 PACKAGE = "dcos_etcd"
 FILE = Path(os.path.realpath(__file__))
 PYTHON = FILE.parent.parent / "python/bin/python3"
-NEEDS_PACKAGE = "needs Python 3.10 or later with the wheel of dcos-etcd; the client module of the bundle lacks it"
+NEEDS_PACKAGE = "needs Python 3.15 or later with the wheel of dcos-etcd; the client module of the bundle lacks it"
 UNAVAILABLE = ("aio", "pytest_plugin")
 LIBRARY_PATHS = (b"LD_LIBRARY_PATH", b"PYTHONPATH")
 PLAIN: Set[type] = {type(None), type(NotImplemented), bool, int, float, str, bytes, bytearray, tuple, list, dict, set}

@@ -18,7 +18,7 @@ import sys
 import tempfile
 import time
 from contextlib import contextmanager
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -204,7 +204,7 @@ def show_recording(shell: Shell, cluster: Cluster) -> None:
         revision = cluster.etcdctl_json("get", key)["header"]["revision"]
         wait_until_saved(recorder, repository, revision)
         time.sleep(1.1)  # the time is rounded down to a second, and must lie after the write
-        before = f"{datetime.now(timezone.utc):%Y-%m-%dT%H:%M:%SZ}"
+        before = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
         time.sleep(1.1)
         shell.run("etcdctl del --prefix /calico/")
         wait_until_saved(recorder, repository, revision + 1)

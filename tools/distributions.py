@@ -32,7 +32,7 @@ ROOT = Path(__file__).parent.parent
 DIST = ROOT / "dist"
 PACKAGE = ROOT / "python" / "dcos_etcd"
 
-OLDEST_PYTHON = (3, 10)
+OLDEST_PYTHON = (3, 15)
 
 PRINT_VERSION = "import sys, sysconfig; print(*sys.version_info[:2], bool(sysconfig.get_config_var('Py_GIL_DISABLED')))"
 
@@ -59,7 +59,7 @@ class PythonInterpreter(NamedTuple):
     path: Path
 
     def __str__(self) -> str:
-        """The name of the program, such as `python3.14t`."""
+        """The name of the program, such as `python3.15t`."""
         return f"python{self.version[0]}.{self.version[1]}{'t' if self.free_threaded else ''}"
 
 
@@ -174,7 +174,7 @@ def check_metadata(text: bytes) -> None:
     assert about.name == "dcos-etcd"
     assert str(about.license_expression) == "Apache-2.0"
     assert sorted(about.license_files or ()) == ["LICENSE", CRATES.name, RUST_LIBRARY.name]
-    assert str(about.requires_python) == ">=3.10"
+    assert str(about.requires_python) == ">=3.15"
     assert (about.description_content_type or "").startswith("text/markdown")
     description = about.description or str(parsed.get_payload())
     assert description.startswith("# dcos-etcd")

@@ -12,13 +12,9 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import tomllib
 from pathlib import Path
 from typing import Any
-
-if sys.version_info >= (3, 11):
-    import tomllib
-else:
-    import tomli as tomllib  # maturin depends on it
 
 ROOT = Path(__file__).resolve().parent.parent
 

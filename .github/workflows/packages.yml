@@ -9,7 +9,7 @@ permissions:
   contents: read
 
 env:
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
   IMAGE: ${{ vars.IMAGE }}
 
 jobs:
@@ -50,8 +50,15 @@ jobs:
         with:
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v3
+        id: python
+        with:
+          environment-name: python
+          create-args: python=3.15
+          init-shell: none
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: make dist-all bundle OTHER_TARGETS="$(uname -m)-unknown-linux-musl"
+        env:
+          PYTHON: ${{ steps.python.outputs.environment-path }}/bin/python
       - name: Run the bundle
         run: |
           tar --extract --file dist/*-linux-*.tar.xz --directory "$RUNNER_TEMP"

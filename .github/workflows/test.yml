@@ -22,7 +22,7 @@ jobs:
     # `.ci/run` needs root on Debian.
     container:
       # Each warning is an error, so a new clippy must not arrive by itself.
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       # The test machines make namespaces, cgroups and mounts, and leave orphans for the first process to reap.
       options: --privileged --init
       # The machines' overlay mounts need a plain file system below them.
@@ -37,7 +37,7 @@ jobs:
         id: python
         with:
           environment-name: python
-          create-args: python=3.11
+          create-args: python=3.15
           init-shell: none
       - name: Run .ci/run
         shell: bash

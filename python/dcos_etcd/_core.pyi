@@ -4,7 +4,7 @@
 """
 
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, Generic, Literal, TypeAlias, TypeVar, final, overload
+from typing import Any, Literal, TypeAlias, final, overload
 
 from dcos_etcd import models
 from dcos_etcd._calls.arguments import ClusterAccess, StrPath
@@ -180,7 +180,6 @@ MANAGER: str
 CONTROLLERS: list[str]
 OWN_TAINTS: list[str]
 
-_Result_co = TypeVar("_Result_co", covariant=True)
 _KeyRange: TypeAlias = dict[str, bytes | None]
 _Source: TypeAlias = str | tuple[str, str, str]
 _PathTimeAndIdentities: TypeAlias = tuple[_Source, int | None, Identities]
@@ -193,13 +192,13 @@ class Store:
     def __new__(cls, path: str) -> Store: ...
 
 @final
-class StartableTask(Generic[_Result_co]):
+class StartableTask[Result]:
     def start(self, *, pauses: bool) -> None: ...
     def is_running(self) -> bool: ...
     def next_event(self, *, wait_briefly: bool) -> tuple[str, tuple[Any, ...]] | None: ...
     def cancel(self) -> None: ...
     def shut_down(self) -> bool: ...
-    def wait(self) -> _Result_co: ...
+    def wait(self) -> Result: ...
 
 @final
 class Gate:

@@ -13,7 +13,7 @@ from dcos_etcd.models.contents import ClusterMetadata
 
 _Model = TypeVar("_Model")
 
-class Data(Generic[_Model]):
+class Data(Generic[_Model]):  # noqa: UP046 - in brackets, an unused parameter would be covariant
     """Data that `build_model` converts to this model, and to no other."""
 
     def __len__(self) -> int: ...

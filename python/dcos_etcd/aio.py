@@ -27,7 +27,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, cast, overload
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast, overload
 
 import dcos_etcd
 from dcos_etcd._base.notes import drop_frames
@@ -45,13 +45,11 @@ from dcos_etcd.exceptions import EtcdError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
-    from typing import ParamSpec
 
     from dcos_etcd._calls.arguments import ProgressArgument
     from dcos_etcd._cluster.fleet.progress import ProgressArgument as RecoveryProgressArgument
     from dcos_etcd.models import BackupReport, PutBackReport, RecoveryReport, ReplacementReport, RevertReport
 
-    P = ParamSpec("P")
 
 __all__ = [
     "Repository",
@@ -87,10 +85,8 @@ __all__ = [
     "verify",
 ]
 
-R = TypeVar("R")
 
-
-def _make_async(blocking_function: Callable[P, R]) -> Callable[P, Coroutine[Any, Any, R]]:
+def _make_async[**P, R](blocking_function: Callable[P, R]) -> Callable[P, Coroutine[Any, Any, R]]:
     """Return a coroutine function with the arguments, the result and the documentation of a blocking function."""
     create_task = task_factory(blocking_function)
 

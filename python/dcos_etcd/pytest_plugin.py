@@ -99,7 +99,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
 @pytest.hookimpl(hookwrapper=True)
 def pytest_load_initial_conftests(
     early_config: pytest.Config, parser: pytest.Parser, args: list[str]
-) -> Generator[None, object, None]:
+) -> Generator[None, object]:
     """Add the options that this run needs, after the project and the other plugins have added theirs.
 
     pytest stops if an option is added twice, and a `conftest.py` in a subdirectory can still add one later.
@@ -224,7 +224,7 @@ def _header(config: pytest.Config, tests: Sequence[pytest.Item] | None) -> list[
         return []
     try:
         choices = _installed(config).choose_for_test() if tests is None else _list_choices(config, tests)
-    except (Exception, pytest.fail.Exception):  # noqa: BLE001 - the fixtures report the error
+    except Exception, pytest.fail.Exception:  # noqa: BLE001 - the fixtures report the error
         return []
     fallback = "the fallback from PyPI; for a current one, run 'dcos-etcdctl install-etcd'"
     return [
@@ -479,7 +479,7 @@ def etcd_state(
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Result[pytest.TestReport], None]:
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Result[pytest.TestReport]]:
     """Add the logs of the etcd servers to the report of a failed test."""
     outcome = yield
     if outcome.excinfo is None and (report := outcome.get_result()).failed and report.when != "teardown":

@@ -5,11 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
-
-R = TypeVar("R")
 
 # A test fails if an operation takes so many seconds. Normally it takes less than one second.
 TIMEOUT = 120
@@ -24,7 +22,7 @@ async def expect_cancelled(work: Awaitable[object]) -> None:
         await asyncio.wait_for(work, TIMEOUT)
 
 
-async def start_task(function: Callable[..., Coroutine[Any, Any, R]], *args: Any, **options: Any) -> asyncio.Task[R]:
+async def start_task[R](function: Callable[..., Coroutine[Any, Any, R]], *args: Any, **options: Any) -> asyncio.Task[R]:
     """Start a coroutine function as a task, and return the task after its first progress event."""
     started = asyncio.Event()
     task = asyncio.ensure_future(function(*args, progress=lambda _: started.set(), **options))

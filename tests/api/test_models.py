@@ -5,7 +5,7 @@ import inspect
 import json
 import pickle
 import typing
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -96,7 +96,7 @@ def test_created_at_is_converted_to_utc() -> None:
         BackupManifest, copy_with_fields(sample_reports.MANIFEST, created_at="2026-11-22T22:04:05+01:00")
     )
 
-    assert manifest.created_at == datetime(2026, 11, 22, 21, 4, 5, tzinfo=timezone.utc)
+    assert manifest.created_at == datetime(2026, 11, 22, 21, 4, 5, tzinfo=UTC)
     assert manifest.created_at.utcoffset() == timedelta(0)
 
 

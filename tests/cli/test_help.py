@@ -29,6 +29,13 @@ def test_help_names_env_file_where_variables_apply(command: str) -> None:
     assert text.count("\n  --env-file FILE ") == (command not in ("completion", "install-etcd"))
 
 
+def test_help_is_the_same_where_colors_are_on(monkeypatch: pytest.MonkeyPatch) -> None:
+    plain = call_main("backup", "--help").stdout
+    monkeypatch.setenv("PYTHON_COLORS", "1")
+
+    assert call_main("backup", "--help").stdout == plain
+
+
 def test_help_explains_time_once() -> None:
     text = " ".join(call_main("diff", "--help").stdout.split())
 

@@ -1,6 +1,6 @@
 """Tests what users type because another command or program has it."""
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
@@ -99,7 +99,7 @@ def test_objects_warns_if_only_a_variable_makes_it_print_everything(tmp_path):
 
 
 def test_log_keeps_its_columns_in_a_line_with_before(capsys):
-    printer, time = _ChangePrinter(as_json=False), datetime(2026, 12, 17, tzinfo=timezone.utc)
+    printer, time = _ChangePrinter(as_json=False), datetime(2026, 12, 17, tzinfo=UTC)
 
     for is_late in (False, True):
         printer(SimpleNamespace(time=time, is_late=is_late, revision=2, action="created", size=1, key=b"KEY"))

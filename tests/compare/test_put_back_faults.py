@@ -147,7 +147,7 @@ def test_repeats_a_request_after_its_timeout(etcd_state: Cluster, snapshot: Path
                 report = dcos_etcd.put_back(
                     snapshot, proxy.url, prefix=key, dial_timeout=TIMEOUT, command_timeout=timeout
                 )
-            except (NoEndpointAvailableError, PutBackStoppedError):
+            except NoEndpointAvailableError, PutBackStoppedError:
                 return False
         return (report.created, report.unanswered) == (1, (UnansweredWrites(endpoint=proxy.url, creates=1),))
 

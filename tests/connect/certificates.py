@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import cache
 from ipaddress import ip_address
 from typing import Any
@@ -58,7 +58,7 @@ def issue(
 ) -> Issued:
     """Return a certificate. Without an issuer it is self-signed, and with `ca=None` it has no basic constraints."""
     private, subject = _make_key(key), x509.Name.from_rfc4514_string(f"CN={name}")
-    start, end = (datetime.now(timezone.utc) + timedelta(days=day) for day in days)
+    start, end = (datetime.now(UTC) + timedelta(days=day) for day in days)
     issuer_name, signer = (issuer.certificate.subject, issuer.key) if issuer else (subject, private)
     builder = x509.CertificateBuilder(
         issuer_name, subject, private.public_key(), x509.random_serial_number(), start, end

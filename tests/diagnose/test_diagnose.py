@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -28,8 +28,6 @@ from support.etcd.releases import oldest_and_newest
 from support.faults.faulty_servers import SilentServer
 from support.processes import pause_process
 from support.waiting import wait_until
-
-T = TypeVar("T")
 
 
 @oldest_and_newest
@@ -81,7 +79,7 @@ def test_json_output_has_the_status_of_each_member(etcd_cluster: ClusterFactory)
     assert "no answer" in get_finding(diagnosis, "member-unreachable").evidence
 
 
-def call_with_stable_status(cluster: Cluster, function: Callable[[], T]) -> tuple[T, dict[str, dict[str, Any]]]:
+def call_with_stable_status[T](cluster: Cluster, function: Callable[[], T]) -> tuple[T, dict[str, dict[str, Any]]]:
     """Calls a function, and returns its result and the `etcdctl endpoint status` of each member.
 
     Repeats this until the status does not change during the call, because of a new leader or a larger database.

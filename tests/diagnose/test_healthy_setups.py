@@ -81,7 +81,7 @@ def test_is_healthy(name, tmp_path):
         for way in list_ways(name):
             try:
                 check_way(deployment, visitor, way)
-            except AssertionError as error:  # noqa: PERF203 - the report names each way that fails
+            except AssertionError as error:
                 failures.append(f"[{way}] {error}")
     if failures:
         pytest.fail("\n".join(failures))

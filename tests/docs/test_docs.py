@@ -30,6 +30,7 @@ from support.docs.documents import (
 )
 from support.docs.examples import split_examples
 from support.docs.generated_docs import DOCS, INTERNAL_RECORDS, generate_pages
+from support.docs.page_runner import PageRunner
 from support.etcd.diagnosing import list_core_finding_ids
 from support.etcd.releases import find_etcd
 from support.paths import ROOT
@@ -41,9 +42,6 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def page_runner(tmp_path: Path) -> Iterator[PageRunner]:
-    pytest.importorskip("tomllib", reason="the documentation is tested with CPython 3.11 or newer")
-    from support.docs.page_runner import PageRunner  # noqa: PLC0415 - it needs tomllib
-
     runner = PageRunner(tmp_path, find_etcd("3.6"))
     yield runner
     runner.close()

@@ -15,14 +15,11 @@ import pytest
 import dcos_etcd
 from dcos_etcd.testing import Cluster
 from support.docs.docstrings import ON_MACHINES
+from support.docs.page_runner import SINGLE, PageRunner, use_long_timeouts
 from support.docs.stable_leaders import use_stable_leaders
 from support.etcd.releases import find_etcd
 from support.local_docker import local_docker
 from support.stores.http_server import FixedAnswerServer
-
-pytest.importorskip("tomllib", reason="the documentation is tested with CPython 3.11 or newer")
-
-from support.docs.page_runner import SINGLE, PageRunner, use_long_timeouts
 
 PACKAGE = Path(dcos_etcd.__file__).parent
 

@@ -6,7 +6,6 @@ import contextlib
 import pickle
 import re
 import shutil
-import sys
 import warnings
 from collections.abc import Iterator
 from pathlib import Path
@@ -169,7 +168,7 @@ def test_a_traceback_has_no_frame_of_the_package(kernel, call):
     lines = kernel.run_and_get_traceback(call)
 
     assert f"----> 1 {call}" in lines
-    assert [line for line in lines if line.startswith("File ")] == [] or sys.version_info < (3, 11)
+    assert [line for line in lines if line.startswith("File ")] == []
 
 
 PROGRESS = """

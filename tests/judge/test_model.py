@@ -113,7 +113,7 @@ def test_each_state_ends_healthy_without_a_loss_that_is_not_named(size):
     for states, version in list_cases(size):
         try:
             check_case(states, version)
-        except AssertionError as error:  # noqa: PERF203
+        except AssertionError as error:
             failures.append(f"{states} on {version}: {str(error).splitlines()[0]}")
 
     assert not failures, "\n".join([f"{len(failures)} states fail", *failures[:25]])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import dcos_etcd
@@ -37,9 +37,9 @@ def test_each_change_names_its_command_or_nobody(plane, tmp_path: Path) -> None:
     times = []
     for command, *_ in steps:
         # Without recorded times, a second write of a manager is seen only by its later second.
-        started = wait_for_next_second() if "web:3" in command else datetime.now(timezone.utc)
+        started = wait_for_next_second() if "web:3" in command else datetime.now(UTC)
         plane.kubectl("-n", NAMESPACE, *command.split(), stdin=json.dumps(applied))
-        times.append((started - timedelta(seconds=1), datetime.now(timezone.utc)))
+        times.append((started - timedelta(seconds=1), datetime.now(UTC)))
 
     with dcos_etcd.open(plane.backup(tmp_path / "etcd.db")) as snapshot:
         history = snapshot.kubernetes().history("deploy", "web", namespace=NAMESPACE)

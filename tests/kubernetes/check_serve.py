@@ -10,7 +10,7 @@ import select
 import struct
 import subprocess
 import termios
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -239,9 +239,9 @@ CHANGES = [
 
 def check_cells(plane, path, change):
     """Compares the cells of a changed object. In a dry run, the API server computes them and stores nothing."""
-    started = datetime.now(timezone.utc)
+    started = datetime.now(UTC)
     [row] = plane.api.send("PATCH", f"{path}?dryRun=All&includeObject=Object", change, Accept=TABLE)["rows"]
-    found, seconds = row["object"], int((datetime.now(timezone.utc) - started).total_seconds())
+    found, seconds = row["object"], int((datetime.now(UTC) - started).total_seconds())
     group, _, version = found["apiVersion"].rpartition("/")
     resource = Resource(group=group, version=version, kind=found["kind"], plural="", namespaced=True, prefix=b"")
 

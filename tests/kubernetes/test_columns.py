@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import pytest
 
@@ -13,7 +13,7 @@ from dcos_etcd.kubernetes._columns import cells, columns
 from dcos_etcd.kubernetes._columns.column import format_duration
 from dcos_etcd.kubernetes._selectors import parse_fields, parse_labels
 
-NOW = datetime(2026, 1, 2, tzinfo=timezone.utc)
+NOW = datetime(2026, 1, 2, tzinfo=UTC)
 METADATA = {"name": "a", "creationTimestamp": "2026-01-01T00:00:00Z"}
 
 

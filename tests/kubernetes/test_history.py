@@ -217,7 +217,7 @@ def test_changes_of_a_real_cluster(stored) -> None:
         "spec.template.spec.containers[web].image  registry.example/web:1.0 -> registry.example/web:1.1": "kubectl-set",
         "spec.replicas  2 -> 3": "kubectl",
     }
-    times = {name: datetime.fromisoformat(one.time.replace("Z", "+00:00")) for name, one in stored.moments.items()}
+    times = {name: datetime.fromisoformat(one.time) for name, one in stored.moments.items()}
     image, scale = found.values()
     assert times["start"] <= image.time <= times["image"] <= scale.time <= times["scale"]
     assert history.hidden > 5

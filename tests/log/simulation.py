@@ -1,7 +1,7 @@
 """Simulates the writes of programs and of one operation on plain keys, and stores them as recorded changes."""
 
 import random
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from itertools import count
 
 from dcos_etcd import _core
@@ -68,7 +68,7 @@ class Timeline:
 
 
 def _to_time(second):
-    return datetime.fromtimestamp(START + second, timezone.utc)
+    return datetime.fromtimestamp(START + second, UTC)
 
 
 class Accident(Timeline):

@@ -4,7 +4,7 @@ import itertools
 import os
 import shutil
 from contextlib import ExitStack, suppress
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -95,7 +95,7 @@ def stage(setup):
     write_files(side / "snap", {"db": b"new"})
     write_files(side / "wal", {min(OLD): b"new"})
     fixed = {"source": "", "revision": 1, "time": None, "new_revision": 2, "token": "", "members": ()}
-    recovery = journal.Recovery(id="1", number=1, planned_at=datetime(2026, 1, 1, tzinfo=timezone.utc), **fixed)
+    recovery = journal.Recovery(id="1", number=1, planned_at=datetime(2026, 1, 1, tzinfo=UTC), **fixed)
     staged = journal.Staged(inode=side.stat().st_ino, cluster_id="1", sha256="", hash=0, last_index=1)
     inode = dcos_etcd._core.member_inode(str(setup.data_dir))
     before = journal.Before(inode=inode, cluster_id=None, was_started=True, had_quorum=True, voters=1, dependents=())

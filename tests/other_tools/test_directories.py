@@ -10,7 +10,7 @@ import re
 import shutil
 import tempfile
 from contextlib import closing
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import NamedTuple
 
@@ -28,7 +28,7 @@ from support.stores import age
 from support.stores.backup_directories import LAYOUTS, cron, k3s, kops, openshift, talos, write_files
 from support.waiting import wait_until
 
-TIMES = [datetime(2026, 1, day, 3, 4, tzinfo=timezone.utc) for day in (2, 3, 4)]
+TIMES = [datetime(2026, 1, day, 3, 4, tzinfo=UTC) for day in (2, 3, 4)]
 HOUR = timedelta(hours=1)
 
 
@@ -348,7 +348,7 @@ def test_opens_a_limited_number_of_unknown_files(tmp_path):
 
 def test_reads_local_times_in_the_zone_of_the_machine(sample, tmp_path):
     write_files(tmp_path, {"snapshot_2026-01-02_120400.db": sample.snapshots[0]})
-    ahead = datetime.now(timezone.utc) + 20 * HOUR
+    ahead = datetime.now(UTC) + 20 * HOUR
     write_files(tmp_path, {f"snapshot_{ahead:%F_%H%M%S}.db": sample.snapshots[1]})
 
     listed = run("list", tmp_path, "-w", "json", env={**os.environ, "TZ": "JST-9"})
@@ -470,8 +470,8 @@ def test_a_stray_file_does_not_replace_changes_from_before_the_oldest_backup(sam
         cluster.put("/key", "recorded")
         wait_until(lambda: "recorded" in newest())
         [first] = repository.list().snapshots
-        at = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(seconds=1)
-        wait_until(lambda: datetime.now(timezone.utc) > at + timedelta(seconds=1))
+        at = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=1)
+        wait_until(lambda: datetime.now(UTC) > at + timedelta(seconds=1))
         cluster.put("/key", "later")
         repository.backup(**cluster.access)
         wait_until(lambda: any(one.last_revision == 3 for one in repository.list().spans))
@@ -506,7 +506,7 @@ def test_the_clock_after_a_year_is_not_read_as_its_day(sample, tmp_path, form):
     ],
 )
 def test_a_date_in_the_name_of_a_node_is_not_the_time(form, sample, tmp_path):
-    nodes = [datetime(year, 1, 15, 9, 30, tzinfo=timezone.utc) for year in (2025, 2024, 2024)]
+    nodes = [datetime(year, 1, 15, 9, 30, tzinfo=UTC) for year in (2025, 2024, 2024)]
     for node, time, snapshot in zip(nodes, TIMES, sample.snapshots, strict=True):
         write_files(tmp_path, {form.format(node=node, time=time, unix=f"{time.timestamp():.0f}"): snapshot})
 

@@ -6,7 +6,7 @@ import random
 import re
 import subprocess
 import sys
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from threading import Event
 
@@ -73,7 +73,7 @@ def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> N
             assert (found.revision, found.hash, found.compact_revision) == (revision, *expected)
 
     with pytest.warns(dcos_etcd.SnapshotWarning, match="nothing was recorded between then and"):
-        snapshot = dcos_etcd.open(repository, at=datetime.now(timezone.utc) + timedelta(hours=1))
+        snapshot = dcos_etcd.open(repository, at=datetime.now(UTC) + timedelta(hours=1))
     with snapshot:
         assert snapshot.revision == end
 

@@ -9,7 +9,7 @@ import signal
 import socket
 import threading
 import time
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -114,8 +114,8 @@ def test_a_clean_stop_updates_the_status(scratch: Path) -> None:
         wait_until(status.exists)
         first = repository.list().changes_saved_until
         revision = connect(cluster).put(b"key", b"value")
-        wait_until(lambda: datetime.now(timezone.utc) > first + timedelta(seconds=2))
-        before_stop = datetime.now(timezone.utc).replace(microsecond=0)
+        wait_until(lambda: datetime.now(UTC) > first + timedelta(seconds=2))
+        before_stop = datetime.now(UTC).replace(microsecond=0)
 
     assert repository.list().changes_saved_until >= before_stop
     assert json.loads(status.read_text())["last_revision"] == revision

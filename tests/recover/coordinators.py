@@ -12,15 +12,13 @@ import tempfile
 import threading
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, Self
 
 from recover.sites import build_command
 from support.machines.hosts import TEMPORARY
 from support.waiting import TIMEOUT, wait_until
 
 if TYPE_CHECKING:
-    from typing_extensions import Self
-
     from recover.sites import Site
     from support.machines.hosts import Host
 

@@ -7,7 +7,7 @@ import re
 import shutil
 import sys
 import time
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -358,7 +358,7 @@ def test_a_paused_member_goes_on_and_is_not_replaced(site):
 
 
 def test_certificates_that_break_the_next_restart_are_named(own_site):
-    member, now = own_site.members[2], datetime.now(timezone.utc)
+    member, now = own_site.members[2], datetime.now(UTC)
 
     def issue(name, days):
         validity = {"not_before": now - timedelta(days=9), "not_after": now + timedelta(days=days)}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import pytest
 import trustme
@@ -16,7 +16,7 @@ PEER_KEY = f"{PKI}/peer.key"
 
 def issue(site: Site, member, fault: str | None = None) -> None:
     authority = trustme.CA() if fault == "other CA" else site.group.authority
-    end = datetime(2020, 1, 1, tzinfo=timezone.utc) if fault == "expired" else None
+    end = datetime(2020, 1, 1, tzinfo=UTC) if fault == "expired" else None
     address = "10.0.0.1" if fault == "copied" else member.ip
     member.write_certificate("peer", authority.issue_cert(address, not_after=end))
 

@@ -12,7 +12,7 @@ import sys
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -303,7 +303,7 @@ def test_damaged_changes_are_an_alarm_but_no_problem_of_the_backup(
 ) -> None:
     for changes in tmp_path.glob("backups/changes/*.zst"):
         changes.write_bytes(b"damaged")
-    now = datetime.now(timezone.utc)
+    now = datetime.now(UTC)
 
     drilled = run("drill", repository.path, f"--at={now:%Y-%m-%dT%H:%M:%SZ}", "--members=1", "--quiet")
 

@@ -6,7 +6,7 @@ import re
 import shutil
 import time
 from contextlib import contextmanager
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pyarrow as pa
 import pytest
@@ -109,7 +109,7 @@ def follow(selection, message):
 
 
 def list_seconds(restorable):
-    start, end = (datetime.fromisoformat(restorable[key].replace("Z", "+00:00")) for key in ("started_at", "ended_at"))
+    start, end = (datetime.fromisoformat(restorable[key]) for key in ("started_at", "ended_at"))
     return [start + timedelta(seconds=second) for second in range(int((end - start).total_seconds()) + 1)]
 
 
@@ -367,7 +367,7 @@ def test_age_for_several_members_has_a_warning_with_the_fixed_time(site):
     with site.record():
         moment = wait_for_time_between_changes(site.cluster)
         wait_for_next_second()
-        before = datetime.now(timezone.utc).replace(microsecond=0)
+        before = datetime.now(UTC).replace(microsecond=0)
         by_age = site.plan(site.path, "--at=1s")
         site.save(b"later")
 

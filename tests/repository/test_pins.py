@@ -1,6 +1,6 @@
 """Tests the ways to keep a backup for long: pins, and the yearly rule."""
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import pytest
 
@@ -65,7 +65,7 @@ def test_a_single_file_needs_no_pin(small_cluster, tmp_path):
 
 def test_keeps_the_last_backup_of_each_year(tmp_path):
     days = [(2017, 5, 1), (2019, 1, 1), (2019, 12, 31), (2020, 1, 1), (2020, 6, 1)]
-    names = [add_fake_backup(tmp_path, datetime(*day, tzinfo=timezone.utc)) for day in days]
+    names = [add_fake_backup(tmp_path, datetime(*day, tzinfo=UTC)) for day in days]
 
     call_main("prune", tmp_path, "--keep-yearly=3", "--keep-within=0", "--yes")
 

@@ -8,7 +8,7 @@ import os
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -123,7 +123,7 @@ def test_check_finds_a_stopped_recorder(tmp_path: Path) -> None:
     status.parent.mkdir()
 
     def find_alarms(age: timedelta) -> list[dcos_etcd.models.RepositoryAlarm]:
-        saved_until = datetime.now(timezone.utc) - age
+        saved_until = datetime.now(UTC) - age
         status.write_text(json.dumps({"saved_until": int(saved_until.timestamp()), "last_revision": 7}))
         return [*dcos_etcd.Repository(tmp_path).check().alarms]
 
@@ -140,7 +140,7 @@ def test_check_finds_a_stopped_recorder(tmp_path: Path) -> None:
 
 def add_current_recording_status(path: Path, last_revision: int = 20) -> None:
     (path / "changes").mkdir(exist_ok=True)
-    status = {"saved_until": int(datetime.now(timezone.utc).timestamp()), "last_revision": last_revision}
+    status = {"saved_until": int(datetime.now(UTC).timestamp()), "last_revision": last_revision}
     (path / "changes" / "recording-status.json").write_text(json.dumps(status))
 
 
@@ -217,7 +217,7 @@ def test_finds_gap_before_a_history_without_changes(tmp_path: Path) -> None:
 
 def test_lists_changes_before_the_oldest_backup_as_gap(tmp_path: Path) -> None:
     add_fake_changes(tmp_path, timedelta(hours=1), "r5-r9")
-    recently = datetime.now(timezone.utc) - timedelta(minutes=2)
+    recently = datetime.now(UTC) - timedelta(minutes=2)
     add_fake_changes(tmp_path, recently, "r10-r20", previous_id=1)
     add_fake_backup(tmp_path, recently, revision=12)
 
@@ -255,7 +255,7 @@ def test_restore_refuses_a_bad_newest_backup(cluster: Cluster, tmp_path: Path) -
 
 def test_prints_overlapping_ranges_as_one(tmp_path: Path) -> None:
     for hour, revision in ((1, 2), (3, 45), (8, 60)):
-        add_fake_backup(tmp_path, datetime(2020, 1, 1, hour, tzinfo=timezone.utc), revision)
+        add_fake_backup(tmp_path, datetime(2020, 1, 1, hour, tzinfo=UTC), revision)
     (tmp_path / "changes").mkdir()
     # A second recorder has run for less than a second at 05:00.
     ranges = [("01", "04", "r2-r50"), ("05", "05", "r70-r71"), ("03", "06", "r40-r90"), ("02", "07", "r30-r95")]
@@ -310,7 +310,7 @@ def test_selects_a_backup_by_its_time(tmp_path: Path) -> None:
     [old, _] = [add_fake_backup(tmp_path, age) for age in (3 * hour, hour)]
 
     with pytest.raises(dcos_etcd.NotASnapshotError, match=old):
-        dcos_etcd.Repository(tmp_path).open(at=datetime.now(timezone.utc) - 2 * hour)
+        dcos_etcd.Repository(tmp_path).open(at=datetime.now(UTC) - 2 * hour)
     assert f"{old}.tar.zst is not an etcd snapshot" in call_main("restore", tmp_path, "--at", "2h", "--dry-run").stderr
     too_early = call_main("restore", tmp_path, "--at", "2020-12-01 06:30", "--dry-run").stderr
     assert f"no backup from 2020-12-01T06:30:00Z or earlier; the oldest one is {old}" in too_early
@@ -339,7 +339,7 @@ def test_commands_read_backup_by_time(cluster: Cluster, tmp_path: Path) -> None:
     with dcos_etcd.open(path) as snapshot:
         for a, message in ((snapshot, "the snapshot is already open"), (cluster.endpoints, "use `revision_a`")):
             with pytest.raises(dcos_etcd.InvalidArgumentError, match=message):
-                dcos_etcd.compare(a, path, at_a=datetime.now(timezone.utc))
+                dcos_etcd.compare(a, path, at_a=datetime.now(UTC))
 
 
 def test_check_writes_metrics_and_returns_the_status(tmp_path: Path) -> None:

@@ -3,7 +3,7 @@
 import json
 import re
 import shlex
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -207,7 +207,7 @@ def test_recorded_changes_show_a_loss_that_the_backups_hide(cluster, repository)
 
 
 def test_a_loss_shows_in_the_files_of_another_tool(cluster, scratch):
-    now, files = datetime.now(timezone.utc), []
+    now, files = datetime.now(UTC), []
     for hours, count in [(4, 300), (3, 0), (2, 1), (1, 1)]:
         if count == 0:
             start_empty(cluster)
@@ -231,7 +231,7 @@ def test_a_loss_shows_in_the_files_of_another_tool(cluster, scratch):
     ],
 )
 def test_decides_by_ids_and_raft_indexes(tmp_path, seconds, revision, manifest, is_reset):
-    start = datetime.now(timezone.utc) - timedelta(days=1)
+    start = datetime.now(UTC) - timedelta(days=1)
     add_fake_backup(tmp_path, start, 1000, cluster_id="a1", raft_index=2000)
     add_fake_backup(tmp_path, start + timedelta(seconds=seconds), revision, **{"cluster_id": "a1", **manifest})
 

@@ -1,6 +1,6 @@
 """Tests that reports name what an operator would not expect: plaintext, a missing manifest, and the age of data."""
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import pytest
 
@@ -38,6 +38,6 @@ def test_a_restore_reports_the_time_of_its_data(small_cluster, repository, tmp_p
     [backup] = repository.list().snapshots
 
     assert data_time(repository, at=backup.created_at) == backup.created_at
-    assert before_change <= data_time(repository) <= datetime.now(timezone.utc)
+    assert before_change <= data_time(repository) <= datetime.now(UTC)
     assert data_time(backup.path) == dcos_etcd.verify(backup.path).manifest.created_at
     assert data_time(backup.path, revision=backup.revision - 1) is None

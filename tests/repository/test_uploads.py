@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import partial
 from uuid import uuid4
 
@@ -27,7 +27,7 @@ def test_outlasts_outages(object_store, etcd_state, url) -> None:
     attempts, request_times = Counter(), []
 
     def choose_fault(request: str) -> str | int | None:
-        request_times.append(datetime.now(timezone.utc))
+        request_times.append(datetime.now(UTC))
         for pattern, fault, length in outages:
             if re.match(pattern, request):
                 attempts[pattern] += 1

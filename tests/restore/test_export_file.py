@@ -8,7 +8,7 @@ import shlex
 import shutil
 import subprocess
 import zipfile
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import pytest
 
@@ -157,7 +157,7 @@ def test_an_archive_has_the_time_of_its_data(past, tmp_path):
     ).manifest
 
     assert (manifest.created_at, manifest.revision, len(manifest.members)) == (time, 4, 1)
-    assert time < datetime.now(timezone.utc)
+    assert time < datetime.now(UTC)
 
 
 def test_an_encrypted_file_in_a_bucket(past, object_store, tmp_path):

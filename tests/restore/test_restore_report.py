@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -81,7 +81,7 @@ def test_next_step_names_the_same_data_in_a_growing_repository(etcd_cluster: Clu
         revision = connect(source).put(b"key", b"2")
         wait_until(lambda: call_main("restore", *flags, f"--revision={revision}", "--dry-run").returncode == 0)
         wait_for_next_second()
-    moments = ([], [f"--revision={revision}"], ["--at=now"], [f"--at={datetime.now(timezone.utc):%FT%TZ}"])
+    moments = ([], [f"--revision={revision}"], ["--at=now"], [f"--at={datetime.now(UTC):%FT%TZ}"])
     outputs = [call_main("restore", *flags, *moment).stdout for moment in moments]
     with pytest.raises(dcos_etcd.InvalidArgumentError, match=f"has revisions up to {revision},"):
         repository.restore(data_dir=tmp_path / "data", revision=revision - 1, bump_revision=1, dry_run=True)

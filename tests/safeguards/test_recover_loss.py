@@ -1,7 +1,7 @@
 """The plan of a recovery shows which keys are lost, and how old its data is."""
 
 import os
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from unittest import mock
 
 import pytest
@@ -75,7 +75,7 @@ def test_a_plan_without_lost_revisions_names_the_users(single, tmp_path):
 
 
 def test_shows_the_date_of_a_snapshot_of_etcdctl(single, tmp_path):
-    path, time = tmp_path / "snapshot.db", datetime(2026, 3, 1, 4, 30, tzinfo=timezone.utc)
+    path, time = tmp_path / "snapshot.db", datetime(2026, 3, 1, 4, 30, tzinfo=UTC)
     single.cluster.etcdctl("snapshot", "save", str(path))
     os.utime(path, (time.timestamp(), time.timestamp()))
 

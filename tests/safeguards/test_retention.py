@@ -3,7 +3,7 @@
 import shutil
 import subprocess
 import sys
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -21,7 +21,7 @@ HOURS = (120, 96, 50, 47, 2, 1)
 @pytest.fixture
 def repository(tmp_path):
     """Has a backup from each of `HOURS` ago, and a change file after it."""
-    now = datetime.now(timezone.utc)
+    now = datetime.now(UTC)
     for number, hours in enumerate(HOURS, 1):
         add_fake_backup(tmp_path, now - timedelta(hours=hours), revision=1000 * number)
         add_fake_changes(tmp_path, now - timedelta(hours=hours - 0.5), f"r{1000 * number + 1}-r{1000 * number + 9}")

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from itertools import count
 from pathlib import Path
-from typing import Any
+from typing import Any, Self
 
 from dcos_etcd._servers.processes import spawn_process
 from support.paths import ROOT
@@ -40,7 +40,7 @@ class Patroni:
         self.confirmed: set[int] = set()
         self.splits = 0
 
-    def __enter__(self) -> Patroni:  # noqa: PYI034 - Python 3.10 has no Self
+    def __enter__(self) -> Self:
         with ExitStack() as stack:
             self._directory = Path(tempfile.mkdtemp(prefix="patroni-"))  # the path of a socket must be short
             stack.callback(shutil.rmtree, self._directory, ignore_errors=True)

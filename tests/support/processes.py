@@ -20,7 +20,7 @@ def is_running(pid: int) -> bool:
     try:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
         return state != "Z" or len([*Path(f"/proc/{pid}/task").iterdir()]) > 1
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
 
 
@@ -28,7 +28,7 @@ def is_paused(pid: int) -> bool:
     """Returns whether SIGSTOP has reached all threads of a process."""
     try:
         stats = [path.read_text() for path in Path(f"/proc/{pid}/task").glob("*/stat")]
-    except (FileNotFoundError, ProcessLookupError):  # a thread has just ended
+    except FileNotFoundError, ProcessLookupError:  # a thread has just ended
         return False
     return {stat.rpartition(")")[2].split()[0] for stat in stats} == {"T"}
 

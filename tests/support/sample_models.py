@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -172,7 +172,7 @@ INSPECTION = build_model(
 STORED_BACKUP = StoredBackup(
     name="20261217T060000Z-r12345-4f2a9c",
     path=Path("<b>backups</b>/snapshots/20261217T060000Z-r12345-4f2a9c.tar.zst"),
-    created_at=datetime(2026, 12, 17, 6, tzinfo=timezone.utc),
+    created_at=datetime(2026, 12, 17, 6, tzinfo=UTC),
     revision=12345,
     size=7000,
     encrypted=True,
@@ -183,15 +183,15 @@ RECORDED_CHANGES = RecordedRevisionRange(
     start_reason="compacted",
     first_revision=12300,
     last_revision=12400,
-    started_at=datetime(2026, 12, 17, 5, 59, tzinfo=timezone.utc),
-    ended_at=datetime(2026, 12, 17, 6, 5, tzinfo=timezone.utc),
+    started_at=datetime(2026, 12, 17, 5, 59, tzinfo=UTC),
+    ended_at=datetime(2026, 12, 17, 6, 5, tzinfo=UTC),
     backup_names=(STORED_BACKUP.name,),
 )
 
 FAILED_DRILL = DrillResult(
     backup=STORED_BACKUP.name,
     revision=None,
-    finished_at=datetime(2026, 12, 17, 7, tzinfo=timezone.utc),
+    finished_at=datetime(2026, 12, 17, 7, tzinfo=UTC),
     seconds=2.5,
     members=0,
     failure="<b>m1</b> exited with status 2",

@@ -7,9 +7,7 @@ import pickle
 import shutil
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar, cast
-
-T = TypeVar("T")
+from typing import cast
 
 
 class SharedFiles:
@@ -20,7 +18,7 @@ class SharedFiles:
         self.directory.mkdir(exist_ok=True)
         self._results: dict[str, object] = {}
 
-    def get_or_make(self, name: str, make: Callable[[Path], T]) -> T:
+    def get_or_make[T](self, name: str, make: Callable[[Path], T]) -> T:
         """Returns the result of `make`, which runs only in the first process that asks for this name.
 
         Args:
@@ -31,7 +29,7 @@ class SharedFiles:
             self._results[name] = self._load_or_make(name, make)
         return cast("T", self._results[name])
 
-    def _load_or_make(self, name: str, make: Callable[[Path], T]) -> T:
+    def _load_or_make[T](self, name: str, make: Callable[[Path], T]) -> T:
         directory, result = self.directory / name, self.directory / f"{name}.pickle"
         # The kernel releases the lock when the process ends, even if it is killed.
         with (self.directory / f"{name}.lock").open("w") as lock:

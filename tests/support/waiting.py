@@ -5,12 +5,9 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Callable
-from datetime import datetime, timedelta, timezone
-from typing import TypeVar
+from datetime import UTC, datetime, timedelta
 
 from dcos_etcd.testing import Cluster, Member
-
-T = TypeVar("T")
 
 TIMEOUT = 60
 """Seconds until a condition must be true."""
@@ -19,7 +16,7 @@ FIRST_PAUSE, MAX_PAUSE = 0.02, 0.2
 """Seconds between two checks of a condition."""
 
 
-def repeat_until(action: Callable[[], T], is_expected: Callable[[T], object], timeout: float = TIMEOUT) -> T:
+def repeat_until[T](action: Callable[[], T], is_expected: Callable[[T], object], timeout: float = TIMEOUT) -> T:
     """Repeats an action until its result is as expected, and returns the result. Raises an error after a minute.
 
     The pauses grow, because an action such as reading the metrics of a server needs much CPU time.
@@ -32,15 +29,15 @@ def repeat_until(action: Callable[[], T], is_expected: Callable[[T], object], ti
     return result
 
 
-def wait_until(check: Callable[[], T], timeout: float = TIMEOUT) -> T:
+def wait_until[T](check: Callable[[], T], timeout: float = TIMEOUT) -> T:
     """Repeats a check until its result is true, and returns the result. Raises an error after a minute."""
     return repeat_until(check, bool, timeout)
 
 
 def wait_for_next_second() -> datetime:
     """Waits until the next full second has begun, and returns it. A repository stores times in full seconds."""
-    second = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(seconds=1)
-    wait_until(lambda: datetime.now(timezone.utc) >= second)
+    second = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=1)
+    wait_until(lambda: datetime.now(UTC) >= second)
     return second
 
 

@@ -4,7 +4,7 @@ import os
 import re
 import subprocess
 import zoneinfo
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -18,7 +18,7 @@ from support.paths import ROOT
 
 pytestmark = pytest.mark.usefixtures("zone")
 
-NOW = datetime(2026, 12, 17, 12, tzinfo=timezone.utc)
+NOW = datetime(2026, 12, 17, 12, tzinfo=UTC)
 BERLIN = "CET-1CEST,M3.5.0,M10.5.0/3"
 LONDON = "GMT0BST,M3.5.0/1,M10.5.0"
 needs_tzdata = pytest.mark.skipif(not Path("/usr/share/zoneinfo/Europe/Berlin").exists(), reason="tzdata is missing")
@@ -201,7 +201,7 @@ def test_marks_each_time_that_moves():
 
 def test_an_object_needs_a_zone_unless_the_machine_uses_utc(zone):
     pandas = pytest.importorskip("pandas")
-    midnight = datetime(2020, 12, 7, tzinfo=timezone.utc)
+    midnight = datetime(2020, 12, 7, tzinfo=UTC)
     naive = (date(2020, 12, 7), midnight.replace(tzinfo=None), pandas.Timestamp("2020-12-07 00:00:00.000000001"))
     assert {choose_moment(at, None).at for at in naive} == {midnight.timestamp()}
 

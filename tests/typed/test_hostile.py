@@ -5,7 +5,7 @@ import inspect
 import re
 import socket
 from contextlib import suppress
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from itertools import product
 from unittest.mock import Mock
@@ -32,7 +32,7 @@ ADDRESSES = ("--endpoints", "--discovery-srv", "--ping-url")
 OBJECTS = (
     *(-1, 0, 2**32, 2**63 - 1, 2**64 - 1, 10**5000, 1e-12, 1e300, float("nan"), float("inf"), Decimal("NaN"), True),
     *(timedelta.max, timedelta.min, timedelta(), date.min, date.max, datetime.min, datetime.max),  # noqa: DTZ901
-    *(datetime.max.replace(tzinfo=timezone.utc), datetime.min.replace(tzinfo=timezone.max), b"1", [], "\0", "\ud800"),
+    *(datetime.max.replace(tzinfo=UTC), datetime.min.replace(tzinfo=timezone.max), b"1", [], "\0", "\ud800"),
     *("", "nan", "9" * 5000, *UNITS),
 )
 QUANTITIES = (

@@ -1,14 +1,11 @@
 """A plugin for pytest that turns each skip into a failure, so that a missing program can't hide tests from CI."""
 
 from collections.abc import Generator
-from typing import TypeVar
 
 import pytest
 
-Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
-
-def _refuse_skip(report: Report) -> Report:
+def _refuse_skip[Report: (pytest.TestReport, pytest.CollectReport)](report: Report) -> Report:
     if report.skipped and not hasattr(report, "wasxfail"):
         reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
         report.outcome, report.longrepr = "failed", f"this run may skip nothing. {reason}"

@@ -2,8 +2,7 @@
 
 If `DCOS_ETCD_TEST_REFUSALS` names a directory, a `.pth` file in `.venv` calls `install` when an interpreter starts.
 The guarded modules are then compiled with a call in each refusal, which appends a line to the log at once. So the
-measurement follows subprocesses, survives a kill, and slows no other code down. A tracer would cost a third more CPU,
-and `sys.monitoring` needs Python 3.12.
+measurement follows subprocesses, survives a kill, and slows no other code down. A tracer would cost a third more CPU.
 """
 
 from __future__ import annotations

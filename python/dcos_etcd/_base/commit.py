@@ -39,7 +39,7 @@ def describe_checkout(root: Path) -> str | None:
     try:
         commit = git("rev-parse", "--short=10", "HEAD").strip()
         return f"{commit}-dirty" if git("status", "--porcelain", "--untracked-files=normal") else commit
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return None
 
 

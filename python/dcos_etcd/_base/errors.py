@@ -8,8 +8,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, ClassVar
 
-from dcos_etcd._base.notes import add_note
-
 _PUBLIC_MODULE = "dcos_etcd.exceptions"
 """The module that tracebacks and pickles name."""
 
@@ -42,7 +40,7 @@ class EtcdError(Exception):
         self.message = message
         # The details of an unpickled exception have its notes, which replace this one.
         if (hint := details.get("_hint", self._hint)) is not None:
-            add_note(self, f"hint: {hint}")
+            self.add_note(f"hint: {hint}")
         if self._errno is not None:
             details |= {"errno": self._errno, "strerror": os.strerror(self._errno), "filename": details["path"]}
         for name, value in details.items():

@@ -1,14 +1,8 @@
-"""Points warnings and errors to the caller, and adds notes to exceptions, also in Python 3.10."""
+"""Points warnings and errors to the caller, and reads the notes of exceptions."""
 
 import sys
 import warnings
 from types import FrameType
-
-
-def add_note(error: BaseException, note: str) -> None:
-    """Add a note to an exception. Python 3.11 and later print it below the message."""
-    existing: list[str] = error.__dict__.setdefault("__notes__", [])
-    existing.append(note)
 
 
 def get_notes(error: BaseException) -> tuple[str, ...]:
@@ -30,10 +24,7 @@ def is_inner_call() -> bool:
 
 
 def drop_frames(error: BaseException) -> None:
-    """Remove the traceback of an expected error and of its causes, unless a callback of the caller has raised it.
-
-    Python 3.10 restores the traceback when the error is raised again.
-    """
+    """Remove the traceback of an expected error and of its causes, unless a callback of the caller has raised it."""
     if error.__traceback__ and is_from_package(error):
         error.__traceback__ = None
         for earlier in filter(None, (error.__cause__, error.__context__)):

@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Iterable
 from datetime import timedelta
 from pathlib import Path
-from typing import Any, TypeAlias, TypeGuard, TypeVar, cast
+from typing import Any, TypeAlias, TypeGuard, cast
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import USER_FLAGS, UserFlags
@@ -24,7 +24,6 @@ ProgressArgument: TypeAlias = bool | Callable[[Progress], object] | None
 Duration: TypeAlias = float | timedelta | str
 Rate: TypeAlias = int | str | None
 
-T = TypeVar("T")
 
 DEFAULT_ENDPOINTS = ("http://127.0.0.1:2379",)
 PING_SCHEMES = ("https://", "http://")
@@ -149,7 +148,7 @@ def to_names(argument: str, given: str | Iterable[str] | None) -> tuple[str, ...
     return names
 
 
-def parse_argument(argument_name: str, parse: Callable[[str], T], text: str) -> T:
+def parse_argument[T](argument_name: str, parse: Callable[[str], T], text: str) -> T:
     """Parse text as the command line does, or raise `InvalidArgumentError` with the name of the argument."""
     try:
         return parse(text)

@@ -6,7 +6,6 @@ from collections.abc import Generator
 from contextlib import contextmanager
 from dataclasses import replace
 
-from dcos_etcd._base.notes import add_note
 from dcos_etcd._calls.tasks import StartableTask, run_task
 
 
@@ -71,7 +70,7 @@ def in_background(task: StartableTask[None]) -> Generator[None]:
     except BaseException as error:
         thread.stop()
         if thread.error is not None:
-            add_note(error, f"the task in the background has failed too: {type(thread.error).__name__}: {thread.error}")
+            error.add_note(f"the task in the background has failed too: {type(thread.error).__name__}: {thread.error}")
         raise
     thread.stop()
     if thread.error is not None:

@@ -45,7 +45,7 @@ class Bridge:
     `pyo3-async-runtimes` gets this object in place of the loop, because it prints a traceback if a loop is closed.
     """
 
-    def __init__(self, task: "_core.StartableTask[object]") -> None:
+    def __init__(self, task: _core.StartableTask[object]) -> None:
         self._task = task
         self._loop = asyncio.get_running_loop()
         self._gate = _open_gate(os.getpid())

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from functools import cache, wraps
-from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from dcos_etcd._calls import log
 from dcos_etcd._calls.waiting import wait_for
@@ -17,14 +17,12 @@ from dcos_etcd._calls.waiting import wait_for
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
 _PENDING: ContextVar[list[Coroutine[Any, Any, object]] | None] = ContextVar("_PENDING", default=None)
 """The coroutines that `call_async` is about to await."""
 
 
-def wrap_callbacks(function: Callable[P, R], loop: AbstractEventLoop | None = None) -> Callable[P, R]:
+def wrap_callbacks[**P, R](function: Callable[P, R], loop: AbstractEventLoop | None = None) -> Callable[P, R]:
     """Return a function whose arguments `on_...` may return a coroutine. It runs on `loop`, if there is one."""
 
     @wraps(function)

@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import threading
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
-from dcos_etcd._base.notes import add_note
 from dcos_etcd._calls.tasks import Task
 from dcos_etcd._calls.waiting import CALLER, POLL_INTERVAL, Caller, CancelledError
 
@@ -18,10 +17,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from contextlib import AbstractContextManager
 
-R = TypeVar("R")
 
-
-class Job(Task[R]):
+class Job[R](Task[R]):
     """Work that was not started yet. `progress` yields the function that gets what the work reports."""
 
     def __init__(self, work: Callable[[Caller], R], progress: AbstractContextManager[Callable[[Any], object]]) -> None:
@@ -43,7 +40,7 @@ class Job(Task[R]):
                 self._caller.is_cancelled = True
                 with suppress(KeyboardInterrupt):
                     self._ended.wait()
-                add_note(error, self._caller.note)
+                error.add_note(self._caller.note)
                 raise
         return self._result()
 
@@ -65,7 +62,7 @@ class Job(Task[R]):
                 while not self._ended.is_set():
                     with suppress(asyncio.CancelledError):
                         await asyncio.sleep(POLL_INTERVAL)
-                add_note(error, self._caller.note)
+                error.add_note(self._caller.note)
                 raise
         return self._result()
 

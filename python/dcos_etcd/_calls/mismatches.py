@@ -48,7 +48,7 @@ def _resolve(annotation: object, function: Callable[..., object]) -> object:
         names.update(vars(module))
     try:
         return eval(annotation, {}, names)  # noqa: S307 - an annotation of this package
-    except (TypeError, AttributeError):
+    except TypeError, AttributeError:
         return object
 
 

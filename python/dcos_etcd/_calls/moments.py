@@ -2,7 +2,7 @@
 
 import re
 from dataclasses import dataclass
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta
 from typing import Literal, TypeAlias
 
 from dcos_etcd import _core
@@ -90,7 +90,7 @@ def _to_seconds(name: str, at: date) -> int:
     try:
         plain = _to_plain(at)
         seconds = max(0, int(plain.timestamp()))
-    except (OverflowError, ValueError, TypeError, OSError):
+    except OverflowError, ValueError, TypeError, OSError:
         raise InvalidArgumentError(f"{name}: {at} is out of range") from None
     if plain.utcoffset() is None:
         try:
@@ -121,7 +121,7 @@ def choose_time(name: str, time: Time) -> Moment:
 def choose_window(since: Time, until: Time, revisions: Revisions | None) -> Window:
     """Check the arguments that choose changes."""
     earliest, latest = choose_time("since", since), choose_time("until", until)
-    start, end = int(datetime.now(timezone.utc).timestamp()) if earliest.at == _core.LATEST else earliest.at, latest.at
+    start, end = int(datetime.now(UTC).timestamp()) if earliest.at == _core.LATEST else earliest.at, latest.at
     if start is not None and end is not None and start > end:
         raise InvalidArgumentError(f"{option('since')} is later than {option('until')}; swap them")
     first, last = (None, None) if revisions is None else check_revisions("revisions", revisions)

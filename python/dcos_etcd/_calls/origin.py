@@ -1,7 +1,7 @@
 """The repository from which a snapshot was opened, and what it has beyond that snapshot."""
 
 from collections.abc import Iterable
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import NamedTuple
 
 from dcos_etcd import _core
@@ -34,4 +34,4 @@ class Origin(NamedTuple):
         """Return the times of the revisions that were recorded without delay, and warnings about unreadable files."""
         task = _core.find_times(reader, list(revisions), path=self.path, at=at, identities=self.identities)
         times, warnings = run_raw(task)
-        return {revision: datetime.fromtimestamp(one / 1000, timezone.utc) for revision, one in times.items()}, warnings
+        return {revision: datetime.fromtimestamp(one / 1000, UTC) for revision, one in times.items()}, warnings

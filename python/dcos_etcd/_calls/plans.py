@@ -3,17 +3,13 @@
 import inspect
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any, ParamSpec, Protocol, TypeVar
+from typing import Any, Protocol
 
 from dcos_etcd._calls.tasks import Task, make_blocking, task_factory
 
-P = ParamSpec("P")
-R = TypeVar("R")
-R_co = TypeVar("R_co", covariant=True)
 
-
-class _Plan(Protocol[R_co]):
-    def apply(self) -> R_co: ...
+class _Plan[R](Protocol):
+    def apply(self) -> R: ...
 
 
 class AppliedTask(Task[Any]):
@@ -38,12 +34,14 @@ def _add_warnings(report: Any, warnings: tuple[str, ...]) -> object:  # noqa: AN
     return replace(report, warnings=tuple(dict.fromkeys((*warnings, *report.warnings))))
 
 
-def apply_at_once(plan: Callable[P, _Plan[R]], name: str, report: type[R], documentation: str) -> Callable[P, R]:
+def apply_at_once[**P, R](
+    plan: Callable[P, _Plan[R]], name: str, report: type[R], documentation: str
+) -> Callable[P, R]:
     """Return a blocking function with the arguments of `plan`, which also applies the plan."""
     return derive(plan, AppliedTask, name, report, documentation)
 
 
-def derive(
+def derive[**P, R](
     function: Callable[P, object],
     convert: Callable[[Any, Any], Task[R]],
     name: str,

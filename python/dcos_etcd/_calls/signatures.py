@@ -7,12 +7,8 @@ that has failed, so a value that works is never refused, and a call that succeed
 import re
 from collections.abc import Callable, Mapping
 from functools import wraps
-from typing import ParamSpec, TypeVar
 
 from dcos_etcd._base.notes import is_from_package
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 _TAKE_TEXT = frozenset({"str", "StrPath", "Revisions"})
 """With one of these types beside `bool`, text is a value of its own, such as the path in `salvage`."""
@@ -26,7 +22,7 @@ _PLANNERS = {
 """The functions whose preview is another function."""
 
 
-def check_arguments(function: Callable[P, R]) -> Callable[P, R]:
+def check_arguments[**P, R](function: Callable[P, R]) -> Callable[P, R]:
     """Return a function whose switches refuse text, and whose `TypeError` names the wrong argument."""
     switches = {name: _list_literals(hint) for name, hint in function.__annotations__.items() if _is_switch(hint)}
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from dcos_etcd._calls.callbacks import call_async
 from dcos_etcd._calls.tasks import Task
@@ -12,16 +12,14 @@ from dcos_etcd._calls.waiting import pause
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
-R = TypeVar("R")
-
 
 class Runner(Protocol):
     """Runs one task. Only the runner of a coroutine really suspends."""
 
-    async def __call__(self, task: Task[R], /) -> R: ...
+    async def __call__[R](self, task: Task[R], /) -> R: ...
 
 
-class Steps(Task[R]):
+class Steps[R](Task[R]):
     """Work that awaits nothing but its runner."""
 
     def __init__(self, work: Callable[[Runner], Coroutine[Any, Any, R]]) -> None:
@@ -53,7 +51,7 @@ class Pause(Task[None]):
 class Callback(Task[None]):
     """A call of the user's function, on the thread that runs the steps."""
 
-    def __init__(self, function: Callable[[R], object], argument: R) -> None:
+    def __init__[R](self, function: Callable[[R], object], argument: R) -> None:
         self._call = partial(function, argument)
 
     def run(self) -> None:
@@ -63,15 +61,15 @@ class Callback(Task[None]):
         await call_async(self._call)
 
 
-async def _block(task: Task[R]) -> R:
+async def _block[R](task: Task[R]) -> R:
     return task.run()
 
 
-async def _await(task: Task[R]) -> R:
+async def _await[R](task: Task[R]) -> R:
     return await task.run_async()
 
 
-def run_blocking(coroutine: Coroutine[Any, Any, R]) -> R:
+def run_blocking[R](coroutine: Coroutine[Any, Any, R]) -> R:
     """Run a coroutine whose steps block. It is never suspended, so it needs no event loop."""
     try:
         coroutine.send(None)

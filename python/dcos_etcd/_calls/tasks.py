@@ -13,9 +13,9 @@ from collections.abc import Callable, Generator, Mapping
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial, wraps
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any
 
-from dcos_etcd._base.notes import add_note, drop_frames, is_inner_call
+from dcos_etcd._base.notes import drop_frames, is_inner_call
 from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import ProgressArgument
 from dcos_etcd._calls.callbacks import call_async, wrap_callbacks
@@ -30,13 +30,10 @@ if TYPE_CHECKING:
     from dcos_etcd import _core
     from dcos_etcd._core_types import Data
 
-P = ParamSpec("P")
-R = TypeVar("R")
-Raw = TypeVar("Raw")
 EventHandler = Callable[[str, tuple[Any, ...]], None]
 
 
-class Task(ABC, Generic[R]):
+class Task[R](ABC):
     """Work that was not started yet. It has ended when one of these methods returns or raises an exception."""
 
     @abstractmethod
@@ -49,7 +46,7 @@ class Task(ABC, Generic[R]):
 
 
 @dataclass(frozen=True)
-class StartableTask(Task[R]):
+class StartableTask[R](Task[R]):
     """A task of the Rust core that was not started yet.
 
     Attributes:
@@ -64,7 +61,7 @@ class StartableTask(Task[R]):
         companion: Returns a context that is open for as long as the task runs.
     """
 
-    core_task: "_core.StartableTask[object]"
+    core_task: _core.StartableTask[object]
     build_result: Callable[[Any], R]
     progress: ProgressArgument = None
     handlers: Mapping[str, Callable[..., object] | None] = field(default_factory=dict[str, Any])
@@ -74,7 +71,7 @@ class StartableTask(Task[R]):
 
     if TYPE_CHECKING:
         # The fields can't express that `build_result` must accept the result of `core_task`.
-        def __init__(
+        def __init__[Raw](
             self,
             core_task: _core.StartableTask[Raw],
             build_result: Callable[[Raw], R],
@@ -141,7 +138,7 @@ class StartableTask(Task[R]):
         if self.ends_by_cancellation:
             self._raise_failure(error)
         if self.core_task.shut_down() and self.completion_note is not None:
-            add_note(error, self.completion_note)
+            error.add_note(self.completion_note)
             vars(error)["_is_after_completion"] = True
 
     def _raise_failure(self, cause: BaseException) -> None:
@@ -159,7 +156,7 @@ class StartableTask(Task[R]):
             pass  # the task has no result: it was never started, or `cause` is its error
 
 
-class FollowedTask(Task[R]):
+class FollowedTask[R](Task[R]):
     """A task, and a short blocking step that gets its result or its error. A cancelled task has no such step.
 
     A text that the step returns becomes a note of the error.
@@ -189,10 +186,10 @@ class FollowedTask(Task[R]):
 
     def _annotate(self, error: Exception) -> None:
         if note := self.follow(error):
-            add_note(error, note)
+            error.add_note(note)
 
 
-class BlockingTask(Task[R]):
+class BlockingTask[R](Task[R]):
     """Short work in Python. A cancellation ends it at its next wait."""
 
     def __init__(self, work: Callable[[], R]) -> None:
@@ -227,7 +224,7 @@ def is_after_completion(error: BaseException) -> bool:
     return hasattr(error, "_is_after_completion")
 
 
-def run_task(task: StartableTask[R]) -> R:
+def run_task[R](task: StartableTask[R]) -> R:
     """Run a task, and block the calling thread until the task has ended."""
     core_task = task.core_task
 
@@ -247,24 +244,24 @@ def run_task(task: StartableTask[R]) -> R:
             raise
 
 
-def model_task(
-    model: type[R], core_task: "_core.StartableTask[Data[R]]", progress: ProgressArgument = None
+def model_task[R](
+    model: type[R], core_task: _core.StartableTask[Data[R]], progress: ProgressArgument = None
 ) -> StartableTask[R]:
     """Return a task whose result is converted to a model."""
     return StartableTask(core_task, partial(build_model, model), progress)
 
 
-def run_quietly(result_type: type[R], core_task: "_core.StartableTask[Data[R]]") -> R:
+def run_quietly[R](result_type: type[R], core_task: _core.StartableTask[Data[R]]) -> R:
     """Run a task without progress, block the calling thread, and convert the result to the given type."""
     return run_task(model_task(result_type, core_task))
 
 
-def run_raw(core_task: "_core.StartableTask[Raw]", progress: ProgressArgument = None) -> Raw:
+def run_raw[Raw](core_task: _core.StartableTask[Raw], progress: ProgressArgument = None) -> Raw:
     """Run a task, block the calling thread, and return the result as the core gives it."""
     return run_task(StartableTask(core_task, lambda result: result, progress))
 
 
-def hide_frames(function: Callable[P, R]) -> Callable[P, R]:
+def hide_frames[**P, R](function: Callable[P, R]) -> Callable[P, R]:
     """Return a public function: it has `check_arguments`, and the traceback of an expected error ends at its caller.
 
     The warnings of its result are logged. A caller in this package, such as the command line, reports them itself.
@@ -286,7 +283,7 @@ def hide_frames(function: Callable[P, R]) -> Callable[P, R]:
     return call
 
 
-def make_blocking(function: Callable[P, Task[R]]) -> Callable[P, R]:
+def make_blocking[**P, R](function: Callable[P, Task[R]]) -> Callable[P, R]:
     """Turn a function that returns a task into a function that runs the task and returns its result."""
     # The documentation shows the return type that callers get: `Diagnosis` and not `StartableTask[Diagnosis]`.
     return_type = function.__annotations__["return"]
@@ -307,7 +304,7 @@ def make_blocking(function: Callable[P, Task[R]]) -> Callable[P, R]:
     return blocking
 
 
-def task_factory(blocking_function: Callable[P, R]) -> Callable[P, StartableTask[R]]:
+def task_factory[**P, R](blocking_function: Callable[P, R]) -> Callable[P, StartableTask[R]]:
     """Return the function that `make_blocking` has wrapped. It creates the task, but does not run it."""
     function: Callable[P, StartableTask[R]] = blocking_function.__wrapped__  # type: ignore[attr-defined] # set by `wraps`
     return function

@@ -7,7 +7,7 @@ The whole text must match one form, and nothing is guessed: a wrong moment would
 
 import re
 from contextlib import suppress
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta
 from typing import Literal
 
 from dcos_etcd._calls import zones
@@ -18,7 +18,7 @@ _MONTHS = (
     "december",
 )  # fmt: skip
 _WEEKDAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MAX_LEN = 200
 
 _WEEKDAY = rf"(?:(?P<weekday>{'|'.join(f'{name}|{name[:3]}' for name in _WEEKDAYS)})\.?,? )?"
@@ -79,7 +79,7 @@ def is_newest(value: object) -> bool:
 
 def parse_time(text: str, now: datetime | None = None) -> TypedTime | Literal["now"]:
     """Convert a time or an age. A time in the future is refused, because its zone is often not the meant one."""
-    now = now or datetime.now(timezone.utc)
+    now = now or datetime.now(UTC)
     words = tidy(text)
     if is_newest(words):
         return "now"
@@ -99,19 +99,19 @@ def parse_time(text: str, now: datetime | None = None) -> TypedTime | Literal["n
 
 def time_ago(seconds: float, now: datetime | None = None) -> TypedTime | Literal["now"]:
     """Return the time so many seconds ago, but not before 1970."""
-    now = (now or datetime.now(timezone.utc)).replace(microsecond=0)
+    now = (now or datetime.now(UTC)).replace(microsecond=0)
     return _typed(now - timedelta(seconds=min(seconds, now.timestamp())), is_relative=True) if seconds else "now"
 
 
 def _typed(moment: datetime, *, is_relative: bool = False) -> TypedTime:
-    utc = moment.astimezone(timezone.utc).replace(microsecond=0)
+    utc = moment.astimezone(UTC).replace(microsecond=0)
     typed = TypedTime.combine(utc, utc.timetz())
     typed.is_relative = is_relative
     return typed
 
 
 def _stamp(moment: datetime) -> str:
-    return moment.astimezone(timezone.utc).isoformat(timespec="seconds").replace("+00:00", "Z")
+    return moment.astimezone(UTC).isoformat(timespec="seconds").replace("+00:00", "Z")
 
 
 def _cut_line(words: str) -> str:

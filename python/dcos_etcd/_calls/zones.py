@@ -2,7 +2,7 @@
 
 import re
 import time
-from datetime import date, datetime, timedelta, timezone, tzinfo
+from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 
 from dcos_etcd._calls.quantities import UnknownFormError
 
@@ -51,7 +51,7 @@ def _find(name: str) -> tzinfo | None:
     if name.lower() == LOCAL:
         return None
     if name.upper() in _UTC_NAMES:
-        return timezone.utc
+        return UTC
     if re.fullmatch(OFFSET, name):
         digits = "".join(name[1:].split(":")[:2])
         hours, minutes = (int(digits[:-2]), int(digits[-2:])) if digits[2:] else (int(digits), 0)
@@ -77,7 +77,7 @@ def _load(name: str) -> tzinfo:
     for spelling in (name, name.title()):
         try:
             return ZoneInfo(spelling)
-        except (KeyError, ValueError, OSError):  # noqa: PERF203
+        except KeyError, ValueError, OSError:
             continue
     raise ValueError(f"this machine has no time zone {name}; check the name, or write an offset such as +01:00")
 
@@ -104,7 +104,7 @@ def require_utc(given: str, wall: datetime, local: datetime) -> None:
     People mean their own clock, but servers and this program print UTC. `wall` is the naive time if UTC was meant, and
     `local` if the local zone was meant. They differ for a time without a date, because each zone has its own today.
     """
-    if _folds(local, None) != _folds(wall, timezone.utc):
+    if _folds(local, None) != _folds(wall, UTC):
         raise ValueError(
             f"{given} has no time zone, and this machine does not use UTC; write {_spell(local, None)} for the local "
             f"time, or {wall.isoformat()}Z for UTC"
@@ -113,15 +113,13 @@ def require_utc(given: str, wall: datetime, local: datetime) -> None:
 
 def _spell(wall: datetime, zone: tzinfo | None) -> str:
     """Write a naive time with the offset of a zone, or with both offsets if the clocks were changed at that time."""
-    offsets = [
-        datetime.fromtimestamp(seconds, timezone.utc).astimezone(zone).utcoffset() for seconds in _folds(wall, zone)
-    ]
+    offsets = [datetime.fromtimestamp(seconds, UTC).astimezone(zone).utcoffset() for seconds in _folds(wall, zone)]
     return " or ".join(wall.replace(tzinfo=timezone(offset or timedelta())).isoformat() for offset in offsets)
 
 
 def readings(wall: datetime, zone: tzinfo | None) -> list[datetime]:
     """Return all moments at which the clocks of a zone show `wall`: none or two if they were changed at that time."""
-    times = (datetime.fromtimestamp(seconds, timezone.utc).astimezone(zone) for seconds in _folds(wall, zone))
+    times = (datetime.fromtimestamp(seconds, UTC).astimezone(zone) for seconds in _folds(wall, zone))
     return [one for one in times if one.replace(tzinfo=None) == wall]
 
 

@@ -195,7 +195,7 @@ class Agent:
         try:
             while True:
                 self._calls.put(self._channel.receive(self._touch_lock))
-        except (ChannelLostError, OSError):
+        except ChannelLostError, OSError:
             self._is_lost = True
             self._calls.put(None)
 
@@ -489,7 +489,7 @@ class Agent:
         for _ in range(platform.brief_starts):
             try:
                 return request()
-            except EtcdError:  # noqa: PERF203
+            except EtcdError:
                 platform.wait_for_manager(own)
         return request()
 

@@ -7,7 +7,6 @@ from functools import cache, partial
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypedDict, cast
 
 from dcos_etcd import _core
-from dcos_etcd._base.notes import add_note
 from dcos_etcd._base.output.formats import format_bytes, format_count
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
@@ -298,7 +297,7 @@ class BackupTask(Task[BackupReport]):
         try:
             return _with_all_warnings(await upkeep.conclude(run, _begin_report(report)))
         except BaseException as error:
-            add_note(error, f"the archive {report.path} is complete")
+            error.add_note(f"the archive {report.path} is complete")
             raise
 
     def read_warnings(self) -> tuple[Problem, ...]:

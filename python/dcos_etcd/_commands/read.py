@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Self
 
 from dcos_etcd import _core
 from dcos_etcd._base.output import html
@@ -20,8 +20,6 @@ from dcos_etcd.models._convert import build_model
 from dcos_etcd.models.contents import ClusterMetadata
 
 if TYPE_CHECKING:
-    from typing_extensions import Self
-
     from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
     from dcos_etcd._calls.moments import Revision, Time
 

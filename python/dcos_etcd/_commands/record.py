@@ -27,12 +27,10 @@ from dcos_etcd._commands.retention import Retention
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
     from contextlib import AbstractContextManager
-    from typing import Concatenate, ParamSpec
+    from typing import Concatenate
 
     from dcos_etcd._calls.arguments import Duration, ProgressArgument, Rate, StrPath
     from dcos_etcd.models import JobReport, Tls
-
-    P = ParamSpec("P")
 
 
 CHANGES_SAVED_NOTE = "all changes that were received are saved"
@@ -165,7 +163,7 @@ def record_task(
     return add_upkeep(task, path, job, interval, options.warnings)
 
 
-def as_context(
+def as_context[**P](
     record: Callable[Concatenate[str, P], None],
 ) -> Callable[Concatenate[str, P], AbstractContextManager[None]]:
     """Turn `record_changes_and_back_up_regularly` into a context manager with the same arguments."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import os
 from functools import wraps
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import clean_repository_path
@@ -36,15 +36,11 @@ from dcos_etcd.models.repository import NOTES_BY_PROBLEM
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from typing import Concatenate, ParamSpec
+    from typing import Concatenate
 
     from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
-
-    P = ParamSpec("P")
     from dcos_etcd._core_types import Data
 
-
-R = TypeVar("R")
 
 _CHOOSING_METHODS = ("drill", "open", "restore", "verify")
 """These methods choose the backup themselves, whereas the function of the same name is given one."""
@@ -69,7 +65,7 @@ class RepositoryPath:
         return f"{type(self).__name__}({self.path!r})"
 
 
-def as_method(
+def as_method[**P, R](
     function: Callable[Concatenate[str, P], R], documentation: str | None = None
 ) -> Callable[Concatenate[RepositoryPath, P], R]:
     """Turn a function whose first argument is a path into a method that passes the path of its repository.
@@ -92,7 +88,7 @@ def as_method(
     return method
 
 
-def name_methods(cls: type[R]) -> type[R]:
+def name_methods[R](cls: type[R]) -> type[R]:
     """Give the methods from `as_method` their public names, for `help`, pickles and errors."""
     for name, method in vars(cls).items():
         # A method with two names keeps the first.

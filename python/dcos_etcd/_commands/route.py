@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import is_dataclass
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.commands import USER_FLAGS, using
 from dcos_etcd._base.output.options import option
@@ -17,8 +17,6 @@ from dcos_etcd.models._warnings import add_warnings, make_warning
 
 if TYPE_CHECKING:
     from dcos_etcd._cluster.fleet.tunnel import Tunnel
-
-R = TypeVar("R")
 
 
 class Route:
@@ -47,11 +45,11 @@ class Route:
             chooser = option("containers" if statefulset is None else "statefulset")
             raise InvalidArgumentError(f"{option('endpoints')} cannot be used with {chooser}; leave one out")
 
-    def run(self, create: Callable[[ClusterAccess], Task[R]]) -> Task[R]:
+    def run[R](self, create: Callable[[ClusterAccess], Task[R]]) -> Task[R]:
         """Return the task that `create` makes. A tunnel is open only while this task runs."""
         return create(self._access) if self._tunnel is None else Steps(partial(self._forward, self._tunnel, create))
 
-    async def _forward(self, tunnel: Tunnel, create: Callable[[ClusterAccess], Task[R]], run: Runner) -> R:
+    async def _forward[R](self, tunnel: Tunnel, create: Callable[[ClusterAccess], Task[R]], run: Runner) -> R:
         try:
             reached = await run(tunnel.open())
             access = ClusterAccess(

@@ -6,7 +6,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.notes import add_note
 from dcos_etcd._calls.arguments import (
     core_path,
     read_identities,
@@ -68,7 +67,7 @@ async def _mark_after(check: Task[VerifyReport], run: Runner) -> VerifyReport:
         from dcos_etcd._commands.drill.damage import mark_bad  # noqa: PLC0415 - `verify` starts faster
 
         if warning := await run(BlockingTask(partial(mark_bad, error))):
-            add_note(error, warning)
+            error.add_note(warning)
         raise
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import ItemsView, Iterator, Mapping, ValuesView
 from contextlib import closing
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Final, overload
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_bytes
@@ -39,8 +39,6 @@ if TYPE_CHECKING:
         def __arrow_c_stream__(self, requested_schema: object = None) -> object:
             """Return a stream of record batches."""
 
-
-_T = TypeVar("_T")
 
 # The maximum number of parts in a prefix that `stats` tries if `depth` is not given.
 _MAX_DEFAULT_DEPTH = 4
@@ -112,7 +110,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
         try:
             with closing(self._origin.open_newest()) as core:
                 return set(SnapshotAtRevision(core, core.properties()["revision"])._keys(prefix))
-        except (EtcdError, OSError):
+        except EtcdError, OSError:
             return None
 
     def _expect_reads(self, count: int) -> None:
@@ -160,7 +158,7 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
     @overload
     def get(self, key: Key, default: Entry) -> Entry: ...
     @overload
-    def get(self, key: Key, default: _T) -> Entry | _T: ...
+    def get[T](self, key: Key, default: T) -> Entry | T: ...
     def get(self, key: Key, default: object = None) -> object:
         """Return the entry of a key, or `default` if the key does not exist at this revision."""
         found = self._look_up(encode_key("key", key))
@@ -409,7 +407,7 @@ class _BatchedValuesView(ValuesView[Entry]):
         return self._mapping.range()
 
 
-def _flatten(*readers: Callable[[], list[_T]]) -> Iterator[_T]:
+def _flatten[T](*readers: Callable[[], list[T]]) -> Iterator[T]:
     """Yield the items of all batches, one reader after the other.
 
     A signal handler can run during `read_next_batch` and call `next` on the same iterator. A generator then raises

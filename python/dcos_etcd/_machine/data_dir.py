@@ -48,7 +48,7 @@ def read_client_urls(data: DataDirInspection) -> list[str]:
     """Return the client URLs that the member has published, or none if its database can't be read."""
     try:
         stored = _core.read_stored_members(str(data.data_dir / "member/snap/db"))
-    except (EtcdError, OSError):
+    except EtcdError, OSError:
         return []
     return [url for member in stored if member["id"] == data.member_id for url in member["client_urls"]]
 
@@ -98,6 +98,6 @@ def read_age(pid: int) -> float | None:
     """Return the seconds for which a process has run."""
     try:
         ticks = int(_read_stat(pid)[19])
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return None
     return time.clock_gettime(time.CLOCK_BOOTTIME) - ticks / os.sysconf("SC_CLK_TCK")

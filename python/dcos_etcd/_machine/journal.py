@@ -22,7 +22,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Literal
 
@@ -175,7 +175,7 @@ class Recovery:
     @property
     def is_old(self) -> bool:
         """True if the cluster may have been in use for long. The operator may then mean another recovery."""
-        return datetime.now(timezone.utc) - self.planned_at > timedelta(days=1)
+        return datetime.now(UTC) - self.planned_at > timedelta(days=1)
 
     @property
     def initial_cluster(self) -> str:
@@ -338,7 +338,7 @@ def _read(path: Path) -> Journal | None:
     try:
         stored = json.loads(content)
         return build_model(Journal, stored.get(_WAL_KEY, stored))
-    except (ValueError, TypeError, AttributeError):
+    except ValueError, TypeError, AttributeError:
         raise RecoveryError(
             f"{path} is corrupt; move it away on every member, and start a new recovery. The last one then can't be "
             "resumed or undone"

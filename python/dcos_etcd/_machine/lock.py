@@ -86,7 +86,7 @@ def _acquire(descriptor: int, kind: int, pause: Callable[[], None]) -> None:
     while len(touches) <= _TOUCHES_OF_THE_LIVING and clock.monotonic() < deadline:
         try:
             fcntl.flock(descriptor, kind | fcntl.LOCK_NB)
-        except BlockingIOError:  # noqa: PERF203
+        except BlockingIOError:
             touches.add(os.fstat(descriptor).st_mtime_ns)
             pause()
         else:

@@ -57,7 +57,7 @@ def read_replacement() -> Replacement | None:
     """Return the journal. A corrupt one counts as none, because a replacement can always begin again."""
     try:
         return build_model(Replacement, json.loads(_core.read_small_file(str(locate(PATH)))[0]))
-    except (FileNotFoundError, ValueError, TypeError, AttributeError):
+    except FileNotFoundError, ValueError, TypeError, AttributeError:
         return None
 
 

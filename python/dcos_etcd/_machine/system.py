@@ -120,7 +120,7 @@ def _parse_entry(line: bytes) -> tuple[int | None, str] | None:
         # A message with control characters is a list of bytes.
         text = message if isinstance(message, str) else bytes(message).decode(errors="replace")
         return None if entry.get("_PID") == "1" else int(entry.get("PRIORITY", _INFO)), text
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
 
 
@@ -129,7 +129,7 @@ def read_version(program: str, user: tuple[int, int]) -> str:
     ids = {"user": user[0], "group": user[1], "extra_groups": []} if os.geteuid() == 0 else {}
     try:
         done = run_program([program, "--version"], _TIMEOUT, env={}, cwd="/", **ids)
-    except (OSError, ValueError, subprocess.TimeoutExpired):
+    except OSError, ValueError, subprocess.TimeoutExpired:
         return ""
     return str(done.stdout.decode(errors="replace"))
 
@@ -196,7 +196,7 @@ def resolve(host: str) -> set[str]:
     """Return the addresses of a host, or none if they are unknown."""
     try:
         return {str(found[4][0]) for found in socket.getaddrinfo(host, None)}
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return set()
 
 
@@ -217,7 +217,7 @@ def find_user(root: Path, user: str) -> tuple[int, int] | None:
         return (int(fields[2]), int(fields[3])) if fields and fields[3].isdecimal() else None
     try:
         entry = pwd.getpwuid(int(user)) if user.isdecimal() else pwd.getpwnam(user)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
     return entry.pw_uid, entry.pw_gid
 
@@ -231,7 +231,7 @@ def find_group(root: Path, group: str) -> int | None:
         return int(fields[2]) if fields else None
     try:
         return grp.getgrnam(group).gr_gid
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
 
 
@@ -271,6 +271,6 @@ def is_refused(address: str | tuple[str, int]) -> bool:
         connection.settimeout(2)
         try:
             connection.connect(address)
-        except (ConnectionRefusedError, FileNotFoundError):
+        except ConnectionRefusedError, FileNotFoundError:
             return True
     return False

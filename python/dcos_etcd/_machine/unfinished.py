@@ -99,7 +99,7 @@ def recovery_warnings() -> tuple[str, ...]:
     """Return the warning for a restore on a member with an unfinished recovery."""
     try:
         journal = read_journal()
-    except (OSError, RecoveryError):
+    except OSError, RecoveryError:
         return ()
     if journal is None or journal.is_finished:
         return ()

@@ -278,7 +278,7 @@ def ask_version(etcd: Path) -> str | None:
     """Return the version that `etcd --version` prints, or `None` if the binary does not run on this machine."""
     try:
         done = programs.run_program([str(etcd), "--version"], VERSION_TIMEOUT, env=clean_environ())
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
     found = re.search(r"^etcd Version: (\S+)", done.stdout.decode(errors="replace"), re.MULTILINE)
     return found[1] if found else None

@@ -13,7 +13,7 @@ import urllib.request
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Self
 
 from dcos_etcd._base import clock
 from dcos_etcd._base.paths import clean_local_path
@@ -30,8 +30,6 @@ from dcos_etcd._servers.snapshots import snapshot_path
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
-
-    from typing_extensions import Self
 
     from dcos_etcd._calls.arguments import StrPath
     from dcos_etcd._servers.snapshots import Keys

@@ -275,7 +275,7 @@ class Member:
     def _has_metric(self, line: str) -> bool:
         try:
             return f"\n{line}\n" in self.metrics(READY_CHECK_TIMEOUT)
-        except (OSError, HTTPException):  # the server is not running, or stops during the answer
+        except OSError, HTTPException:  # the server is not running, or stops during the answer
             return False
 
     def _listed_peers(self) -> list[str]:
@@ -283,7 +283,7 @@ class Member:
         try:
             with self._cluster.opener.open(f"{self.peer_url}/members", timeout=METRICS_TIMEOUT) as response:
                 return [url for member in json.load(response) for url in member["peerURLs"]]
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             return []
 
     def metrics(self, timeout: Duration = METRICS_TIMEOUT) -> str:

@@ -11,12 +11,9 @@ from collections.abc import Callable
 from concurrent import futures  # `ThreadPoolExecutor` itself can't be imported in an atexit handler
 from contextlib import nullcontext
 from pathlib import Path
-from typing import TypeVar
 
 from dcos_etcd._calls.job import Job
 from dcos_etcd._servers.binaries import clean_environ
-
-R = TypeVar("R")
 
 _LAUNCHER = """
 import ctypes, os, sys
@@ -63,7 +60,7 @@ def spawn_process(
     return _spawner(os.getpid()).submit(start).result()
 
 
-async def run_in_thread(function: Callable[[], R]) -> R:
+async def run_in_thread[R](function: Callable[[], R]) -> R:
     """Await a blocking function. Unlike with `asyncio.to_thread`, a cancellation ends the waits of the function."""
     return await Job(lambda _caller: function(), nullcontext(lambda _progress: None)).run_async()
 

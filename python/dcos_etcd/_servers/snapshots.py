@@ -55,7 +55,7 @@ def make_snapshot(path: str | os.PathLike[str], keys: Keys) -> int:
 
 
 @contextmanager
-def snapshot_path(snapshot: str | os.PathLike[str] | Keys) -> Generator[str | os.PathLike[str], None, None]:
+def snapshot_path(snapshot: str | os.PathLike[str] | Keys) -> Generator[str | os.PathLike[str]]:
     """Return the path of a snapshot. If it is a mapping of keys, a temporary file is created for the `with` block."""
     if not isinstance(snapshot, Mapping):
         yield snapshot

@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Generator
 from contextlib import contextmanager
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._calls.log import ROOT, TIMING, forward_records
@@ -29,7 +29,7 @@ class _Printer(logging.Handler):
         else:
             topic = record.name.removeprefix(f"{ROOT}.").removesuffix(TIMING)
             text = f"{logging.getLevelName(level)} [{topic}] {escape_line(record.getMessage())}"
-        time = datetime.fromtimestamp(record.created, timezone.utc)
+        time = datetime.fromtimestamp(record.created, UTC)
         write_line(f"{time:%Y-%m-%dT%H:%M:%S}.{time.microsecond // 1000:03}Z {text}")
 
 

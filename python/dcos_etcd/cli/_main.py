@@ -126,7 +126,7 @@ def _run(arguments: Sequence[str], stack: ExitStack) -> int:
                 current_outcome().failure = Failure(stop, "terminated")
         # stdout is flushed before the program exits, so that a full disk is reported as an error of the command.
         end_output(status)
-    except (BrokenPipeError, KeyboardInterrupt, SystemExit):
+    except BrokenPipeError, KeyboardInterrupt, SystemExit:
         raise
     except DeclinedError:
         return failure_status

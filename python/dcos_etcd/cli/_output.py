@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import NamedTuple, TextIO
 
-from dcos_etcd._base.notes import add_note, get_notes
+from dcos_etcd._base.notes import get_notes
 from dcos_etcd._base.output.commands import (
     PROGRAM,
     quote,
@@ -249,7 +249,7 @@ def failure_note(note: str) -> Generator[None]:
     try:
         yield
     except BaseException as error:
-        add_note(error, note)
+        error.add_note(note)
         raise
     current_outcome().note = note
 

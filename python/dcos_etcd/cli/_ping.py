@@ -59,7 +59,7 @@ def pinging_errors(url: str | None) -> Generator[None]:
     """Report the error that ends a `with` block. A signal is none, because it is the normal end of a service."""
     try:
         yield
-    except (KeyboardInterrupt, SystemExit):
+    except KeyboardInterrupt, SystemExit:
         raise
     except BaseException as error:  # a panic of the core is no `Exception`
         message, _ = describe_error(error) or (type(error).__name__, None)

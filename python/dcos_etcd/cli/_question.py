@@ -6,7 +6,6 @@ import termios
 from collections.abc import Sequence
 from contextlib import suppress
 
-from dcos_etcd._base.notes import add_note
 from dcos_etcd._calls.risks import check_risks, read_accepted
 from dcos_etcd.cli._output import UsageError, print_warnings
 from dcos_etcd.exceptions import Risk
@@ -93,5 +92,5 @@ def _ask(question: str) -> bool:
     except BaseException as error:
         with suppress(OSError):  # the terminal may be gone
             print(file=sys.stderr)
-        add_note(error, "nothing was changed")
+        error.add_note("nothing was changed")
         raise

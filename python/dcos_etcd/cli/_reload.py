@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from copy import copy
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from dcos_etcd._base.paths import expand_path
 from dcos_etcd._calls import log
@@ -20,13 +20,12 @@ if TYPE_CHECKING:
 
     from dcos_etcd.models import Problem
 
-T = TypeVar("T")
 
 # The flags that get their defaults from variables. The recipients and the connection are read from them later.
 _RELOADED = ("path", "include")
 
 
-def reload_settings(
+def reload_settings[T](
     flags: argparse.Namespace, create_task: Callable[[argparse.Namespace], T], *, backs_up: bool = True
 ) -> T | Problem | None:
     """If the files have changed, update the variables and `flags`, and return the task with the new settings.

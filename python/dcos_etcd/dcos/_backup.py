@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Unpack
 
 import dcos_etcd
 from dcos_etcd._calls.arguments import ClusterAccess
@@ -18,15 +18,11 @@ from dcos_etcd.models._warnings import add_warnings, make_warning
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from typing_extensions import Unpack
-
     from dcos_etcd._calls.arguments import Duration, StrPath
     from dcos_etcd._calls.steps import Runner
     from dcos_etcd._calls.tasks import Task
     from dcos_etcd._commands.backup import BackupPlan
     from dcos_etcd.dcos._options import BackupOptions, MemberListOptions
-
-R = TypeVar("R")
 
 
 @hide_frames
@@ -81,7 +77,7 @@ class MasterRoute(Route):
         access = ClusterAccess(_list_endpoints(master), master.tls, None, dial_timeout, command_timeout)
         super().__init__(access, None, None, None, None)
 
-    def run(self, create: Callable[[ClusterAccess], Task[R]]) -> Task[R]:
+    def run[R](self, create: Callable[[ClusterAccess], Task[R]]) -> Task[R]:
         task = super().run(create)
 
         async def work(run: Runner) -> R:
@@ -94,7 +90,7 @@ def _list_endpoints(master: local_master.LocalMaster) -> list[str]:
     return [master.client_url(local_master.LEADER), master.client_url(master.address)]
 
 
-def _note_sender(report: R, master: local_master.LocalMaster) -> R:
+def _note_sender[R](report: R, master: local_master.LocalMaster) -> R:
     """Add a note to the report of a backup that is not from the leading master. A plan lists that by itself."""
     leader = master.client_url(local_master.LEADER)
     if not isinstance(report, BackupReport) or report.endpoint == leader or not report.skipped:

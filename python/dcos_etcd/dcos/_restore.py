@@ -37,7 +37,7 @@ import os
 import signal
 import threading
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, Unpack
 
 import dcos_etcd
 from dcos_etcd import _core
@@ -56,8 +56,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
     from pathlib import Path
     from types import FrameType
-
-    from typing_extensions import Unpack
 
     from dcos_etcd._calls.arguments import StrPath
     from dcos_etcd.dcos._options import RestoreOptions

@@ -110,7 +110,7 @@ def parse_item_key(name: str) -> dict[str, Any] | None:
     try:
         _core.check_json_size(name[2:])
         key = json.loads(name[2:])
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return key if isinstance(key, dict) and key else None
 

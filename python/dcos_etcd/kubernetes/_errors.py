@@ -1,7 +1,5 @@
 """Builds errors whose hints depend on the case."""
 
-from typing import TypeVar
-
 from dcos_etcd._base.output.commands import (
     PROGRAM,
     Command,
@@ -11,10 +9,8 @@ from dcos_etcd._base.output.commands import (
 from dcos_etcd._base.output.formats import escape_bytes
 from dcos_etcd.exceptions import EtcdError
 
-_E = TypeVar("_E", bound=EtcdError)
 
-
-def with_hints(error: _E, hint: str, shell_hint: str) -> _E:
+def with_hints[E: EtcdError](error: E, hint: str, shell_hint: str) -> E:
     """Replace the hints of an error: the one for Python code, and the one for the command line."""
     vars(error).update(__notes__=[f"hint: {hint}"], _shell_hint=shell_hint)
     return error

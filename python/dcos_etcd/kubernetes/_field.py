@@ -66,7 +66,7 @@ class Field:
         """A time in the form of RFC 3339, without its fraction of a second."""
         match = _TIME.fullmatch(self.text)
         try:
-            return datetime.fromisoformat(match[1] + match[2].replace("Z", "+00:00")) if match else None
+            return datetime.fromisoformat(match[1] + match[2]) if match else None
         except ValueError:
             return None
 

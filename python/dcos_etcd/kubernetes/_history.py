@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd import _core
@@ -71,7 +71,7 @@ def read_history(
     # The key of one object is used as a prefix too. `is_wanted` drops the longer names.
     has_key = name is not None and (namespace is not None or not resource.namespaced)
     prefix = store.key(resource, namespace, name or "") if has_key else store.prefix(resource, namespace)
-    start = None if since.at is None else datetime.fromtimestamp(since.at, timezone.utc)
+    start = None if since.at is None else datetime.fromtimestamp(since.at, UTC)
     spans = Spans(store.snapshot, prefix, is_wanted, start, progress)
     builder = _Builder(store, resource, all_fields=all_fields, show_secrets=show_secrets)
     for span in spans:

@@ -12,7 +12,7 @@ versions, the manager is the only owner of the field, if it has written in betwe
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd.kubernetes._diff import ABSENT, look_up, parse_item_key
@@ -160,6 +160,6 @@ def _generation(version: Object) -> int:
 
 def _parse_time(text: object) -> datetime | None:
     try:
-        return datetime.strptime(str(text), "%Y-%m-%dT%H:%M:%SZ").replace(tzinfo=timezone.utc)
+        return datetime.strptime(str(text), "%Y-%m-%dT%H:%M:%SZ").replace(tzinfo=UTC)
     except ValueError:
         return None

@@ -106,7 +106,7 @@ def from_definition(root: bytes, definition: Object) -> Resource | None:
             prefix=b"%s/%s/" % (root, f"{spec['group']}/{names['plural']}".encode()),
             definition=definition,
         )
-    except (AttributeError, KeyError, StopIteration, TypeError, UnicodeError):
+    except AttributeError, KeyError, StopIteration, TypeError, UnicodeError:
         return None
 
 

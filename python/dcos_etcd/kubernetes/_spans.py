@@ -7,7 +7,7 @@ Only that snapshot and the one after it are open at a time.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
@@ -94,7 +94,7 @@ class Spans:
             found, seconds, errors = run_raw(task, self._progress)
         except (EtcdError, OSError) as error:
             found, seconds, errors = None, None, [str(error)]
-        time = datetime.fromtimestamp(seconds, timezone.utc) if seconds else None
+        time = datetime.fromtimestamp(seconds, UTC) if seconds else None
         self.warnings += [f"older data can't be read: {error}" for error in errors]
         if found is not None:
             self._read_at = time

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import cached_property
 from time import time
 from typing import TYPE_CHECKING
@@ -48,7 +48,7 @@ class Store:
             [self.split_key(services, key)[1] for key in snapshot._keys(services.prefix)]
         )
         self.etcd_prefix = escape_bytes(self._root or b"/")
-        self.time = None if snapshot._at is None else datetime.fromtimestamp(min(snapshot._at, time()), timezone.utc)
+        self.time = None if snapshot._at is None else datetime.fromtimestamp(min(snapshot._at, time()), UTC)
 
     def has_root(self, root: str) -> bool:
         return root.encode() in self._roots
@@ -80,7 +80,7 @@ class Store:
             try:
                 definition = self.decode(entry).to_dict(managed_fields=False)
                 defined += filter(None, [_resources.from_definition(self._root, definition)])
-            except ObjectDecodeError as error:  # noqa: PERF203
+            except ObjectDecodeError as error:
                 failures.append(error.message)
         if failures:
             count = format_count(len(failures), "CRD")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd._base.output.formats import format_count
@@ -59,7 +59,7 @@ class Table:
         shown = [one for one in columns(resource) if wide or not one.priority]
         self._readers = [one.read for one in shown]
         self._row_type = Row if time else _RowWithTimes
-        self._time = time or datetime.now(timezone.utc)
+        self._time = time or datetime.now(UTC)
         self._name_index = shown.index(NAME) if NAME in shown else None
         self._name_prefix = name_prefix(resource) if with_kind else ""
         self._has_namespace = with_namespace and resource.namespaced

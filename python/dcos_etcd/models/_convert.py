@@ -2,19 +2,17 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import is_dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path, PosixPath
 from types import UnionType
-from typing import TYPE_CHECKING, Any, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import TYPE_CHECKING, Any, Union, get_args, get_origin, get_type_hints
 
 if TYPE_CHECKING:
     from dcos_etcd._core_types import Data
 
-Model = TypeVar("Model")
 
-
-def build_model(model: type[Model], core_data: "Data[Model] | Mapping[str, object] | Sequence[object]") -> Model:
+def build_model[Model](model: type[Model], core_data: Data[Model] | Mapping[str, object] | Sequence[object]) -> Model:
     """Build a model from a dictionary with the names of its fields, or a named tuple from its values."""
     expected_type: Any = model
     built: Model = _converter(expected_type)(core_data)
@@ -65,5 +63,4 @@ def _to_path(path_or_url: str | Path) -> Path:
 
 def _parse_time(text: str) -> datetime:
     """Parse an RFC 3339 time and convert it to UTC."""
-    # Before Python 3.11, `datetime.fromisoformat` rejects a time that ends with `Z`.
-    return datetime.fromisoformat(text.replace("Z", "+00:00")).astimezone(timezone.utc)
+    return datetime.fromisoformat(text).astimezone(UTC)

@@ -2,12 +2,10 @@
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd.models.problem import Problem
-
-R = TypeVar("R")
 
 
 class WithWarnings:
@@ -40,7 +38,7 @@ def make_warning(warning_id: str, message: str) -> Problem:
     return Problem(id=warning_id, severity="note" if is_note else "warning", message=message, fails=fails)
 
 
-def add_warnings(report: R, warnings: Iterable[Problem]) -> R:
+def add_warnings[R](report: R, warnings: Iterable[Problem]) -> R:
     """Return a report with these warnings before its own. A report without ids gets only the messages."""
     model: Any = report
     if isinstance(report, WithWarnings):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import InitVar, asdict, dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import partial
 from operator import add
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
@@ -139,8 +139,8 @@ class Mistake(_Revertible):
     if TYPE_CHECKING:
         _arguments: dict[str, Any] | None = None
     else:
-        # `replace` passes an `InitVar` on. With a type in brackets, `get_type_hints` of Python 3.10 would fail.
-        _arguments: InitVar = None
+        # `replace` passes an `InitVar` on.
+        _arguments: InitVar[dict[str, Any] | None] = None
 
         def __post_init__(self, arguments: dict[str, Any] | None) -> None:
             vars(self)["_arguments"] = arguments
@@ -326,11 +326,11 @@ def plot_changes(log: ChangeLog, ax: Axes | None) -> Axes:
     if log.has_times:
         from matplotlib import dates  # noqa: PLC0415 - matplotlib is an optional dependency
 
-        starts = [dates.date2num(datetime.fromtimestamp(start, timezone.utc)) for start in starts]  # type: ignore[no-untyped-call]
+        starts = [dates.date2num(datetime.fromtimestamp(start, UTC)) for start in starts]  # type: ignore[no-untyped-call]
         width /= _SECONDS_PER_DAY
-        locator = dates.AutoDateLocator(tz=timezone.utc, minticks=2)  # type: ignore[no-untyped-call]
+        locator = dates.AutoDateLocator(tz=UTC, minticks=2)  # type: ignore[no-untyped-call]
         axes.xaxis.set_major_locator(locator)
-        axes.xaxis.set_major_formatter(dates.ConciseDateFormatter(locator, tz=timezone.utc))  # type: ignore[no-untyped-call]
+        axes.xaxis.set_major_formatter(dates.ConciseDateFormatter(locator, tz=UTC))  # type: ignore[no-untyped-call]
     else:
         axes.xaxis.set_major_formatter(charts.revision_tick)
     changed, created = [one.changed for one in log.counts], [one.created for one in log.counts]
@@ -341,7 +341,7 @@ def plot_changes(log: ChangeLog, ax: Axes | None) -> Axes:
     )
     axes.set_yscale("symlog", linthresh=1, subs=range(2, 10))
     # Only powers of ten have a label, so the axis ends at the next one.
-    writes, deletions = map(add, changed, created), (step.deleted for step in log.counts)
+    writes, deletions = map(add, changed, created, strict=True), (step.deleted for step in log.counts)
     top, bottom = (10 ** len(str(max(counts, default=0))) for counts in (writes, deletions))
     axes.set_ylim(-bottom, top)
     axes.yaxis.set_major_formatter(lambda count, _position: f"{abs(count):,.0f}")

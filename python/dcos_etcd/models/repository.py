@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -369,7 +369,7 @@ class BackupList(WithWarnings, TabularReport):
         """Show the backups and the recorded changes. The newest are last, so they stay visible on a terminal."""
         if not self.snapshots and not self.others:
             return PrintableReport("Backups", (FieldList((), "no complete backup"),), self.warnings)
-        now = datetime.now(timezone.utc)
+        now = datetime.now(UTC)
         last_drills = {drill.backup: drill for drill in self.drills}
         key_sets = {frozenset(backup.recipients) for backup in self.snapshots if backup.recipients}
         # The table has no columns for the time and the revision, because the name of a backup contains both.

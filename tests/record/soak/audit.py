@@ -10,7 +10,7 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import dcos_etcd
@@ -42,7 +42,7 @@ class Answer:
 
 
 def to_time(second: float) -> datetime:
-    return datetime.fromtimestamp(int(second), timezone.utc)
+    return datetime.fromtimestamp(int(second), UTC)
 
 
 class Audit:
@@ -70,7 +70,7 @@ class Audit:
         assert listed.returncode == 0, listed.stderr
         ranges = []
         for one in json.loads(listed.stdout)["restorable"]:
-            times = (one[key].replace("Z", "+00:00") for key in ("started_at", "ended_at"))
+            times = (one[key] for key in ("started_at", "ended_at"))
             start, end = (int(datetime.fromisoformat(text).timestamp()) for text in times)
             ranges.append(Range(range(one["first_revision"], one["last_revision"] + 1), range(start, end + 1)))
         return ranges

@@ -49,7 +49,7 @@ def open_page(page: Path) -> BrowserOutput:
     command = [program, *FLAGS, f"--user-data-dir={profile}", "--dump-dom", page.as_uri()]
     try:
         result = run_browser(command)
-    except (subprocess.CalledProcessError, subprocess.TimeoutExpired):
+    except subprocess.CalledProcessError, subprocess.TimeoutExpired:
         # Chromium may not start in time on a busy machine, so try once more with a new profile.
         shutil.rmtree(profile, ignore_errors=True)
         result = run_browser(command)

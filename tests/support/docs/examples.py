@@ -49,7 +49,7 @@ class Example(NamedTuple):
 def split_examples(text: str) -> list[Example]:
     assert text.startswith("$ "), f"{text!r} does not begin with a command"
     _, *parts = re.split(r"(?m)^(\$ (?:.*\\\n|.*\n(?=> ))*.*\n)", text)
-    return list(map(Example, parts[::2], parts[1::2]))
+    return list(map(Example, parts[::2], parts[1::2], strict=True))
 
 
 def mask(output: str) -> list[str]:

@@ -19,12 +19,12 @@ import shlex
 import shutil
 import subprocess
 import sys
+import tomllib
 import warnings
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
-import tomllib
 import yaml
 
 from dcos_etcd._calls.arguments import ClusterAccess

@@ -6,14 +6,11 @@ import random
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
+from typing import Self
 
 from dcos_etcd.testing import Cluster
 from support.etcd.gateway import connect
 from support.waiting import wait_until
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 PAUSE = 0.002
 """Seconds between two writes, in which a test can read the database without a change."""

@@ -7,7 +7,7 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 from subprocess import CompletedProcess
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import dcos_etcd
 from dcos_etcd import Diagnosis, Finding, _core
@@ -17,8 +17,6 @@ from dcos_etcd.testing import Cluster
 from support.etcd.gateway import connect
 from support.paths import ROOT
 from support.waiting import TIMEOUT, repeat_until
-
-T = TypeVar("T")
 
 ALLOW_EARLY_RECONFIG = ["--strict-reconfig-check=false"]
 """Flags that let a cluster add members in its first seconds."""
@@ -115,7 +113,7 @@ def run_until_accepted(run: Callable[[], CompletedProcess[str]]) -> str:
     return done.stdout
 
 
-class Scenarios(Generic[T]):
+class Scenarios[T]:
     """Functions that break a cluster and follow the advice of its findings."""
 
     def __init__(self) -> None:

@@ -9,13 +9,11 @@ import threading
 from collections.abc import Callable
 from contextlib import closing, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
 from urllib.parse import urlsplit
 
 if TYPE_CHECKING:
     from contextlib import ExitStack
-
-    from typing_extensions import Self
 
     from dcos_etcd.testing import Cluster
 

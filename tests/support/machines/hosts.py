@@ -14,7 +14,7 @@ import sysconfig
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 import dcos_etcd
 from dcos_etcd.testing import NotReadyError
@@ -27,10 +27,6 @@ from support.waiting import TIMEOUT, wait_until
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable, Iterable, Mapping, Sequence
-
-    from typing_extensions import Self
-
-T = TypeVar("T")
 
 
 def find_unused_ids() -> list[int]:
@@ -283,10 +279,7 @@ class EtcdMachine(Host):
             time.sleep(0.02)
 
 
-M = TypeVar("M", bound=EtcdMachine)
-
-
-class MachineGroup(Generic[M]):
+class MachineGroup[M: EtcdMachine]:
     """Machines in one network. As a context manager, it stops them at the end. Skips the test without root.
 
     Args:
@@ -337,7 +330,7 @@ class MachineGroup(Generic[M]):
         self.run_on_each(Host.start_sshd)
         return workstation
 
-    def run_on_each(self, action: Callable[[M], T], machines: Iterable[M] | None = None) -> list[T]:
+    def run_on_each[T](self, action: Callable[[M], T], machines: Iterable[M] | None = None) -> list[T]:
         """Call a function for all machines in parallel, and return the results in the order of the machines."""
         with ThreadPoolExecutor(max(len(self.machines), 1)) as pool:
             return list(pool.map(action, self.machines if machines is None else machines))

@@ -11,7 +11,7 @@ This program has one argument, a JSON object:
 
 The machine ends when this program ends, and this program ends when its parent ends. All processes, mounts and network
 devices of the machine end with it. It has its own cgroup, and can't change the kernel's settings, modules or clock.
-The program uses only the standard library of Python 3.10.
+The program uses only the standard library.
 """
 
 from __future__ import annotations

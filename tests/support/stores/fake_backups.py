@@ -1,13 +1,13 @@
 """Writes the files of a repository by hand, with any time in their names."""
 
 import json
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 
 def format_time(time_or_age: datetime | timedelta) -> str:
     """Returns the time for a file name. The same age can result in different times, because the clock advances."""
-    time = time_or_age if isinstance(time_or_age, datetime) else datetime.now(timezone.utc) - time_or_age
+    time = time_or_age if isinstance(time_or_age, datetime) else datetime.now(UTC) - time_or_age
     return f"{time:%Y%m%dT%H%M%SZ}"
 
 

@@ -5,13 +5,11 @@ from __future__ import annotations
 import ssl
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from email.message import Message
-
-    from typing_extensions import Self
 
     from dcos_etcd.testing import Certificates
 

@@ -189,7 +189,7 @@ def _serving(server: S3Server, command: list[str], log: Path, ports: list[Reserv
     def create_bucket() -> bool:
         try:
             return bool(server.connect().create_bucket(Bucket=BUCKET))
-        except (BotoCoreError, ClientError):  # the server is starting
+        except BotoCoreError, ClientError:  # the server is starting
             return False
 
     try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import warnings
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import dcos_etcd
@@ -41,7 +41,7 @@ class Selection:
         """Returns the selections that a message about this one advises. A repetition of its own flags is no advice."""
         advice = []
         for found in _ADVICE.finditer(message):
-            at = datetime.fromisoformat(found["at"]).replace(tzinfo=timezone.utc) if found["at"] else found["history"]
+            at = datetime.fromisoformat(found["at"]).replace(tzinfo=UTC) if found["at"] else found["history"]
             revision = int(found["revision"]) if found["revision"] else None
             path = Path(found["path"] or self.path)
             if path != self.path or at not in (None, self.at) or revision not in (None, self.revision):

@@ -12,15 +12,12 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from enum import Enum
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from dcos_etcd import _core
 
 PROGRAM = "dcos-etcdctl"
 REBUILD_HINT = 'If no member is left, follow "All hosts are gone" in the manual (docs/guide/total-loss.md)'
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 
 def quote(word: str | os.PathLike[str]) -> str:
@@ -77,7 +74,7 @@ def using(flags: UserFlags) -> Generator[None]:
         USER_FLAGS.reset(token)
 
 
-def with_flags(flags: UserFlags, work: Callable[[T], R]) -> Callable[[T], R]:
+def with_flags[T, R](flags: UserFlags, work: Callable[[T], R]) -> Callable[[T], R]:
     """Return a function whose advice has these flags, even if it runs later or on another thread."""
     return using(flags)(work)
 

@@ -5,7 +5,7 @@ import dataclasses
 import json
 import re
 from collections.abc import Sequence
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, cast
 
@@ -107,7 +107,7 @@ def list_some(names: Sequence[str], limit: int = 10) -> str:
 
 def format_time(time: datetime) -> str:
     """Format a time in UTC and in full seconds, as `--at` and `--since` accept it."""
-    return f"{time.astimezone(timezone.utc):%Y-%m-%dT%H:%M:%SZ}"
+    return f"{time.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def format_age(age: timedelta) -> str:

@@ -4,7 +4,7 @@ The HTML contains no scripts and loads nothing from the network. All text is esc
 """
 
 import re
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from html import escape
 
 from dcos_etcd import _core
@@ -59,7 +59,7 @@ def html_page(report: PrintableReport, *, generated_by: str) -> str:
 
 def dated_page(report: PrintableReport) -> str:
     """Format a report as a complete HTML page, with this version and the time as its footer."""
-    now = datetime.now(timezone.utc)
+    now = datetime.now(UTC)
     return html_page(report, generated_by=f"dcos-etcd {_core.__version__}, {now:%Y-%m-%d %H:%M:%S} UTC")
 
 

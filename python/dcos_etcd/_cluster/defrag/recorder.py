@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base import clock
@@ -37,7 +37,7 @@ def wait_for_recorder(cluster: Cluster, member: DefragMember, repository: StrPat
         if saved >= revision:
             return None
         progress = f"only revision {saved} of {revision}" if saved else "nothing of this cluster's timeline"
-        if datetime.now(timezone.utc) - until > _MAX_SILENCE:
+        if datetime.now(UTC) - until > _MAX_SILENCE:
             return f"the recorder of {repository} has stopped, and will have a gap: it has saved {progress}"
         if clock.monotonic() > deadline:
             raise DefragError(

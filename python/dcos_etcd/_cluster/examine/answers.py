@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import Command, Need
@@ -22,11 +22,9 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.examine.sources import Answers
     from dcos_etcd._core_types import DiagnosisResult
 
-R = TypeVar("R")
-
 
 @dataclass(frozen=True)
-class DiagnosisTask(Task[R]):
+class DiagnosisTask[R](Task[R]):
     """A diagnosis of the core, and then the requests to the members that it has found only by an open peer port."""
 
     core_task: _core.StartableTask[DiagnosisResult]

@@ -70,7 +70,7 @@ def read_keys(
         except SnapshotError as error:
             is_quiet = database.stat().st_mtime_ns == written
             return Reading(is_read=is_quiet, damage=error.message if is_quiet else None)
-    except (EtcdError, OSError):
+    except EtcdError, OSError:
         return Reading(is_read=False)
 
 
@@ -83,7 +83,7 @@ def _is_held(snapshot: read.Snapshot, endpoints: Sequence[str], access: Mapping[
         return True
     try:
         different = _find_different(snapshot, ClusterAccess(endpoints, **access), {one.key for one in changes})
-    except (EtcdError, OSError):
+    except EtcdError, OSError:
         return False
     for change in changes:
         if change.key not in different and not change.deleted:

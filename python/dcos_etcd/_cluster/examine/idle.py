@@ -20,7 +20,7 @@ def is_idle(setup: MemberSetup) -> bool:
     service = find_service(setup)
     try:
         return not service.is_started() and not service.list_users()
-    except (EtcdError, OSError):
+    except EtcdError, OSError:
         return False
 
 

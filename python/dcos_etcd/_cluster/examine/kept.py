@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from dcos_etcd._commands import read
 from dcos_etcd._machine import separate_wal
@@ -15,7 +15,6 @@ if TYPE_CHECKING:
     from dcos_etcd import _core
     from dcos_etcd.models import MemberSetup
 
-R = TypeVar("R")
 
 MAX_IDLE = 10.0
 """Seconds without a call, after which an agent closes the keys. Other commands refuse to touch an open database."""
@@ -34,7 +33,7 @@ class KeptKeys:
     def close(self) -> None:
         self._snapshot = None
 
-    def ask(self, question: Callable[[read.Snapshot], R]) -> R | None:
+    def ask[R](self, question: Callable[[read.Snapshot], R]) -> R | None:
         """Return `None` if no keys are open, or if etcd has changed them since."""
         with suppress(EtcdError, OSError):
             return None if self._snapshot is None else question(self._snapshot)

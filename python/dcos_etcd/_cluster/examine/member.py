@@ -149,6 +149,6 @@ class MemberExaminer:
 def _read_origin(data: DataDirInspection) -> Recovery | None:
     try:
         journal = read_journal()
-    except (EtcdError, OSError):
+    except EtcdError, OSError:
         return None
     return journal.recovery if journal and journal.staged and journal.staged.cluster_id == data.cluster_id else None

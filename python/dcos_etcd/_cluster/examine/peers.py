@@ -79,7 +79,7 @@ def ask(own: PeerSetup | None, urls: Sequence[str], timeout: float = _TIMEOUT) -
     """Do the same as `probe`, but without a certificate if that of this member can't be used."""
     try:
         return probe(own, urls, timeout)
-    except (EtcdError, OSError):
+    except EtcdError, OSError:
         return probe(None, urls, timeout)
 
 
@@ -135,7 +135,7 @@ def check_addresses(setup: MemberSetup) -> Iterator[str]:
             family, kind, _, _, address = socket.getaddrinfo(host, 0, flags=socket.AI_NUMERICHOST)[0]
             with socket.socket(family, kind) as trial:
                 trial.bind(address)
-        except (OSError, UnicodeError) as error:  # noqa: PERF203
+        except (OSError, UnicodeError) as error:
             if getattr(error, "errno", None) == errno.EADDRNOTAVAIL:
                 yield f"etcd can't listen on {host}, which is no address of this machine; correct {setup.source}"
 

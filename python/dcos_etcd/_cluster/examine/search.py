@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import cached_property
 from pathlib import Path
 from typing import Literal
@@ -91,9 +91,9 @@ class Search:
     def _reading(self, place: Path) -> Iterator[None]:
         try:
             yield
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             pass
-        except (EtcdError, OSError):
+        except EtcdError, OSError:
             if str(place) not in self.unread:
                 self.unread.append(str(place))
 
@@ -111,7 +111,7 @@ def _may_be_own(setup: MemberSetup, data: DataDirInspection) -> bool:
 
 def _describe(data: DataDirInspection, setting: Literal["data-dir", "wal-dir"], *, is_in_place: bool) -> Elsewhere:
     files = [*data.wal_dir.glob("*.wal")] or [data.data_dir / _DATABASE]
-    written = datetime.fromtimestamp(max(file.stat().st_mtime for file in files), timezone.utc)
+    written = datetime.fromtimestamp(max(file.stat().st_mtime for file in files), UTC)
     return Elsewhere(
         path=str(data.data_dir if setting == "data-dir" else data.wal_dir),
         setting=setting,

@@ -11,7 +11,7 @@ import tempfile
 import threading
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
-from typing import IO, TYPE_CHECKING, Literal, ParamSpec, TypeAlias, TypeVar
+from typing import IO, TYPE_CHECKING, Literal, Self, TypeAlias
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
@@ -31,15 +31,11 @@ from dcos_etcd.models import RecoveryProgress
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping
 
-    from typing_extensions import Self
-
     from dcos_etcd._calls.waiting import Caller
     from dcos_etcd._cluster.fleet.signatures import Call
     from dcos_etcd._cluster.fleet.target import NamedCluster
     from dcos_etcd._cluster.fleet.transport import Transport
 
-P = ParamSpec("P")
-R = TypeVar("R")
 Step: TypeAlias = Literal[
     "reading", "checking", "receiving", "staging", "stopping", "exchanging", "starting", "proving"
 ]
@@ -125,7 +121,7 @@ class Host:
         self._step: Step = "checking"
         self._lock: tuple[str, set[str]] | None = None
 
-    def run(self, step: Callable[[Host], R]) -> R:
+    def run[R](self, step: Callable[[Host], R]) -> R:
         """Run a step of one or more calls, again if the connection is lost."""
         if self.is_lost:
             raise RecoveryError("the connection is lost")
@@ -135,7 +131,7 @@ class Host:
             for _ in range(_MAX_LOSSES):
                 try:
                     return step(self)
-                except ChannelLostError as error:  # noqa: PERF203
+                except ChannelLostError as error:
                     self._reconnect(str(error))
             return step(self)
         except RecoveryError:
@@ -153,7 +149,7 @@ class Host:
             raise ChannelLostError("it is closed")
         return self._channel
 
-    def call(self, call: Call[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+    def call[**P, R](self, call: Call[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Send a call to the agent, and wait for its result."""
         arguments, payload = call.write_arguments(*args, **kwargs)
         self.channel.send({"call": call.name, **arguments}, payload)
@@ -212,7 +208,7 @@ class Host:
         while True:
             try:
                 return self._connect()
-            except (TakenOverError, OtherProtocolError):
+            except TakenOverError, OtherProtocolError:
                 raise
             except (RecoveryError, ChannelLostError) as error:
                 if clock.monotonic() > deadline:
@@ -339,7 +335,7 @@ class Fleet:
         for name in names:
             self.caller.report(RecoveryProgress(host=name, step=step))
 
-    def attempt(
+    def attempt[R](
         self, names: Iterable[str], step: Callable[[Host], R], *, is_optional: bool = False
     ) -> tuple[dict[str, R], dict[str, str]]:
         """Run a step on several hosts at the same time. Returns the results and the error messages, by host.
@@ -382,7 +378,7 @@ class Fleet:
         )
         return f"Version {_core.__version__} on this machine has another protocol. {way_out}; etcd needs no restart"
 
-    def run(self, names: Iterable[str], step: Callable[[Host], R]) -> dict[str, R]:
+    def run[R](self, names: Iterable[str], step: Callable[[Host], R]) -> dict[str, R]:
         """Run a step that must succeed on all these hosts."""
         results, failures = self.attempt(names, step)
         if failures:
@@ -405,7 +401,7 @@ class Fleet:
         return claim
 
 
-def announce(step: Step, call: Call[[], R]) -> Callable[[Host], R]:
+def announce[R](step: Step, call: Call[[], R]) -> Callable[[Host], R]:
     """Return a step that reports its progress and makes one call."""
 
     def run(host: Host) -> R:
@@ -426,6 +422,6 @@ def describe_failures(failures: Mapping[str, str]) -> str:
 def _describe_coordinator() -> str:
     try:
         user = getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         user = str(os.getuid())
     return ascii(f"{user} on {socket.gethostname()}, pid {os.getpid()}, run {secrets.token_hex(4)}").strip("'")

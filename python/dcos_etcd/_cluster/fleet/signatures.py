@@ -11,7 +11,7 @@ tuple and no list, and the only union with a model is `Model | None`.
 from __future__ import annotations
 
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypeVar, cast, get_type_hints
+from typing import TYPE_CHECKING, Any, cast, get_type_hints
 
 from dcos_etcd import _core
 from dcos_etcd._calls.rewrite import Rewrite
@@ -25,11 +25,8 @@ if TYPE_CHECKING:
 
     Handler = Callable[[Message, bytes], object]
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
-
-class Signature(Generic[P, R]):
+class Signature[**P, R]:
     """The name, the arguments and the result of a request to an agent."""
 
     def __init__(self, stub: Callable[P, R]) -> None:
@@ -50,7 +47,7 @@ class Signature(Generic[P, R]):
         kind = self.types["return"]
         try:
             return cast("R", payload if kind is bytes else _from_json(kind, result))
-        except (TypeError, ValueError, AttributeError):
+        except TypeError, ValueError, AttributeError:
             raise RecoveryError(
                 f"its answer to {self.name} can't be read; install this build of version {_core.__version__} there"
             ) from None
@@ -66,7 +63,7 @@ class Signature(Generic[P, R]):
         return self.name, answer
 
 
-class Call(Signature[P, R]):
+class Call[**P, R](Signature[P, R]):
     """A request that `Host.call` sends, and that a method of `Agent` answers."""
 
 

@@ -147,5 +147,5 @@ def _is_this_machine(host: str) -> bool:
         with socket.socket(socket.AF_INET if address.version == 4 else socket.AF_INET6, socket.SOCK_DGRAM) as probe:  # noqa: PLR2004
             probe.connect((host, 9))
             return ipaddress.ip_address(probe.getsockname()[0]) == address
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False

@@ -137,7 +137,7 @@ def choose_silence(timeout: float) -> float:
 def _parse(line: bytes) -> Message | None:
     try:
         found = json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     is_message = isinstance(found, dict) and found.keys() & {"call", "progress", "result", "error"}
     return found if is_message else None

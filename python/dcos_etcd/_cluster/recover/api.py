@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import weakref
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Literal
 
@@ -465,7 +465,7 @@ def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
 def _read_file_time(path: StrPath | None) -> datetime | None:
     """A snapshot of another tool has no manifest, so only its file has a date."""
     local = None if path is None else as_local_path(path)
-    return datetime.fromtimestamp(int(local.stat().st_mtime), timezone.utc) if local and local.is_file() else None
+    return datetime.fromtimestamp(int(local.stat().st_mtime), UTC) if local and local.is_file() else None
 
 
 def _prepare(

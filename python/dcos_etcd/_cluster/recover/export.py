@@ -89,7 +89,7 @@ class Export:
         """The ids of the old cluster and of its members."""
         return (*filter(None, [self.cluster_id]), *(member.id for member in self.members))
 
-    def reword(self, change: Callable[[str], str]) -> "Export":
+    def reword(self, change: Callable[[str], str]) -> Export:
         """Apply a change to each text that can contain the path."""
         return replace(
             self,
@@ -136,7 +136,7 @@ class ChosenData:
         return os.fstat(self.pack().fileno()).st_size
 
     @contextmanager
-    def open(self) -> Generator["SnapshotAtRevision"]:
+    def open(self) -> Generator[SnapshotAtRevision]:
         """Read the keys of the chosen revision. The export has given its warnings already."""
         with self._open_file() as snapshot:
             yield snapshot.at_revision(self.export.cut_revision) if self.export.cut_revision else snapshot
@@ -145,7 +145,7 @@ class ChosenData:
         with self._open_file() as snapshot:
             return {user.name for user in snapshot.users if "root" in user.roles}
 
-    def _open_file(self) -> "Snapshot":
+    def _open_file(self) -> Snapshot:
         from dcos_etcd._commands import read  # noqa: PLC0415 - slow, and mostly not needed
 
         database = self.unpacked.database_fd() if self.unpacked else None
@@ -181,7 +181,7 @@ def export_snapshot(
         "user": user,
     }
 
-    def note_members(source: str, members: "Data[tuple[Member, ...]]") -> None:
+    def note_members(source: str, members: Data[tuple[Member, ...]]) -> None:
         on_members(source, build_model(tuple[Member, ...], members))
 
     task = _core.export_snapshot(moment.source(path), _fd_path(target.fileno()), options)

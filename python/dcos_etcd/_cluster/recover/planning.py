@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 import tempfile
 from dataclasses import dataclass, replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import partial
 from typing import IO, TYPE_CHECKING, Any
 
@@ -156,7 +156,7 @@ class _Planner:
         recovery = Recovery(
             id=f"{_core.now_stamp()}-{secrets.token_hex(2)}",
             number=last.recovery.number + 1 if last else 1,
-            planned_at=datetime.now(timezone.utc).replace(microsecond=0),
+            planned_at=datetime.now(UTC).replace(microsecond=0),
             source=export.path if survivor is None else f"{export.path} on {survivor}",
             revision=export.revision,
             time=export.time,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextvars
 import threading
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
 
 from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._calls.waiting import CALLER, Caller, CancelledError, wait_for
@@ -12,8 +12,6 @@ from dcos_etcd.models import RecoveryProgress
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-
-    from typing_extensions import Self
 
     from dcos_etcd._calls.tasks import StartableTask
     from dcos_etcd._cluster.recover.export import ChosenData

@@ -4,18 +4,14 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import ParamSpec, TypeVar
 
 from dcos_etcd._cluster.fleet.calls import Startup
 from dcos_etcd._cluster.fleet.signatures import Call, Signature
 from dcos_etcd._cluster.replace.seed import Seed
 from dcos_etcd.models import HashKv, Member, MemberSetup
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
-
-class StepCall(Signature[P, R]):
+class StepCall[**P, R](Signature[P, R]):
     """A request inside the call `replace`, which a method of `Steps` answers.
 
     It is no `Call`: sent by itself, a step such as `halt` would run the recovery's call of the same name.

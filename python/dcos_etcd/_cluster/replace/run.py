@@ -5,7 +5,7 @@ from __future__ import annotations
 import tempfile
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import IO, TYPE_CHECKING, Literal, NoReturn, ParamSpec, TypeVar
+from typing import IO, TYPE_CHECKING, Literal, NoReturn
 
 from dcos_etcd._base import clock
 from dcos_etcd._base.output.commands import DIAGNOSE, UserFlags, using
@@ -35,8 +35,6 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.replace.finding import Request, Scene
     from dcos_etcd.models import HashKv, Member, MemberSetup
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
 _PAUSE = 0.3
 
@@ -78,7 +76,9 @@ def carry_out(
             raise RecoveryError(f"{error}; {caller.note}", outcome=run.outcome) from None
 
 
-def take_step(host: Host, setup: MemberSetup, step: calls.StepCall[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+def take_step[**P, R](
+    host: Host, setup: MemberSetup, step: calls.StepCall[P, R], /, *args: P.args, **kwargs: P.kwargs
+) -> R:
     """Send a step inside the call `replace`, and return its result."""
     arguments, _ = step.write_arguments(*args, **kwargs)
     return step.read_result(host.call(calls.replace, step=step.name, setup=setup, **arguments))
@@ -194,7 +194,7 @@ class _Run:
         claim()
         return checked.warnings
 
-    def _repeat(self, step: Callable[[str], R]) -> R:
+    def _repeat[R](self, step: Callable[[str], R]) -> R:
         """Try a step on one serving member after the other, until it succeeds or the time is up."""
         deadline, next_check = clock.monotonic() + self._fleet.access.timeout, clock.monotonic() + _CHECK_INTERVAL
         outage = None
@@ -240,7 +240,7 @@ class _Run:
         with _retrying():
             return list_members(self._fleet, host, self._scene.others[host])
 
-    def _change(self, host: str, step: calls.StepCall[P, None], /, *args: P.args, **kwargs: P.kwargs) -> None:
+    def _change[**P](self, host: str, step: calls.StepCall[P, None], /, *args: P.args, **kwargs: P.kwargs) -> None:
         """Request a change. Only the next list of members shows whether it was made."""
         with _retrying(f"etcd has refused to {step.name} the member: "):
             self._call(host, step, *args, **kwargs)
@@ -377,6 +377,6 @@ class _Run:
         self._step = step
         self._fleet.caller.report(RecoveryProgress(host=self._scene.host, step=step, obstacle=obstacle))
 
-    def _call(self, machine: str, step: calls.StepCall[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+    def _call[**P, R](self, machine: str, step: calls.StepCall[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
         setup = self._scene.surveys[machine].setup
         return self._fleet.run([machine], lambda host: take_step(host, setup, step, *args, **kwargs))[machine]

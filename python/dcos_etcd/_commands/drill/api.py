@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import errno
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
-from dcos_etcd._base.notes import add_note
 from dcos_etcd._calls.arguments import check_integer, core_path, read_identities
 from dcos_etcd._calls.steps import run_blocking
 from dcos_etcd._calls.tasks import Task, make_blocking, model_task
@@ -108,7 +107,7 @@ async def run_drill(drill: Drill) -> DrillResult:
     started = clock.monotonic()
     revision, failure = await judge(drill, source)
     seconds = round(clock.monotonic() - started, 3)
-    finished_at = datetime.now(timezone.utc).replace(microsecond=0)
+    finished_at = datetime.now(UTC).replace(microsecond=0)
     if repository is not None and drill.unreadable:
         # After a stored failure, restores would skip a backup that the right key opens, and `prune` would delete it.
         drill.warnings.append(NOT_STORED.format("the data is intact, and stays available for the right key"))
@@ -130,7 +129,7 @@ async def run_drill(drill: Drill) -> DrillResult:
             is_read_only = isinstance(error, PermissionError) or error.errno == errno.EROFS
             if repository == drill.path and not is_read_only:
                 verdict = f"can't be restored: {failure}" if failure else "can be restored"
-                add_note(error, f"the result was not stored, but the test has ended: {source.name} {verdict}")
+                error.add_note(f"the result was not stored, but the test has ended: {source.name} {verdict}")
                 raise
             drill.warnings.append(NOT_STORED.format(error))
     return DrillResult(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -86,7 +86,7 @@ async def choose(drill: Drill) -> tuple[StrPath | None, Source]:
         raise InvalidArgumentError(f"{option('at', 'random')} needs a repository, but {drill.path} is a single file")
     if moment.is_history:
         raise InvalidArgumentError(f"{option('at')} needs a repository, but {drill.path} is a single file")
-    at = None if moment.at is None or moment.at == _core.LATEST else datetime.fromtimestamp(moment.at, timezone.utc)
+    at = None if moment.at is None or moment.at == _core.LATEST else datetime.fromtimestamp(moment.at, UTC)
     try:
         if moment.revision is None and (found := await find_backup(drill)):
             repository, backup = found

@@ -11,7 +11,6 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from dcos_etcd._base import clock
-from dcos_etcd._base.notes import add_note
 from dcos_etcd.exceptions import NoDiskSpaceError
 
 DIRECTORY_PREFIX = "dcos-etcd-drill-"
@@ -33,7 +32,7 @@ def private_directory() -> Generator[str]:
     try:
         temporary = tempfile.TemporaryDirectory(prefix=DIRECTORY_PREFIX, dir=_temp_dir())
     except OSError as error:
-        add_note(error, "set TMPDIR to a writable directory on a private disk")
+        error.add_note("set TMPDIR to a writable directory on a private disk")
         raise
     with temporary as directory:
         try:
@@ -43,7 +42,7 @@ def private_directory() -> Generator[str]:
             raise
         except OSError as error:
             if error.errno in (errno.ENOSPC, errno.EDQUOT):
-                add_note(error, f"a drill restores into {_temp_dir()}: {MORE_SPACE}")
+                error.add_note(f"a drill restores into {_temp_dir()}: {MORE_SPACE}")
             raise
 
 

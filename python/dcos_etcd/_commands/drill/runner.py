@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._calls.tasks import StartableTask, run_task
@@ -14,8 +14,6 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
     from dcos_etcd._calls.moments import Revision, Time
     from dcos_etcd.models import RestoreNeeds
-
-R = TypeVar("R")
 
 
 @dataclass
@@ -49,11 +47,11 @@ class Drill:
         if self.encryption_config is not None:
             self.configs = {str(self.encryption_config): _core.KubernetesDecoder(self.encryption_config)}
 
-    async def run_task(self, task: StartableTask[R]) -> R:
+    async def run_task[R](self, task: StartableTask[R]) -> R:
         """Block the thread until the task has ended, and return its result."""
         return run_task(task)
 
-    async def call(self, function: Callable[[], R]) -> R:
+    async def call[R](self, function: Callable[[], R]) -> R:
         """Block the thread until the function returns."""
         return function()
 
@@ -61,10 +59,10 @@ class Drill:
 class AwaitingDrill(Drill):
     """Awaits the tasks of a test restore, so the event loop continues to run."""
 
-    async def run_task(self, task: StartableTask[R]) -> R:
+    async def run_task[R](self, task: StartableTask[R]) -> R:
         return await task.run_async()
 
-    async def call(self, function: Callable[[], R]) -> R:
+    async def call[R](self, function: Callable[[], R]) -> R:
         from dcos_etcd._servers.processes import run_in_thread  # noqa: PLC0415 - slow
 
         return await run_in_thread(function)

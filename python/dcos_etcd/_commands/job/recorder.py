@@ -6,7 +6,7 @@ import threading
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from queue import Empty, SimpleQueue
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from dcos_etcd._base import clock
 from dcos_etcd._calls.steps import run_blocking
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from dcos_etcd._commands.job.settings import JobSettings
     from dcos_etcd.models import Problem
 
-R = TypeVar("R")
 
 # A working recorder writes its status every minute, and `check` alerts if the status is ten minutes old.
 _MAX_STATUS_AGE, _MAX_STATUS_WAIT = 300.0, 60.0
@@ -132,6 +131,6 @@ class _Worker:
         if clock.monotonic() >= self._status_due and not self._caller.is_cancelled:
             self._wake.wait(_MAX_STATUS_WAIT)
 
-    async def _run(self, task: Task[R]) -> R:
+    async def _run[R](self, task: Task[R]) -> R:
         self._caller.check()
         return task.run()

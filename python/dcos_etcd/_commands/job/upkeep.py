@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Literal, TypeVar
+from typing import TYPE_CHECKING, Literal
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.steps import Runner
     from dcos_etcd._commands.job.settings import JobSettings
 
-_Step = TypeVar("_Step", BackupReport, PruneReport)
 
 REFRESH_SECONDS = 600.0
 """The time after which a service checks its repository again, so that its metrics stay current between two backups."""
@@ -274,7 +273,7 @@ def _without_states(report: JobReport) -> JobReport:
     """Leave the states of the repository to the next check, so that one that was fixed or accepted ends at once."""
     states = () if report.check is None else report.check.named_warnings
 
-    def drop_states(step: _Step | None) -> _Step | None:
+    def drop_states[Step: (BackupReport, PruneReport)](step: Step | None) -> Step | None:
         return (
             None if step is None else replace(step, _problems=tuple(one for one in step._problems if one not in states))
         )

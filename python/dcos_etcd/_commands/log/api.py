@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Literal
 
@@ -158,7 +158,7 @@ def _describe_end(ends_at: datetime | None, source: str, request: Request) -> tu
         return "This log ends when the backup was taken. For later changes, take a new backup.", None
     text = f"This log ends with the backup of {format_time(ends_at)}."
     in_repository = is_repository(source) or (is_bare_url(source) and request.path != source)
-    if datetime.now(timezone.utc) - ends_at < _FRESH or not in_repository:
+    if datetime.now(UTC) - ends_at < _FRESH or not in_repository:
         return text, None
     recipient = ["--recipient", "PUBLIC_KEY"] * request.path.endswith(".age")
     command = Command(PROGRAM, "backup", path_word(source), *recipient, Need.ENV_FILES, Need.CLUSTER)

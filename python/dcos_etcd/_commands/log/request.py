@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need, flag, identity_flags, path_word
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from dcos_etcd._core_types import Found
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def to_time(millis: int | None) -> datetime | None:

@@ -6,7 +6,7 @@ import os
 from contextvars import copy_context
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import USER_FLAGS, flag, with_flags
@@ -59,7 +59,6 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.waiting import Caller
     from dcos_etcd.models import Tls
 
-R = TypeVar("R")
 
 TIMEOUT = 60
 
@@ -343,7 +342,7 @@ def _to_flags(moment: Moment, to: Time) -> tuple[str, ...]:
     return () if to is None else (*flag("--to", format_time(time) if time else to),)
 
 
-def _start(work: Callable[[Caller], R], progress: ProgressArgument) -> Job[R]:
+def _start[R](work: Callable[[Caller], R], progress: ProgressArgument) -> Job[R]:
     def run(caller: Caller) -> R:
         context.run(CALLER.set, caller)
         return context.run(work, caller)

@@ -104,7 +104,7 @@ def observe(
     for case in cases:
         try:
             yield case, look(case)
-        except RefusedError as error:  # noqa: PERF203
+        except RefusedError as error:
             yield (
                 case,
                 Sight("not-back", f"the new {case.ref.plural} can't be seen: {error}. Use a login that may read it"),

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need
-from dcos_etcd._calls.tasks import Raw, run_raw
+from dcos_etcd._calls.tasks import run_raw
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -93,5 +93,5 @@ class Request:
         return f"{PROGRAM} revert {self.source} {words}"
 
 
-def run_core(task: _core.StartableTask[Raw], caller: Caller) -> Raw:
+def run_core[Raw](task: _core.StartableTask[Raw], caller: Caller) -> Raw:
     return run_raw(task, caller.report)

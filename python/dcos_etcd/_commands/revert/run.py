@@ -108,7 +108,7 @@ class Run:
                 volumes.protect(self._api, volume)
                 self._ledger.written[step.key] = step
                 self._ledger.enter(replace(step, action="unchanged"))
-            except RefusedError as error:  # noqa: PERF203
+            except RefusedError as error:
                 self._ledger.warnings.append(
                     f"URGENT: the volume {volume.name} must get the policy Retain, but: {error}"
                 )

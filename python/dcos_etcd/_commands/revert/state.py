@@ -60,7 +60,7 @@ def _list_created(api: Api, store: Store, request: Request, warnings: list[str])
             try:
                 for live in api.list(Ref(resource.api_version, resource.plural, namespace, None)):
                     yield from _describe_created(store, request, resource, live)
-            except RefusedError as error:  # noqa: PERF203
+            except RefusedError as error:
                 if error.status != HTTPStatus.NOT_FOUND:
                     warnings.append(f"it is unknown whether {resource.name} were created since: {error}")
 

@@ -187,7 +187,7 @@ def _read_config(config_path: Path) -> tuple[bool, int | None]:
         raise DcosError(
             f"{config_path}: {error.strerror}; this file is needed to find out whether DC/OS is open or enterprise"
         ) from None
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise DcosError(f"{config_path} does not contain dcos_variant (open or enterprise)") from None
     if variant not in ("open", "enterprise"):
         raise DcosError(f"{config_path}: dcos_variant is {variant!r}, which is neither open nor enterprise")

@@ -213,7 +213,7 @@ def _query_mesos_dns(master: LocalMaster) -> tuple[tuple[str, ...] | None, str]:
         return None, f"{error.reason}"
     except OSError as error:
         return None, error.strerror or str(error) or type(error).__name__
-    except (http.client.HTTPException, ValueError, KeyError, TypeError, AttributeError):
+    except http.client.HTTPException, ValueError, KeyError, TypeError, AttributeError:
         return None, "its answer is not a list of hosts"
     except DcosError as error:
         return None, error.message
@@ -231,7 +231,7 @@ def _read_initial_nodes(master: LocalMaster) -> tuple[tuple[str, ...] | None, st
         _, _, url = node.partition("=")
         try:
             found.add(parse_ipv4(urlsplit(url.strip()).hostname or url, str(path)))
-        except (DcosError, ValueError):
+        except DcosError, ValueError:
             return None, f"{path} contains {node!r} instead of etcd-IP=https://IP:2380"
     return _sort_unique(found), ""
 
@@ -244,7 +244,7 @@ def _old_addresses(master: LocalMaster) -> tuple[str, ...] | None:
     hosts = {urlsplit(url).hostname or "" for member in found.members_at_start for url in member.peer_urls}
     try:
         return _sort_unique(parse_ipv4(host, str(master.data_dir)) for host in hosts) or None
-    except (DcosError, ValueError):
+    except DcosError, ValueError:
         return None
 
 

@@ -184,7 +184,7 @@ def _leads_to(url: _Url, listening: list[_Url]) -> bool:
                 return False
             with socket.socket(family, kind) as probe:
                 probe.bind(address)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return False
     return True
 

@@ -50,7 +50,7 @@ class Machine:
             place = posixpath.normpath(posixpath.join(done, rest.pop(0)))
             try:
                 target = os.readlink(self.root / place.lstrip("/"))  # noqa: PTH115 - the text is needed
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 done = place
                 continue
             links += 1
@@ -71,7 +71,7 @@ class Machine:
         """Return the sorted names in a directory."""
         try:
             return sorted(path.name for path in self.path(directory).iterdir())
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return []
         except OSError as error:
             raise unreadable(self.path(directory), error) from None
@@ -89,7 +89,7 @@ class Machine:
                 return None
             with path.open("rb") as file:
                 return file.read(limit)
-        except (FileNotFoundError, NotADirectoryError, ValueError):
+        except FileNotFoundError, NotADirectoryError, ValueError:
             return None
         except OSError as error:
             raise unreadable(path, error) from None

@@ -26,7 +26,7 @@ def find_holder(data_dir: Path) -> int | None:
     """Return the process that has locked a data directory, if this user can see one."""
     try:
         return _core.find_lock_pid(str(data_dir))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 
@@ -47,7 +47,7 @@ def read_process(pid: int) -> Settings | None:
             words=tuple(words), variables=parse_assignments(variables), directory=str((base / "cwd").readlink())
         )
         return read_settings(Machine(base / "root"), launch)
-    except (OSError, DiscoveryError):
+    except OSError, DiscoveryError:
         return None
 
 

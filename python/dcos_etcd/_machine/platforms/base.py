@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from abc import ABC, abstractmethod
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
@@ -202,4 +202,4 @@ def read_login(setup: MemberSetup) -> dict[str, str]:
 
 
 def describe_expiry(path: str, end: int) -> str:
-    return f"{path} is valid until {datetime.fromtimestamp(end, timezone.utc):%Y-%m-%dT%H:%M:%SZ}"
+    return f"{path} is valid until {datetime.fromtimestamp(end, UTC):%Y-%m-%dT%H:%M:%SZ}"

@@ -279,7 +279,7 @@ def _stores_pod(setup: MemberSetup, mark: str, key: str) -> bool:
             if _contains(path, patterns):
                 return True
             is_read = True
-        except FileNotFoundError:  # noqa: PERF203
+        except FileNotFoundError:
             pass
         except OSError as error:
             errors.append(error)

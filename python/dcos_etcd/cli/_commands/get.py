@@ -4,7 +4,7 @@ import argparse
 import os
 import sys
 from collections.abc import Iterable
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from itertools import chain
 from typing import Literal
 
@@ -97,7 +97,7 @@ def _describe_backup(snapshot: read.Snapshot) -> str | None:
         return None
     name, seconds, has_changes = chosen
     changes = f", with the recorded changes up to revision {snapshot.revision}" if has_changes else ""
-    return f"{name} from {format_time(datetime.fromtimestamp(seconds, timezone.utc))}{changes}"
+    return f"{name} from {format_time(datetime.fromtimestamp(seconds, UTC))}{changes}"
 
 
 def _read_times(snapshot: read.Snapshot, entries: list[Entry]) -> dict[int, datetime]:

@@ -5,7 +5,6 @@ import os
 import threading
 
 from dcos_etcd import _core
-from dcos_etcd._base.notes import add_note
 from dcos_etcd._base.output.commands import (
     PROGRAM,
     Command,
@@ -90,7 +89,7 @@ def _record(flags: argparse.Namespace) -> int:
     except (KeyboardInterrupt, SystemExit) as stop:
         # A signal is the normal end of this command. Nothing is saved if it came before the recorder began.
         if not is_after_completion(stop):
-            add_note(stop, "the last changes may not be saved: start 'record' again, or take a backup")
+            stop.add_note("the last changes may not be saved: start 'record' again, or take a backup")
             raise
         log.info("record", f"stopped: {CHANGES_SAVED_NOTE}")
     except Exception:

@@ -2,7 +2,6 @@
 
 import argparse
 import os
-import re
 import textwrap
 from collections.abc import Sequence
 from functools import partial
@@ -48,11 +47,12 @@ class CommandLineParser(argparse.ArgumentParser):
     """An argument parser that raises `UsageError` for invalid arguments."""
 
     def __init__(self, **options: Any) -> None:  # noqa: ANN401 - arguments of argparse
-        super().__init__(allow_abbrev=False, formatter_class=FixedFormatter, **options)
+        # argparse would color only its own part of the help, and its suggestions would double our hints.
+        super().__init__(
+            allow_abbrev=False, formatter_class=FixedFormatter, color=False, suggest_on_error=False, **options
+        )
         self.register("action", None, _Store)
         self.register("action", "store", _Store)
-        # `-5m` is a value and not a flag, as it is from Python 3.14 on.
-        self._negative_number_matcher = re.compile(r"-\.?\d")
         self.ignored_flags: tuple[str, ...] = ()
 
     def list_effective_flags(self) -> list[str]:
@@ -62,7 +62,7 @@ class CommandLineParser(argparse.ArgumentParser):
         ignored |= {action.dest for action in self._actions if action.dest.startswith(ALWAYS_ON)}
         return [flag for flag, action in actions.items() if action.dest not in ignored]
 
-    def format_help(self) -> str:
+    def format_help(self, formatter: argparse.HelpFormatter | None = None) -> str:
         """Begin with the examples, and add `--env-file` where variables apply. An example is one line, for pasting."""
         spec: Spec | None = self.get_default("spec")
         reads_variables = spec is not None and (
@@ -71,7 +71,7 @@ class CommandLineParser(argparse.ArgumentParser):
         variables = ["\nvariables:\n", f"{ENV_FILE_HELP}\n"] if reads_variables else []
         examples = EXAMPLES.get(self.prog.removeprefix(f"{PROGRAM} "), ())
         lines = [f"  {PROGRAM} {example}\n" for example in examples]
-        usage, description, arguments = super().format_help().split("\n\n", 2)
+        usage, description, arguments = super().format_help(formatter).split("\n\n", 2)
         shown = [f"examples:\n{''.join(lines)}\n"] if lines else []
         return "".join([f"{usage}\n\n{description}\n\n", *shown, arguments, *variables])
 
@@ -89,12 +89,12 @@ class CommandLineParser(argparse.ArgumentParser):
 
 
 class _GlobalParser(CommandLineParser):
-    def format_help(self) -> str:
+    def format_help(self, formatter: argparse.HelpFormatter | None = None) -> str:  # noqa: ARG002 - as in argparse
         return PROGRAM_HELP
 
 
 class FixedFormatter(argparse.RawDescriptionHelpFormatter):
-    """A help formatter whose output does not depend on the terminal width or the Python version."""
+    """A help formatter whose output does not depend on the terminal width."""
 
     def __init__(self, prog: str, **_options: object) -> None:
         super().__init__(prog, max_help_position=30, width=80)

@@ -5,7 +5,7 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd._calls import moments, quantities, times
@@ -14,13 +14,11 @@ from dcos_etcd.cli._parsing.etcdctl import add_switch
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Tls
 
-T = TypeVar("T")
-
 _TRUE = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _FALSE = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
 
-def _parse_value(parse: Callable[[str], T], text: str) -> T:
+def _parse_value[T](parse: Callable[[str], T], text: str) -> T:
     """Parse the value of a flag. argparse would replace the message of a `ValueError`."""
     try:
         return parse(text)

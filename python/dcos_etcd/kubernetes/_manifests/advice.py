@@ -94,7 +94,7 @@ def _is_applied_by_server(release: Field) -> bool:
     try:
         packed = base64.b64decode(base64.b64decode(release["data.release"].text))
         return b'"apply_method":"ssa"' in zlib.decompressobj(wbits=31).decompress(packed, _MAX_RELEASE_BYTES)
-    except (ValueError, zlib.error):
+    except ValueError, zlib.error:
         return False
 
 

@@ -161,7 +161,7 @@ def _find_versions(store: Store, resource: Resource) -> set[str]:
     for entry in entries:
         try:
             group, _, version = store.decode(entry).api_version.rpartition("/")
-        except ObjectDecodeError as error:  # noqa: PERF203 - the other objects are still read
+        except ObjectDecodeError as error:
             failure = error
         else:
             stored.add(version if group == resource.group and version else resource.version)

@@ -169,7 +169,7 @@ class _Connection(BaseHTTPRequestHandler):
             return self._listener.api.answer(request)
         except StatusError as error:
             failure = error
-        except (ConnectionError, TimeoutError):
+        except ConnectionError, TimeoutError:
             raise
         except (EtcdError, OSError) as error:
             failure = StatusError(500, f"the backup can't be read: {error}")
@@ -235,7 +235,7 @@ class _Connection(BaseHTTPRequestHandler):
                 if len(buffer) >= _CHUNK:
                     self._write_chunk(buffer)
                     buffer.clear()
-        except (ConnectionError, TimeoutError):
+        except ConnectionError, TimeoutError:
             raise
         except (EtcdError, OSError) as error:
             self._listener.report(f"the backup can't be read: {error}")

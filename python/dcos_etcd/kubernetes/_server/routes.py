@@ -120,7 +120,7 @@ class Api:
             spec = Field(self._store.decoder.decode(b"", body, 1).to_dict() if is_protobuf else json.loads(body))[
                 "spec"
             ]
-        except (ObjectDecodeError, RecursionError, ValueError):
+        except ObjectDecodeError, RecursionError, ValueError:
             spec = Field(None)
         if not (spec["resourceAttributes"] or spec["nonResourceAttributes"]):
             raise StatusError(400, "the body is not a SelfSubjectAccessReview in JSON or protobuf")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from dcos_etcd.kubernetes import _columns
 from dcos_etcd.kubernetes._field import Field
@@ -62,7 +62,7 @@ class View:
         if self._form != "Table":
             return partial
         # Ages count up to now, because `kubectl describe` and k9s compute theirs in this way.
-        cells = _columns.cells(self._resource, found, datetime.now(timezone.utc))
+        cells = _columns.cells(self._resource, found, datetime.now(UTC))
         return {"cells": cells, "object": {"Object": found, "Metadata": partial}.get(self._included)}
 
 

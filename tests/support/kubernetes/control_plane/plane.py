@@ -10,6 +10,7 @@ import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from typing import Self
 
 import yaml
 
@@ -82,7 +83,7 @@ class ControlPlane:
         self.kubeconfig.touch(0o600)
         self.kubeconfig.write_text(yaml.safe_dump(kubeconfig))
 
-    def __enter__(self) -> ControlPlane:  # noqa: PYI034 - Python 3.10 has no Self
+    def __enter__(self) -> Self:
         with ExitStack() as stack:
             stack.callback(self._port.release_port)
             stack.enter_context(self.etcd)

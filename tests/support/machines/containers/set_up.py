@@ -8,7 +8,7 @@ from abc import ABC, abstractmethod
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
 
 import trustme
 
@@ -17,8 +17,6 @@ from support.waiting import repeat_until, wait_until
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from subprocess import CompletedProcess
-
-    from typing_extensions import Self
 
     from support.machines.hosts import Host
 

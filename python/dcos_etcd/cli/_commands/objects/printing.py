@@ -65,7 +65,7 @@ def write_table(headings: Sequence[str], rows: Iterable[Sequence[str]], *, befor
     lines, widths = [], [0] * len(headings)
     for row in chain([headings], rows):
         cells = row if "".join(row).isprintable() else list(map(escape_line, row))
-        widths = list(map(max, widths, map(len, cells)))
+        widths = list(map(max, widths, map(len, cells), strict=True))
         lines.append("\t".join(cells))
     if len(lines) > 1:
         write(before)
