@@ -352,7 +352,8 @@ fn to_file(dir: &ObjectUrl, object: &ObjectMeta) -> ListedFile {
 /// bytes would look like damage.
 async fn receive_body(answer: GetResult) -> object_store::Result<Bytes> {
     let announced_len = answer.range.end - answer.range.start;
-    let body = answer.bytes().await?;
+    // `GetResult::bytes` checks the length too, but its error has no next step.
+    let body = object_store::collect_bytes(answer.into_stream(), Some(announced_len)).await?;
     if body.len() as u64 == announced_len { Ok(body) } else { Err(wrong_length()) }
 }
 
