@@ -539,7 +539,6 @@ class Cluster:
                 self._revoke_lease(lease["ID"])
         except urllib.error.HTTPError as error:
             if self.user is not None and error.code < HTTPStatus.INTERNAL_SERVER_ERROR:
-                error.close()
                 error.msg += (
                     ": reset() can't revoke leases while authentication is enabled; to reset only the keys, call "
                     'dcos_etcd.put_back(path, prefix="", delete_extra=True, force=True, **cluster.access)'
@@ -573,8 +572,15 @@ class Cluster:
         """Send a request to the JSON gateway of etcd. This is much faster than starting etcdctl."""
         url, headers = f"{self.endpoints[0]}/v3/{path}", {"Content-Type": "application/json"}
         request = urllib.request.Request(url, json.dumps(body).encode(), headers)  # noqa: S310
-        with self.opener.open(request, timeout=GATEWAY_TIMEOUT) as answer:
-            return dict(json.load(answer))
+        return dict(json.loads(self._fetch(request, GATEWAY_TIMEOUT)))
+
+    def _fetch(self, request: urllib.request.Request | str, timeout: float) -> bytes:
+        try:
+            with self.opener.open(request, timeout=timeout) as answer:
+                return bytes(answer.read())
+        except urllib.error.HTTPError as error:
+            error.close()  # its `ResourceWarning` would fail a later test of the user
+            raise
 
     def restore(self, snapshot: StrPath | Keys) -> None:
         """Create the data directories of all members from a snapshot, without starting them.

@@ -20,7 +20,6 @@ from dcos_etcd._servers.processes import spawn_process
 if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
-    from urllib.request import OpenerDirector
 
     from dcos_etcd._servers.binaries import EtcdBinaries
     from dcos_etcd._servers.processes import ReservedPort
@@ -70,13 +69,14 @@ class _Cluster(Protocol):
     binaries: EtcdBinaries
     initial_cluster: dict[str, str]
     members: list[Member]
-    opener: OpenerDirector
     token: str
 
     def member_list(self) -> list[dict[str, Any]]: ...
     def server_flags(self) -> list[str]: ...
     def _check_open(self) -> None: ...
     def _wait_for(self, started: list[Member], timeout: float) -> None: ...
+
+    def _fetch(self, request: str, timeout: float) -> bytes: ...
 
 
 @dataclass(eq=False)
@@ -281,8 +281,8 @@ class Member:
     def _listed_peers(self) -> list[str]:
         """Return the peer URLs in the member list of the server, or none if it does not answer."""
         try:
-            with self._cluster.opener.open(f"{self.peer_url}/members", timeout=METRICS_TIMEOUT) as response:
-                return [url for member in json.load(response) for url in member["peerURLs"]]
+            members = json.loads(self._cluster._fetch(f"{self.peer_url}/members", METRICS_TIMEOUT))
+            return [url for member in members for url in member["peerURLs"]]
         except OSError, HTTPException:
             return []
 
@@ -296,8 +296,7 @@ class Member:
             OSError: The server does not answer.
         """
         seconds = to_seconds("timeout", timeout)
-        with self._cluster.opener.open(f"{self.client_url}/metrics", timeout=seconds) as response:
-            return str(response.read(), "utf-8")
+        return self._cluster._fetch(f"{self.client_url}/metrics", seconds).decode()
 
     def log_tail(self, lines: int = LOG_LINES, *, start: int = 0) -> str:
         """Return the last lines of the log, for error messages.

@@ -210,6 +210,8 @@ def _query_mesos_dns(master: LocalMaster) -> tuple[tuple[str, ...] | None, str]:
             return None, "it lists no master"
         return _sort_unique(parse_ipv4(text, "Mesos-DNS") for text in found), ""
     except urllib.error.URLError as error:
+        if isinstance(error, urllib.error.HTTPError):
+            error.close()
         return None, f"{error.reason}"
     except OSError as error:
         return None, error.strerror or str(error) or type(error).__name__
