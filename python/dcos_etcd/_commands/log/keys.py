@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from itertools import groupby
-from os.path import commonprefix
+from itertools import groupby, takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd._base.output.formats import escape_bytes, format_large_count, list_some
@@ -53,7 +52,8 @@ def name_key(key: bytes) -> str:
 
 
 def common_prefix(keys: Sequence[bytes]) -> bytes:
-    return commonprefix(keys) or b""  # noqa: RUF071 - keys are no paths
+    first, last = min(keys, default=b""), max(keys, default=b"")
+    return bytes(byte for byte, _ in takewhile(lambda pair: pair[0] == pair[1], zip(first, last, strict=False)))
 
 
 def parent_folder(prefix: bytes) -> bytes:
