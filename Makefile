@@ -192,7 +192,7 @@ test-machines: $(TOOLS) $(MODULE) etcd-binaries machines ## Test recover, replac
 test-machines-sample: $(TOOLS) $(MODULE) etcd-binaries machines ## Run one of those tests for each command and each kind of installation
 	$(SUITE)
 
-test-client: $(TOOLS) $(MODULE) etcd-binaries machines trial-bundle target/python36 ## Test the module for Python 3.6
+test-client: $(TOOLS) $(MODULE) etcd-binaries machines trial-bundle target/python36 target/python314 ## Test the module for Python 3.6 to 3.14
 	$(PYTEST) $(ARGS) tests/client/check_*.py
 
 test-patroni: $(TOOLS) $(MODULE) etcd-binaries machines target/patroni ## Run Patroni and PostgreSQL through revert, recover and replace-member
@@ -261,7 +261,7 @@ image-wheels: $(BUILDER) LICENSE-crates.txt
 test-wheels: $(TOOLS) dist etcd-binaries ## Install the wheels and the sdist in clean environments, and test them
 	$(BIN)/python tools/distributions.py test
 
-test-bundle: $(TOOLS) $(MODULE) bundle etcd-binaries machines target/centos7 target/python36 ## Build the bundle, and run it as on CentOS 7 and on DC/OS
+test-bundle: $(TOOLS) $(MODULE) bundle etcd-binaries machines target/centos7 target/python36 target/python314 ## Build the bundle, and run it as on CentOS 7 and on DC/OS
 	$(PYTEST) $(ARGS) tests/project/check_bundle.py
 	rm -rf target/bundle && mkdir target/bundle && tar -xf dist/*-linux-*.tar.xz -C target/bundle --strip-components=1
 	$(PYTEST) $(ARGS) tests/client/check_*.py
@@ -404,7 +404,7 @@ trial-image: $(TOOLS) image-wheels nodes target/docker $(CPYTHON)
 	tools/machine_images.sh slim
 	PYTHONPATH=tests $(BIN)/python -m support.machines.containers.trial_image $(CPYTHON)
 
-# The oldest pytest that runs on Python 3.10. The plugin must not break the tests of its users.
+# The plugin must not break the tests of users who have an old pytest.
 target/old-pytest: | $(TOOLS)
 	rm -rf $@.new
 	$(BIN)/python -m pip install --quiet --no-warn-conflicts --target $@.new pytest==6.2.5 pluggy==0.13.1
@@ -419,6 +419,11 @@ target/cpython:
 target/python36:
 	rm -rf $@
 	$(MICROMAMBA) --prefix $(CURDIR)/$@ python=3.6 pytest=4.4 'more-itertools<9' || { rm -rf $@; false; }
+
+# The newest Python that needs the client module.
+target/python314:
+	rm -rf $@
+	$(MICROMAMBA) --prefix $(CURDIR)/$@ python=3.14 pytest || { rm -rf $@; false; }
 
 target/centos7:
 	rm -rf $@.new

@@ -1,10 +1,13 @@
-"""Runs pytest 4.4 and the tour in Python 3.6, which has only the folder `client` of the bundle on its path."""
+"""Runs pytest and the tour in older Pythons, which have only the folder `client` of the bundle on its path."""
 
+import re
 import subprocess
 from contextlib import closing
 from pathlib import Path
 
-from client.places import BUNDLE, PYTHON_36
+import pytest
+
+from client.places import BUNDLE, PYTHON_36, PYTHON_314
 from dcos_etcd.testing import EtcdBinaries
 from support.docs.documents import read_code_blocks
 from support.docs.examples import assert_like
@@ -14,23 +17,27 @@ from support.paths import ROOT
 END = "--- end of the block"
 
 
-def run_36(runner, *words):
+def run_old(python, runner, *words):
     variables = runner.environment | {"PYTHONPATH": str(BUNDLE / "client"), "PYTHONDONTWRITEBYTECODE": "1"}
     return subprocess.run(
-        [PYTHON_36, *words], cwd=runner.directory, env=variables, capture_output=True, text=True, check=False
+        [python, *words], cwd=runner.directory, env=variables, capture_output=True, text=True, check=False
     )
 
 
-def test_with_the_pytest_of_dcos(tmp_path):
+@pytest.mark.parametrize(
+    ("python", "header"),
+    [(PYTHON_36, r"Python 3\.6\..*pytest-4\.4\."), (PYTHON_314, r"Python 3\.14\.")],
+    ids=["dcos", "3.14"],
+)
+def test_with_pytest(tmp_path, python, header):
     files = sorted(Path(__file__).with_name("old_python").glob("*.py"))
     (tmp_path / "pytest.ini").touch()
     flags = ("--strict", "--noconftest", "-c", "pytest.ini", "-p", "no:cacheprovider", f"--basetemp={tmp_path}/tests")
 
-    done = run_36(PageRunner(tmp_path, EtcdBinaries.find()), "-m", "pytest", *flags, *files)
+    done = run_old(python, PageRunner(tmp_path, EtcdBinaries.find()), "-m", "pytest", *flags, *files)
 
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "Python 3.6." in done.stdout
-    assert "pytest-4.4." in done.stdout
+    assert re.search(header, done.stdout)
 
 
 def test_the_tour_has_the_same_output(tmp_path):
@@ -39,11 +46,11 @@ def test_the_tour_has_the_same_output(tmp_path):
         for block, following in zip(blocks, [*blocks[1:], None], strict=True):
             # The page says that `aio` needs a newer Python.
             is_example = block.language == "python" and not block.file and "aio." not in block.text
-            if is_example and run_36(runner, "-c", f"compile({block.text!r}, '', 'exec')").returncode == 0:
+            if is_example and run_old(PYTHON_36, runner, "-c", f"compile({block.text!r}, '', 'exec')").returncode == 0:
                 script += [runner.insert_real_paths(block.text), f"print({END!r})"]
                 shown.append(following if following and following.language == "output" else None)
 
-        done = run_36(runner, "-c", "\n".join(script))
+        done = run_old(PYTHON_36, runner, "-c", "\n".join(script))
         output = runner.insert_documented_paths(done.stdout)
 
     assert (done.returncode, len(shown)) == (0, 9), done.stderr
