@@ -92,6 +92,53 @@ again. A note of the exception says what is left to do.
 from __future__ import annotations
 
 import sys as _sys
+lazy from importlib import import_module as _import_module
+
+lazy from dcos_etcd._cluster.defrag.api import defrag as defrag
+lazy from dcos_etcd._cluster.diagnose.all_members import diagnose_all_members as diagnose_all_members
+lazy from dcos_etcd._cluster.diagnose.endpoints import diagnose as diagnose
+lazy from dcos_etcd._cluster.diagnose.endpoints import member_list as member_list
+lazy from dcos_etcd._cluster.diagnose.member import diagnose_member as diagnose_member
+lazy from dcos_etcd._cluster.fleet.tunnel import open_tunnel as open_tunnel
+lazy from dcos_etcd._cluster.recover.api import RecoveryPlan as RecoveryPlan
+lazy from dcos_etcd._cluster.recover.api import plan_recovery as plan_recovery
+lazy from dcos_etcd._cluster.recover.api import plan_resume as plan_resume
+lazy from dcos_etcd._cluster.recover.api import plan_undo as plan_undo
+lazy from dcos_etcd._cluster.recover.api import resume_recovery as resume_recovery
+lazy from dcos_etcd._cluster.recover.api import undo_recovery as undo_recovery
+lazy from dcos_etcd._cluster.replace.api import ReplacementPlan as ReplacementPlan
+lazy from dcos_etcd._cluster.replace.api import plan_replacement as plan_replacement
+lazy from dcos_etcd._cluster.replace.api import replace_member as replace_member
+lazy from dcos_etcd._commands.backup import BackupPlan as BackupPlan
+lazy from dcos_etcd._commands.backup import backup as backup
+lazy from dcos_etcd._commands.backup import plan_backup as plan_backup
+lazy from dcos_etcd._commands.compare import compare as compare
+lazy from dcos_etcd._commands.copy import copy as copy
+lazy from dcos_etcd._commands.drill.api import drill as drill
+lazy from dcos_etcd._commands.export import export as export
+lazy from dcos_etcd._commands.files import files as files
+lazy from dcos_etcd._commands.install_etcd import install_etcd as install_etcd
+lazy from dcos_etcd._commands.log.api import log as log
+lazy from dcos_etcd._commands.ping import ping as ping
+lazy from dcos_etcd._commands.put_back import PutBackPlan as PutBackPlan
+lazy from dcos_etcd._commands.put_back import plan_put_back as plan_put_back
+lazy from dcos_etcd._commands.put_back import put_back as put_back
+lazy from dcos_etcd._commands.read import Snapshot as Snapshot
+lazy from dcos_etcd._commands.read import open as open
+lazy from dcos_etcd._commands.repository import Repository as Repository
+lazy from dcos_etcd._commands.restore import restore as restore
+lazy from dcos_etcd._commands.revert.api import RevertPlan as RevertPlan
+lazy from dcos_etcd._commands.revert.api import plan_revert as plan_revert
+lazy from dcos_etcd._commands.revert.api import revert as revert
+lazy from dcos_etcd._commands.verify import status as status
+lazy from dcos_etcd._commands.verify import verify as verify
+lazy from dcos_etcd._commands.view import SnapshotAtRevision as SnapshotAtRevision
+lazy from dcos_etcd._core import __version__ as __version__
+lazy from dcos_etcd._machine.discovery.api import discover_access as discover_access
+lazy from dcos_etcd._machine.discovery.api import discover_member as discover_member
+
+# The names above. The other public names are `aio`, and all names of `_MODULES_OF_CLASSES`.
+_NAMES = [name for name in globals() if name[0] != "_" and name != "annotations"]
 
 # pytest warns if the package of a plugin was imported before it started, which stops a run with `-W error`.
 __doc__ = f"{__doc__}\nPYTEST_DONT_REWRITE\n"
@@ -110,91 +157,18 @@ if TYPE_CHECKING:
     from dcos_etcd import kubernetes as kubernetes
     from dcos_etcd import models as models
     from dcos_etcd import testing as testing
-    from dcos_etcd._cluster.defrag.api import defrag as defrag
-    from dcos_etcd._cluster.diagnose.all_members import diagnose_all_members as diagnose_all_members
-    from dcos_etcd._cluster.diagnose.endpoints import diagnose as diagnose
-    from dcos_etcd._cluster.diagnose.endpoints import member_list as member_list
-    from dcos_etcd._cluster.diagnose.member import diagnose_member as diagnose_member
-    from dcos_etcd._cluster.fleet.tunnel import open_tunnel as open_tunnel
-    from dcos_etcd._cluster.recover.api import RecoveryPlan as RecoveryPlan
-    from dcos_etcd._cluster.recover.api import plan_recovery as plan_recovery
-    from dcos_etcd._cluster.recover.api import plan_resume as plan_resume
-    from dcos_etcd._cluster.recover.api import plan_undo as plan_undo
-    from dcos_etcd._cluster.recover.api import resume_recovery as resume_recovery
-    from dcos_etcd._cluster.recover.api import undo_recovery as undo_recovery
-    from dcos_etcd._cluster.replace.api import ReplacementPlan as ReplacementPlan
-    from dcos_etcd._cluster.replace.api import plan_replacement as plan_replacement
-    from dcos_etcd._cluster.replace.api import replace_member as replace_member
-    from dcos_etcd._commands.backup import BackupPlan as BackupPlan
-    from dcos_etcd._commands.backup import backup as backup
-    from dcos_etcd._commands.backup import plan_backup as plan_backup
-    from dcos_etcd._commands.compare import compare as compare
-    from dcos_etcd._commands.copy import copy as copy
-    from dcos_etcd._commands.drill.api import drill as drill
-    from dcos_etcd._commands.export import export as export
-    from dcos_etcd._commands.files import files as files
-    from dcos_etcd._commands.install_etcd import install_etcd as install_etcd
-    from dcos_etcd._commands.log.api import log as log
-    from dcos_etcd._commands.ping import ping as ping
-    from dcos_etcd._commands.put_back import PutBackPlan as PutBackPlan
-    from dcos_etcd._commands.put_back import plan_put_back as plan_put_back
-    from dcos_etcd._commands.put_back import put_back as put_back
-    from dcos_etcd._commands.read import Snapshot as Snapshot
-    from dcos_etcd._commands.read import open as open
-    from dcos_etcd._commands.repository import Repository as Repository
-    from dcos_etcd._commands.restore import restore as restore
-    from dcos_etcd._commands.revert.api import RevertPlan as RevertPlan
-    from dcos_etcd._commands.revert.api import plan_revert as plan_revert
-    from dcos_etcd._commands.revert.api import revert as revert
-    from dcos_etcd._commands.verify import status as status
-    from dcos_etcd._commands.verify import verify as verify
-    from dcos_etcd._commands.view import SnapshotAtRevision as SnapshotAtRevision
-    from dcos_etcd._core import __version__ as __version__
-    from dcos_etcd._machine.discovery.api import discover_access as discover_access
-    from dcos_etcd._machine.discovery.api import discover_member as discover_member
     from dcos_etcd.exceptions import *
     from dcos_etcd.models import *
 
     __all__: list[str]
 
-# The public names by their modules. The other public names are `aio`, and all names of `_MODULES_OF_CLASSES`.
-_NAMES = {
-    "_cluster.defrag.api": "defrag",
-    "_cluster.diagnose.all_members": "diagnose_all_members",
-    "_cluster.diagnose.endpoints": "diagnose member_list",
-    "_cluster.diagnose.member": "diagnose_member",
-    "_cluster.fleet.tunnel": "open_tunnel",
-    "_cluster.recover.api": "RecoveryPlan plan_recovery plan_resume plan_undo resume_recovery undo_recovery",
-    "_cluster.replace.api": "ReplacementPlan plan_replacement replace_member",
-    "_commands.backup": "BackupPlan backup plan_backup",
-    "_commands.compare": "compare",
-    "_commands.drill.api": "drill",
-    "_commands.copy": "copy",
-    "_commands.export": "export",
-    "_commands.files": "files",
-    "_commands.install_etcd": "install_etcd",
-    "_commands.log.api": "log",
-    "_commands.ping": "ping",
-    "_commands.put_back": "PutBackPlan plan_put_back put_back",
-    "_commands.read": "Snapshot open",
-    "_commands.repository": "Repository",
-    "_commands.restore": "restore",
-    "_commands.revert.api": "RevertPlan plan_revert revert",
-    "_commands.verify": "status verify",
-    "_commands.view": "SnapshotAtRevision",
-    "_core": "__version__",
-    "_machine.discovery.api": "discover_access discover_member",
-}
-_MODULE_OF_NAME = {name: module for module, names in _NAMES.items() for name in names.split()}
 _MODULES_OF_CLASSES = ("exceptions", "models")
 # `pytest_plugin` is missing, because it can be imported only where pytest is installed.
 _SUBMODULES = ("aio", "cli", "dcos", "exceptions", "kubernetes", "models", "testing")
 
 
 def _import_submodule(name: str) -> ModuleType:
-    from importlib import import_module  # noqa: PLC0415 - keeps `import dcos_etcd` fast
-
-    return import_module(f"{__name__}.{name}")
+    return _import_module(f"{__name__}.{name}")
 
 
 def _load_name(name: str) -> object:
@@ -202,13 +176,13 @@ def _load_name(name: str) -> object:
         caller = _sys._getframe(1)
         # `help` would print 10,000 lines of classes before the first function.
         if caller.f_code.co_filename.endswith("/pydoc.py"):
-            return [one for one in _MODULE_OF_NAME if one[0].islower()]
+            return [one for one in _NAMES if one[0].islower()]
         return __dir__()
     if name in _SUBMODULES:
         return _import_submodule(name)
-    module = _MODULE_OF_NAME.get(name)
+    module = None
     # `from dcos_etcd import _core` calls this function too, and must not import the modules of the classes.
-    if module is None and name[:1].isupper():
+    if name[:1].isupper():
         module = next((one for one in _MODULES_OF_CLASSES if name in _import_submodule(one).__all__), None)
     if name in ("diagnostic", "diagnostics"):
         # With a `name` of its own, the error does not get Python's suggestion, which would be the class `Diagnosis`.
@@ -225,4 +199,4 @@ if not TYPE_CHECKING:  # a type checker would accept every name
 
 def __dir__() -> list[str]:
     classes = (name for module in _MODULES_OF_CLASSES for name in _import_submodule(module).__all__)
-    return sorted({"aio", *_MODULE_OF_NAME, *classes})
+    return sorted({"__version__", "aio", *_NAMES, *classes})

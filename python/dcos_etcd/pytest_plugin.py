@@ -200,7 +200,7 @@ def _is_ours(definition: pytest.FixtureDef[object]) -> bool:
 
 def _installed(config: pytest.Config) -> Releases:
     if config not in _RELEASES:
-        from dcos_etcd.testing import Releases  # noqa: PLC0415 - imported only if a fixture is used
+        from dcos_etcd.testing import Releases  # noqa: PLC0415 - pytest would resolve a lazy import at its start
 
         # The paths must be absolute, because tests can change the working directory.
         directories = [config.invocation_params.dir / directory for directory in _option(config, "--etcd-bin")]

@@ -50,7 +50,7 @@ class Project:
 
     def run(self, *args, before=""):
         # Old releases of pytest can't rewrite the assertions of new releases of Python.
-        plain = ["--assert=plain"] if self.packages == OLD_PYTEST and sys.version_info >= (3, 12) else []
+        plain = ["--assert=plain"] if self.packages == OLD_PYTEST else []
         program = f"{before}\nimport pytest\nraise SystemExit(pytest.main())"
         done = subprocess.run(
             [sys.executable, "-S", "-c", program, "-o", "norecursedirs=site", *plain, *args],

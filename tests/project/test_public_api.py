@@ -3,7 +3,6 @@ from __future__ import annotations
 import asyncio
 import inspect
 import pkgutil
-import re
 
 import pytest
 
@@ -20,10 +19,10 @@ def test_all_names_can_be_imported() -> None:
     assert public - {"TYPE_CHECKING", "annotations"} == {*dcos_etcd.__all__} - {"__version__", "aio"}
 
 
-def test_type_checkers_see_each_name_that_is_loaded_on_first_use() -> None:
-    imported = re.findall(r"from dcos_etcd\.([\w.]+) import (\w+) as", inspect.getsource(dcos_etcd))
-
-    assert {name: module for module, name in imported} == dcos_etcd._MODULE_OF_NAME
+@pytest.mark.parametrize("module", [dcos_etcd, dcos_etcd.aio], ids=["blocking", "aio"])
+def test_annotations_name_the_result_and_not_the_task(module) -> None:
+    for function, result in ((module.backup, "BackupReport"), (module.plan_backup, "BackupPlan")):
+        assert function.__annotations__["return"] == inspect.signature(function).return_annotation == result
 
 
 def test_an_unknown_name_raises_attribute_error() -> None:

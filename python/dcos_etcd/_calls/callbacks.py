@@ -10,6 +10,8 @@ from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from functools import cache, wraps
 from typing import TYPE_CHECKING, Any
+lazy import asyncio
+lazy from concurrent import futures
 
 from dcos_etcd._calls import log
 from dcos_etcd._calls.waiting import wait_for
@@ -77,9 +79,6 @@ def _wrap(name: str, callback: Callable[..., object], loop: AbstractEventLoop | 
 
 def _run_on(loop: AbstractEventLoop, coroutine: Coroutine[Any, Any, object]) -> None:
     """Wait on another thread than that of the loop. A cancellation of this thread's work cancels the coroutine."""
-    import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs
-    from concurrent import futures  # noqa: PLC0415
-
     future = asyncio.run_coroutine_threadsafe(coroutine, loop)
     try:
         wait_for(lambda seconds: futures.wait([future], seconds).done)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import threading
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
+lazy import asyncio
 
 from dcos_etcd._calls.tasks import Task
 from dcos_etcd._calls.waiting import CALLER, POLL_INTERVAL, Caller, CancelledError
@@ -45,8 +46,6 @@ class Job[R](Task[R]):
         return self._result()
 
     async def run_async(self) -> R:
-        import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs
-
         with self._progress as callback:
             try:
                 self._start()

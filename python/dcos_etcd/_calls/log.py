@@ -11,13 +11,13 @@ import functools
 import sys
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
+lazy import logging
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
 from dcos_etcd._calls.progress import clear_progress_line
 
 if TYPE_CHECKING:
-    import logging
     from collections.abc import Callable, Generator
 
 ROOT = "dcos_etcd"
@@ -43,8 +43,6 @@ _LEVEL_INTERVAL = 1.0
 
 @functools.cache
 def _root_logger() -> logging.Logger:
-    import logging  # noqa: PLC0415 - see above
-
     class LastResort(logging.NullHandler):
         """Without any handler, `logging` would print all warnings to stderr, even each retry of a request."""
 

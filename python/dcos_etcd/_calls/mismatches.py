@@ -45,7 +45,7 @@ def _resolve(annotation: object, function: Callable[..., object]) -> object:
         return annotation
     names: dict[str, object] = defaultdict(lambda: object)
     for module in (*_SHARED_NAMES, inspect.getmodule(inspect.unwrap(function))):
-        names.update(vars(module))
+        names.update(inspect.getmembers(module))  # `vars` would not resolve lazy imports
     try:
         return eval(annotation, {}, names)  # noqa: S307 - an annotation of this package
     except TypeError, AttributeError:

@@ -21,6 +21,7 @@ from dcos_etcd._calls.tasks import StartableTask
 from dcos_etcd._calls.times import TypedTime, is_newest, parse_time, time_ago
 from dcos_etcd._calls.zones import require_utc
 from dcos_etcd.exceptions import InvalidArgumentError
+lazy from dcos_etcd.models import StoredBackup
 
 Time: TypeAlias = datetime | date | timedelta | str | None
 Revision: TypeAlias = int | Literal["latest"] | None
@@ -101,8 +102,6 @@ def _to_seconds(name: str, at: date) -> int:
 
 
 def _refuse_type(name: str, value: object) -> InvalidArgumentError:
-    from dcos_etcd.models import StoredBackup  # noqa: PLC0415 - needed only after an error
-
     advice = 'pass a datetime, a timedelta, or text such as "2h ago"'
     if isinstance(value, StoredBackup):
         advice = f"for the data of this backup, pass {name}=backup.name"

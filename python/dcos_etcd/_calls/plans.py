@@ -5,6 +5,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Protocol
 
+from dcos_etcd._calls.signatures import annotate
 from dcos_etcd._calls.tasks import Task, make_blocking, task_factory
 
 
@@ -62,6 +63,6 @@ def derive[**P, R](
 
     create.__name__ = create.__qualname__ = name
     create.__module__, create.__doc__ = function.__module__, documentation
-    create.__annotations__ = {**function.__annotations__, "return": f"Task[{result.__name__}]"}
+    annotate(create, function.__annotations__ | {"return": f"Task[{result.__name__}]"})
     vars(create)["__signature__"] = signature.replace(return_annotation=result.__name__)
     return make_blocking(create)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from functools import wraps
 
 from dcos_etcd._base.notes import is_from_package
+lazy from dcos_etcd._calls.mismatches import find_mismatches
 
 _TAKE_TEXT = frozenset({"str", "StrPath", "Revisions"})
 """With one of these types beside `bool`, text is a value of its own, such as the path in `salvage`."""
@@ -20,6 +21,11 @@ _PLANNERS = {
     "revert": "plan_revert",
 }
 """The functions whose preview is another function."""
+
+
+def annotate(function: Callable[..., object], annotations: Mapping[str, object]) -> None:
+    """Replace the annotations of a function. `wraps` would not pass on a change to `__annotations__`."""
+    function.__annotate__ = lambda _format: dict(annotations)
 
 
 def check_arguments[**P, R](function: Callable[P, R]) -> Callable[P, R]:
@@ -47,8 +53,6 @@ def blame_argument(
     planner = _PLANNERS.get(function.__name__)
     if planner and "dry_run" in kwargs:
         raise TypeError(f"{function.__name__}() has no argument 'dry_run'; for a preview, call {planner}()") from None
-    from dcos_etcd._calls.mismatches import find_mismatches  # noqa: PLC0415 - needed only after an error
-
     mismatches = find_mismatches(function, args, kwargs) if is_from_package(error) else {}
     is_named = not mismatches.keys().isdisjoint(getattr(error, "_wrong_arguments", ()))
     if mismatches and not is_named:

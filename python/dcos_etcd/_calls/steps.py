@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
+lazy import asyncio
 
 from dcos_etcd._calls.callbacks import call_async
 from dcos_etcd._calls.tasks import Task
@@ -43,8 +44,6 @@ class Pause(Task[None]):
         pause(self._seconds)
 
     async def run_async(self) -> None:
-        import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs
-
         await asyncio.sleep(self._seconds)
 
 

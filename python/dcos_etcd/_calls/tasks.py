@@ -14,6 +14,7 @@ from contextlib import AbstractContextManager, closing, contextmanager, nullcont
 from dataclasses import dataclass, field
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any
+lazy import asyncio
 
 from dcos_etcd._base.notes import drop_frames, is_inner_call
 from dcos_etcd._calls import log
@@ -21,10 +22,11 @@ from dcos_etcd._calls.arguments import ProgressArgument
 from dcos_etcd._calls.callbacks import call_async, wrap_callbacks
 from dcos_etcd._calls.progress import open_progress
 from dcos_etcd._calls.results import log_warnings
-from dcos_etcd._calls.signatures import blame_argument, check_arguments
+from dcos_etcd._calls.signatures import annotate, blame_argument, check_arguments
 from dcos_etcd._calls.waiting import CALLER, Caller, wait_for
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models._convert import build_model
+lazy from dcos_etcd._calls.bridge import Bridge
 
 if TYPE_CHECKING:
     from dcos_etcd import _core
@@ -89,10 +91,6 @@ class StartableTask[R](Task[R]):
     async def run_async(self) -> R:
         if sys.is_finalizing():
             return self.run()  # no other thread can wake the loop any more
-        import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs
-
-        from dcos_etcd._calls.bridge import Bridge  # noqa: PLC0415
-
         core_task = self.core_task
         with closing(Bridge(core_task)) as bridge, self.open_handler() as dispatch:
             try:
@@ -200,8 +198,6 @@ class BlockingTask[R](Task[R]):
         return self.work()
 
     async def run_async(self) -> R:
-        import asyncio  # noqa: PLC0415 - slow, and loaded already if this runs
-
         def work() -> R:
             CALLER.set(caller)
             return self.work()
@@ -286,8 +282,8 @@ def hide_frames[**P, R](function: Callable[P, R]) -> Callable[P, R]:
 def make_blocking[**P, R](function: Callable[P, Task[R]]) -> Callable[P, R]:
     """Turn a function that returns a task into a function that runs the task and returns its result."""
     # The documentation shows the return type that callers get: `Diagnosis` and not `StartableTask[Diagnosis]`.
-    return_type = function.__annotations__["return"]
-    function.__annotations__["return"] = return_type.partition("[")[2].removesuffix("]")
+    annotations = function.__annotations__
+    annotate(function, annotations | {"return": annotations["return"].partition("[")[2].removesuffix("]")})
     function = check_arguments(wrap_callbacks(function))
 
     @wraps(function)

@@ -8,12 +8,9 @@ from collections import deque
 from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING
+lazy from concurrent import futures  # an atexit handler can't import the class itself
 
 from dcos_etcd._base import clock
-
-if TYPE_CHECKING:
-    from concurrent import futures
 
 POLL_INTERVAL = 0.05
 
@@ -79,6 +76,4 @@ def pause(seconds: float) -> None:
 
 def open_pool(threads: int) -> futures.ThreadPoolExecutor:
     """Return threads whose waits end together with those of this thread."""
-    from concurrent import futures  # noqa: PLC0415 - slow; an atexit handler can't import the class itself
-
     return futures.ThreadPoolExecutor(threads or 1, initializer=CALLER.set, initargs=(CALLER.get(),))

@@ -3,6 +3,7 @@
 import re
 import time
 from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
+lazy from zoneinfo import ZoneInfo
 
 from dcos_etcd._calls.quantities import UnknownFormError
 
@@ -72,8 +73,6 @@ def _find(name: str) -> tzinfo | None:
 
 
 def _load(name: str) -> tzinfo:
-    from zoneinfo import ZoneInfo  # noqa: PLC0415 - slow, and rarely needed
-
     for spelling in (name, name.title()):
         try:
             return ZoneInfo(spelling)

@@ -36,6 +36,10 @@ from dcos_etcd.exceptions import JobError
 from dcos_etcd.models import BackupReport, Problem, SkippedEndpoint
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._warnings import WithWarnings, add_warnings, make_warning
+lazy from dcos_etcd._commands.job import plan
+lazy from dcos_etcd._commands.job.schedule import check_schedule, monitor, schedule
+lazy from dcos_etcd._commands.job.upkeep import Upkeep
+lazy from dcos_etcd.models import FailedStep, JobReport
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -43,7 +47,7 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import Duration, ProgressArgument, Rate, StrPath
     from dcos_etcd._calls.steps import Runner
     from dcos_etcd._core_types import BackupPlan as CorePlan
-    from dcos_etcd.models import JobReport, Tls
+    from dcos_etcd.models import Tls
 
 
 @make_blocking
@@ -267,8 +271,6 @@ class BackupTask(Task[BackupReport]):
     async def _work(self, run: Runner) -> BackupReport:
         if self.every is None and not self.job.is_set:
             return await self._save_once(run)
-        from dcos_etcd._commands.job.schedule import monitor, schedule  # noqa: PLC0415 - a plain backup starts faster
-
         if await self._is_job(run):
             return _with_all_warnings(await run(schedule(self, self.job, self.every, self.before_retry)))
         return await run(monitor(Steps(self._save_once), self.job))
@@ -290,8 +292,6 @@ class BackupTask(Task[BackupReport]):
         # A bare URL is a repository if the archive has got a name with an extension.
         if not (is_repository(self.path) or (is_bare_url(self.path) and not is_bare_url(report.path))):
             return _require_files(report)
-        from dcos_etcd._commands.job.upkeep import Upkeep  # noqa: PLC0415 - a backup to a file starts faster
-
         upkeep = Upkeep(self.path, self.job)
         upkeep.own_warnings = self.read_warnings()
         try:
@@ -352,9 +352,7 @@ class BackupTask(Task[BackupReport]):
 
     async def _check_job(self, run: Runner) -> tuple[str, list[Problem]]:
         """Return the repository, and warnings."""
-        from dcos_etcd._commands.job import plan, schedule  # noqa: PLC0415 - a plain backup starts faster
-
-        schedule.check_schedule(self.path, self.job, self.every)
+        check_schedule(self.path, self.job, self.every)
         path, warnings = await run(locate_repository(self.path))
         await plan.check_steps(path, self.job, run)
         return path, list(warnings)
@@ -443,8 +441,6 @@ plan_backup = derive(
 
 
 def _begin_report(saved: BackupReport) -> JobReport:
-    from dcos_etcd.models import JobReport  # noqa: PLC0415 - a plain backup starts faster
-
     return JobReport(backup=saved)
 
 
@@ -456,8 +452,6 @@ def _with_all_warnings(report: JobReport) -> BackupReport:
 def _require_files(report: BackupReport) -> BackupReport:
     """Raise `JobError` if a backup has missed an included path."""
     if error := report.include_error:
-        from dcos_etcd.models import FailedStep, JobReport  # noqa: PLC0415 - a plain backup starts faster
-
         job = JobReport(backup=report, failed_steps=(FailedStep(step="include", message=error),))
         raise JobError(f"the data is saved, but {error}", report=job)
     return report

@@ -25,6 +25,7 @@ from dcos_etcd._calls.tasks import (
 )
 from dcos_etcd._commands.retention import MAX_AGE
 from dcos_etcd.models import RepositoryCheck
+lazy from dcos_etcd._commands.metrics import write_metrics
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -76,8 +77,6 @@ def check_backups(  # noqa: D417 - the method of `Repository` has no path
     task = Steps(work)
     if textfile is None:
         return task
-    from dcos_etcd._commands.metrics import write_metrics  # noqa: PLC0415 - the other commands start faster
-
     return FollowedTask(task, partial(write_metrics, clean_local_path("textfile", textfile), core_path(path)))
 
 

@@ -25,6 +25,7 @@ from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import CopyReport, FailedStep, JobReport
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._warnings import add_warnings, make_warning
+lazy from dcos_etcd._commands.drill.api import drill
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -185,8 +186,6 @@ class CopyJob:
             message = f"{switch('drill')} has tested nothing, because the data is encrypted: pass {option('identity')}"
             copied = add_warnings(copied, [make_warning("drill-incomplete", message)])
         elif self.drill is not None:
-            from dcos_etcd._commands.drill.api import drill  # noqa: PLC0415 - a plain copy starts faster
-
             identity, config = self.drill.identity or None, self.drill.encryption_config
             with noting_failure("drill", failures):
                 drilled = await run(

@@ -23,6 +23,8 @@ from dcos_etcd._calls.tasks import StartableTask, make_blocking, task_factory
 from dcos_etcd._commands.backup import SaveOptions
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.retention import Retention
+lazy from dcos_etcd._calls.background import in_background
+lazy from dcos_etcd._commands.job.recorder import add_upkeep
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -158,8 +160,6 @@ def record_task(
     task = StartableTask(
         core_task, lambda _: None, progress, handlers, completion_note=CHANGES_SAVED_NOTE, ends_by_cancellation=True
     )
-    from dcos_etcd._commands.job.recorder import add_upkeep  # noqa: PLC0415 - the other commands start faster
-
     return add_upkeep(task, path, job, interval, options.warnings)
 
 
@@ -170,8 +170,6 @@ def as_context[**P](
 
     @wraps(record)
     def record_in_background(path: str, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
-        from dcos_etcd._calls.background import in_background  # noqa: PLC0415 - the command line starts faster
-
         return in_background(task_factory(record)(path, *args, **kwargs))
 
     # Copy the signature of `record`, so that the documentation shows its arguments.

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import is_dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.commands import USER_FLAGS, using
 from dcos_etcd._base.output.options import option
@@ -14,9 +13,7 @@ from dcos_etcd._calls.steps import Runner, Steps
 from dcos_etcd._calls.tasks import BlockingTask, Task
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models._warnings import add_warnings, make_warning
-
-if TYPE_CHECKING:
-    from dcos_etcd._cluster.fleet.tunnel import Tunnel
+lazy from dcos_etcd._cluster.fleet.tunnel import Tunnel
 
 
 class Route:
@@ -36,8 +33,6 @@ class Route:
         self._tunnel: Tunnel | None = None
         if (containers, statefulset, context, image) == (None, None, None, None):
             return
-        from dcos_etcd._cluster.fleet.tunnel import Tunnel  # noqa: PLC0415 - slow, and mostly not needed
-
         self._tunnel = Tunnel(
             containers, statefulset, context, image, tls=access.tls, user=access.user, kubeconfig=kubeconfig
         )

@@ -16,6 +16,7 @@ from dcos_etcd._calls.tasks import BlockingTask, StartableTask, Task, make_block
 from dcos_etcd.exceptions import SnapshotError
 from dcos_etcd.models import SnapshotStatus, VerifyReport
 from dcos_etcd.models._convert import build_model
+lazy from dcos_etcd._commands.drill.damage import mark_bad
 
 if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
@@ -64,8 +65,6 @@ async def _mark_after(check: Task[VerifyReport], run: Runner) -> VerifyReport:
     try:
         return await run(check)
     except SnapshotError as error:
-        from dcos_etcd._commands.drill.damage import mark_bad  # noqa: PLC0415 - `verify` starts faster
-
         if warning := await run(BlockingTask(partial(mark_bad, error))):
             error.add_note(warning)
         raise

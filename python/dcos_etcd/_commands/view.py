@@ -23,6 +23,7 @@ from dcos_etcd._calls.origin import Origin
 from dcos_etcd._calls.tasks import hide_frames, run_quietly, run_raw
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError, KeyNotFoundError
 from dcos_etcd.models import Entry, HashKv, SnapshotStats
+lazy from dcos_etcd.kubernetes import Cluster
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -31,7 +32,6 @@ if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import IdentityFiles, Key, StrPath
     from dcos_etcd._calls.moments import Revision, Source, Time
     from dcos_etcd._core_types import EntryFields
-    from dcos_etcd.kubernetes import Cluster
 
     class ArrowStream(Protocol):
         """A table that can be read through Arrow's PyCapsule interface."""
@@ -363,8 +363,6 @@ class SnapshotAtRevision(Mapping[bytes, Entry]):
             NoKubernetesDataError: The snapshot has no Kubernetes objects.
             InvalidArgumentError: The configuration is invalid, or one of several clusters must be chosen.
         """
-        from dcos_etcd.kubernetes import Cluster  # noqa: PLC0415 - slow, and few programs need it
-
         return Cluster(self, encryption_config, etcd_prefix)
 
 

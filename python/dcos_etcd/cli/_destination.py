@@ -8,6 +8,7 @@ from dcos_etcd._calls.arguments import as_local_path, is_repository
 from dcos_etcd.cli._output import print_warning
 from dcos_etcd.cli._parsing.help import COMMANDS
 from dcos_etcd.exceptions import EtcdError
+lazy from dcos_etcd._commands.repository import list_backups
 
 
 def warn_about_name(path: str) -> None:
@@ -28,8 +29,6 @@ def warn_about_folder(path: str) -> None:
             return
         if all(entry.name.startswith(".") or entry.name == "lost+found" for entry in folder.iterdir()):
             return
-        from dcos_etcd._commands.repository import list_backups  # noqa: PLC0415 - needed only for a first backup
-
         found = list_backups(path)
         if not (found.snapshots or found.others):
             print_warning(

@@ -17,6 +17,8 @@ from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._ping import add_ping_flag
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.exceptions import EtcdError
+lazy from dcos_etcd._commands.job.plan import check_steps
+lazy from dcos_etcd._commands.metrics import write_metrics
 
 if TYPE_CHECKING:
     import argparse
@@ -90,8 +92,6 @@ def read_job_flags(flags: argparse.Namespace) -> JobSettings:
 
 def plan_job(path: str, settings: JobSettings) -> None:
     """For `--dry-run`, fail if a step after the backup can't work, and say what is left out."""
-    from dcos_etcd._commands.job.plan import check_steps  # noqa: PLC0415 - needed only for --dry-run
-
     Steps(partial(check_steps, path, settings)).run()
     announce_steps(prunes=settings.prunes)
 
@@ -109,8 +109,6 @@ def counting_errors(flags: argparse.Namespace, step: str = "backup") -> Generato
         yield
     except Exception as error:
         if flags.textfile is not None and not flags.dry_run and current_outcome().job_failure is None:
-            from dcos_etcd._commands.metrics import write_metrics  # noqa: PLC0415 - a plain backup starts faster
-
             with suppress(EtcdError):  # an invalid path must not hide the first error
                 if failure := write_metrics(flags.textfile, clean_repository_path(flags.path), error, step):
                     print_warning("monitor-not-reached", failure)

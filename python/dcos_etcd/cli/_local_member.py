@@ -12,6 +12,12 @@ from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd.cli._output import IS_QUIET, print_stderr, print_warning
 from dcos_etcd.exceptions import DiscoveryError, EtcdError
 from dcos_etcd.models import MemberSetup, Tls
+lazy from dcos_etcd._cluster.diagnose.member import find_member
+lazy from dcos_etcd._machine.discovery import machine, managers, pods
+lazy from dcos_etcd._machine.discovery.api import discover_member
+lazy from dcos_etcd._machine.discovery.container import FROM_VARIABLES
+lazy from dcos_etcd._machine.discovery.machine import Machine
+lazy from dcos_etcd._machine.platforms.registry import find_platform
 
 _DEFAULT = DEFAULT_ENDPOINTS[0]
 _WAY_ON = "or give --endpoints, --cacert, --cert and --key"
@@ -34,11 +40,6 @@ def complete_connection(connection: dict[str, Any], *, must_find: bool = True) -
         return connection
     if connection["tls"] is not None:
         return connection | {"endpoints": [_DEFAULT.replace("http:", "https:")]}
-    from dcos_etcd._machine.discovery import pods  # noqa: PLC0415 - slow, and mostly not needed
-    from dcos_etcd._machine.discovery.api import discover_member  # noqa: PLC0415
-    from dcos_etcd._machine.discovery.machine import Machine  # noqa: PLC0415
-    from dcos_etcd._machine.platforms.registry import find_platform  # noqa: PLC0415
-
     try:
         setup = discover_member()
         _check_url(setup)
@@ -67,8 +68,6 @@ def warn_about_retired_unit(connection: dict[str, Any]) -> None:
     enabled = {path.name for path in Path("/etc/systemd/system").glob("*.wants/*etcd*.service")}
     if "endpoints" in connection or not enabled - {"etcd.service"}:
         return
-    from dcos_etcd._machine.discovery.api import discover_member  # noqa: PLC0415 - slow, and mostly not needed
-
     with suppress(DiscoveryError, OSError):
         if (setup := discover_member()).successor:
             print_warning(
@@ -86,14 +85,9 @@ def find_examined(
     It is that of `data_dir` or `unit`, of this container, or the one that `complete_connection` has chosen.
     """
     if unit:
-        from dcos_etcd._machine.discovery.api import discover_member  # noqa: PLC0415 - slow, and mostly not needed
-
         return discover_member(unit=unit)
     if not data_dir and ("endpoints" in given or given["tls"] is not None):
         return None
-    from dcos_etcd._cluster.diagnose.member import find_member  # noqa: PLC0415 - slow, and mostly not needed
-    from dcos_etcd._machine.platforms.registry import find_platform  # noqa: PLC0415
-
     try:
         setup = find_member(data_dir)
     except DiscoveryError as error:
@@ -112,8 +106,6 @@ def is_chosen(setup: MemberSetup, connection: dict[str, Any]) -> bool:
 
 def _is_outside(setup: MemberSetup, connection: dict[str, Any]) -> bool:
     """Return whether this shell only has the variables of a container, whose port is published at the default one."""
-    from dcos_etcd._machine.discovery.container import FROM_VARIABLES  # noqa: PLC0415 - slow, and mostly not needed
-
     if not setup.source.startswith(FROM_VARIABLES) or not _answers(_DEFAULT, connection):
         return False
     with suppress(EtcdError, OSError):  # its URL and its certificates may be usable only in the container
@@ -127,8 +119,6 @@ def _to_address(url: str) -> str:
 
 def _find_external() -> dict[str, Any]:
     """Return the connection that the API server of this machine has to an etcd on other machines, if there is one."""
-    from dcos_etcd._machine.discovery import machine, pods  # noqa: PLC0415 - slow, and mostly not needed
-
     try:
         found = pods.find_external(machine.Machine(Path("/")))
     except DiscoveryError:
@@ -146,8 +136,6 @@ def _find_proxy(connection: dict[str, Any]) -> dict[str, Any]:
     Raises:
         DiscoveryError: This is such a server, and no etcd answers. Going on would report a cluster that is down.
     """
-    from dcos_etcd._machine.discovery import machine, managers  # noqa: PLC0415 - slow, and mostly not needed
-
     server = managers.find_non_member(machine.Machine(Path("/")))
     if server is None:
         return {}

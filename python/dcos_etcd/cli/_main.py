@@ -41,6 +41,8 @@ from dcos_etcd.cli._ping import ping_usage_error
 from dcos_etcd.cli._question import DeclinedError, choose_answer
 from dcos_etcd.cli._risks import report_risks
 from dcos_etcd.exceptions import RiskError
+lazy from dcos_etcd.cli._json import asks_for_json
+lazy from dcos_etcd.cli._log import print_log
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -148,8 +150,6 @@ def _report_notices(flags: argparse.Namespace) -> AbstractContextManager[None]:
 def _open_log(flags: argparse.Namespace) -> AbstractContextManager[None]:
     if not (flags.verbose or flags.debug or flags.spec.is_service(flags)):
         return nullcontext()
-    from dcos_etcd.cli._log import print_log  # noqa: PLC0415 - the import of `logging` is slow
-
     return print_log(flags.command[0], verbose=flags.verbose, debug=flags.debug, quiet=flags.quiet)
 
 
@@ -164,8 +164,6 @@ def _parse_flags(arguments: Sequence[str], stack: ExitStack) -> argparse.Namespa
         if flags.spec.confirms:
             choose_answer(flags)
     except Exception as error:
-        from dcos_etcd.cli._json import asks_for_json  # noqa: PLC0415 - needed only after an error
-
         outcome = current_outcome()
         outcome.is_json = asks_for_json(arguments, os.environ)
         outcome.has_archive = "-" in arguments and not {"backup", "save"}.isdisjoint(arguments)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd.cli._opening import open_snapshot
 from dcos_etcd.cli._output import print_stderr
+lazy from dcos_etcd.kubernetes import KubernetesWarning
 
 if TYPE_CHECKING:
     import argparse
@@ -37,8 +38,6 @@ def add_etcd_prefix_flag(parser: argparse.ArgumentParser) -> None:
 @contextmanager
 def open_cluster(flags: argparse.Namespace) -> Generator[Store]:
     """Open the cluster in PATH at `--at` or `--revision`, and print each `KubernetesWarning` of the block once."""
-    from dcos_etcd.kubernetes import KubernetesWarning  # noqa: PLC0415 - `get` and `diff` need only the flags
-
     snapshot = open_snapshot(flags)
     printed: set[str] = set()
 

@@ -19,6 +19,10 @@ from dcos_etcd.cli._terminal import terminal_width
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
 from dcos_etcd.models._warnings import make_warning
 from dcos_etcd.models.problem import Problem
+lazy from dcos_etcd._base.bugs import describe_bug
+lazy from dcos_etcd._base.output.prose import wrap_prose
+lazy from dcos_etcd._base.output.text import colorize
+lazy from dcos_etcd.cli._json import format_outcome
 
 DONE = 0
 FAILED = 1
@@ -102,8 +106,6 @@ def end_output(status: int) -> None:
     """Print the end of the JSON output, once, and flush stdout."""
     outcome = current_outcome()
     if outcome.is_json:
-        from dcos_etcd.cli._json import format_outcome  # noqa: PLC0415 - needed only for JSON
-
         outcome.is_json = False
         with failure_note(outcome.note) if outcome.note else nullcontext():
             parts = (outcome.reports, outcome.failure, outcome.skipped, outcome.failed_report)
@@ -163,8 +165,6 @@ def report_error(error: BaseException) -> int:
 
 
 def _print_bug(error: BaseException) -> None:
-    from dcos_etcd._base.bugs import describe_bug  # noqa: PLC0415 - the import of `traceback` is slow
-
     hint = f"please report it, with the output of '{PROGRAM} --version'"
     if IS_DEBUG.get():
         sys.excepthook(type(error), error, error.__traceback__)
@@ -193,9 +193,6 @@ def format_message(label: str, message: str, width: int | None = None) -> str:
     text = escape_text(" ".join(filter(None, map(str.strip, message.split("\n")))))
     if width is None:
         return prefix + text
-    from dcos_etcd._base.output.prose import wrap_prose  # noqa: PLC0415 - needed only on a terminal
-    from dcos_etcd._base.output.text import colorize  # noqa: PLC0415
-
     wrapped = wrap_prose(prefix, text, width, indent=2)
     return colorize(wrapped, "warning") if label == "warning" else wrapped
 

@@ -11,6 +11,7 @@ from dcos_etcd._base.notes import get_notes
 from dcos_etcd._calls.arguments import PING_SCHEMES
 from dcos_etcd.cli._output import DONE, FAILED, current_outcome, describe_error, end_output, print_warning, would
 from dcos_etcd.exceptions import EtcdError
+lazy from dcos_etcd._commands.ping import ping
 
 
 def add_ping_flag(parser: argparse.ArgumentParser) -> None:
@@ -88,8 +89,6 @@ def _ping(url: str | None, failure: str | None) -> None:
     """
     if url is None:
         return
-    from dcos_etcd._commands.ping import ping  # noqa: PLC0415 - every command imports this module
-
     try:
         ping(url, failure=failure)
     except BaseException as error:  # noqa: BLE001 - see above

@@ -12,6 +12,7 @@ from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd.cli._output import IS_QUIET, print_json, print_warnings, would
 from dcos_etcd.cli._terminal import terminal_width
 from dcos_etcd.exceptions import SnapshotWarning
+lazy from dcos_etcd._base.output import html
 
 
 def print_report(report: PrintableReport, *, is_asked: bool = False) -> None:
@@ -43,8 +44,6 @@ def write_html(path: str, report: PrintableReport, *, dry_run: bool) -> None:
     if dry_run:
         would(f"write the report to {path}")
         return
-    from dcos_etcd._base.output import html  # noqa: PLC0415 - slow, and mostly not needed
-
     _core.replace_file(path, html.dated_page(report).encode(), mode=0o600, owner=None)
 
 

@@ -10,12 +10,13 @@ from dcos_etcd._base.output.formats import dump_json, escape_bytes, escape_line
 from dcos_etcd.cli._objects import add_encryption_flag, add_secrets_flag
 from dcos_etcd.cli._output import UsageError, print_stderr
 from dcos_etcd.models import Entry
+lazy from dcos_etcd.kubernetes._values import Values
 
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterable, Iterator
 
-    from dcos_etcd.kubernetes._values import Value, Values
+    from dcos_etcd.kubernetes._values import Value
 
 _HIDDEN_WARNING = "the values of Secrets are hidden; --show-secrets shows them"
 
@@ -39,8 +40,6 @@ class ValuePrinter:
 
     @cached_property
     def _values(self) -> Values:
-        from dcos_etcd.kubernetes._values import Values  # noqa: PLC0415 - other data does not need it
-
         return Values(self._flags.encryption_config, show_secrets=self._flags.show_secrets)
 
     def json_fields(self, entry: Entry) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportT
 from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.contents import Alarm, Entry, Lease, Role, User
+lazy from dcos_etcd.kubernetes._values import format_cells
 
 KEY_DIFFERENCE_COLUMNS = ("CHANGE", "REVISION A", "REVISION B", "SIZE A", "SIZE B", "KEY")
 """The column names for the result of `difference_cells`."""
@@ -169,8 +170,6 @@ def difference_cells(difference: KeyDifference) -> tuple[str, ...]:
 
 def _format_values(difference: KeyDifference) -> list[str | None]:
     """Format the start of both values. Of Kubernetes objects, these are the fields that differ, without Secrets."""
-    from dcos_etcd.kubernetes._values import format_cells  # noqa: PLC0415 - slow, and few reports need it
-
     entries = (difference.a, difference.b)
     cells = zip(entries, format_cells(*entries), strict=True)
     texts = (None if entry is None else cell or escape_bytes(entry.value) for entry, cell in cells)

@@ -18,6 +18,7 @@ from dcos_etcd.models._warnings import WithWarnings
 from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.problem import Problem
+lazy from dcos_etcd._base.output.frames import rows_frame
 
 HOLD_DESCRIPTIONS = {
     "before-reset": "the cluster has lost its data after it",
@@ -60,8 +61,6 @@ class SnapshotStatus(ReportDisplay):
 
     def to_pandas(self) -> Any:  # noqa: ANN401 - pandas has no types
         """Return the status as a `pandas.DataFrame` with one row."""
-        from dcos_etcd._base.output.frames import rows_frame  # noqa: PLC0415 - `status` starts faster
-
         return rows_frame(SnapshotStatus, [self])
 
     def _printable(self) -> PrintableReport:

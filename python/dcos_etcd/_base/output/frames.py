@@ -31,15 +31,15 @@ def decode_key(key: bytes) -> str | bytes:
 
 def list_tables(report_type: type) -> dict[str, type]:
     """Return the attributes that are tuples of records, with the class of the records."""
-    names, tables = vars(sys.modules[report_type.__module__]), {}
+    module, tables = sys.modules[report_type.__module__], {}
     # `get_type_hints` would fail for the types that a module imports only for type checkers.
     annotations = dict(inspect.get_annotations(report_type))
     for name in getattr(report_type, "_DERIVED", ()):
         annotations[name] = inspect.get_annotations(getattr(report_type, name).fget)["return"]
     for name, annotation in annotations.items():
         found = re.fullmatch(r"tuple\[(?:\w+\.)*(\w+), \.\.\.\]", str(annotation))
-        if found and not name.startswith("_") and _is_record(names.get(found[1])):
-            tables[name] = names[found[1]]
+        if found and not name.startswith("_") and _is_record(getattr(module, found[1], None)):
+            tables[name] = getattr(module, found[1])
     return tables
 
 

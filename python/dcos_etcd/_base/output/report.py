@@ -4,6 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Protocol
 
+lazy from dcos_etcd._base.output import html, text
+lazy from dcos_etcd._base.output.formats import to_json_value
+lazy from dcos_etcd._base.output.frames import table_frame
+
 if TYPE_CHECKING:
     from dcos_etcd._base.output.printable import PrintableReport
 
@@ -33,8 +37,6 @@ class ReportDisplay:
 
     def __str__(self) -> str:
         """Return the report as text with tables, for `print`."""
-        from dcos_etcd._base.output import text  # noqa: PLC0415
-
         return text.format_blocks(self._printable().all_blocks())
 
     def _content(self) -> object:
@@ -47,19 +49,13 @@ class ReportDisplay:
         Times, paths and keys are written as in `--json`. The layout can differ from that of the command's output, as it
         does for `diagnostic`, `diff` and `put-back`.
         """
-        from dcos_etcd._base.output.formats import to_json_value  # noqa: PLC0415
-
         return {**to_json_value(self._content()), "ok": self.ok}
 
     def to_html(self) -> str:
         """Return the report as a complete HTML page, which has no scripts and loads nothing."""
-        from dcos_etcd._base.output import html  # noqa: PLC0415
-
         return html.dated_page(self._printable())
 
     def _repr_html_(self) -> str:
-        from dcos_etcd._base.output import html  # noqa: PLC0415
-
         return html.html_fragment(self._printable())
 
     def _repr_pretty_(self, printer: PrettyPrinter, cycle: bool) -> None:  # noqa: FBT001 - IPython's signature
@@ -77,6 +73,4 @@ class TabularReport(ReportDisplay):
 
         Without `table`, use the first listed attribute that holds rows, such as `snapshots` of a `BackupList`.
         """
-        from dcos_etcd._base.output.frames import table_frame  # noqa: PLC0415
-
         return table_frame(self, table)

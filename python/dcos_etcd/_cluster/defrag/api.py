@@ -24,13 +24,14 @@ from dcos_etcd._calls.tasks import Task, make_blocking
 from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import DefragProgress
+lazy from dcos_etcd._cluster.defrag import cluster, plan, run
+lazy from dcos_etcd._cluster.defrag.plan import Request
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterable
 
     from dcos_etcd._calls.arguments import Duration, StrPath
     from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd._cluster.defrag.plan import Request
     from dcos_etcd.models import DefragReport, Tls
 
 ProgressArgument: TypeAlias = bool | Callable[[DefragProgress], object] | None
@@ -89,8 +90,6 @@ def defrag(
     Raises:
         DefragError: The cluster is not healthy, a disk on this machine is too full, or this etcd could corrupt data.
     """
-    from dcos_etcd._cluster.defrag.plan import Request  # noqa: PLC0415 - slow, and `aio` imports this module
-
     gain = parse_argument("min_gain", parse_size, min_gain) if isinstance(min_gain, str) else min_gain
     request = Request(
         compact=bool(compact), repository=repository, min_gain=check_integer("min_gain", gain), member=member
@@ -111,8 +110,6 @@ def defrag_task(
 
 
 def _run(access: ClusterAccess, request: Request, timeout: float, caller: Caller, *, dry_run: bool) -> DefragReport:
-    from dcos_etcd._cluster.defrag import cluster, plan, run  # noqa: PLC0415
-
     members = cluster.Cluster(access, timeout, caller)
     try:
         caller.report(DefragProgress(member=None, step="checking"))

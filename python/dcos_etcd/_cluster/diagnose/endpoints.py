@@ -18,6 +18,7 @@ from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking, model_tas
 from dcos_etcd._cluster.examine.answers import DiagnosisTask, to_answers, to_diagnosis
 from dcos_etcd._machine.unfinished import add_recovery_finding
 from dcos_etcd.models import Diagnosis, MemberList
+lazy from dcos_etcd._cluster.diagnose.repairs import add_repairs
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -67,8 +68,6 @@ def build_diagnosis(result: DiagnosisResult) -> Diagnosis:
     """Convert the result of the core, and add the repairs to its findings."""
     if not (result["findings"] and result.get("details")):
         return to_diagnosis(result)
-    from dcos_etcd._cluster.diagnose.repairs import add_repairs  # noqa: PLC0415 - slow, and mostly not needed
-
     return add_repairs(to_answers(result))
 
 

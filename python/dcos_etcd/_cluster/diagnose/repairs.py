@@ -22,6 +22,7 @@ from dcos_etcd.models.advice import (
     join,
 )
 from dcos_etcd.models.diagnosis import LATER
+lazy from dcos_etcd._machine.discovery.api import discover_member, find_among_several
 
 if TYPE_CHECKING:
     from dcos_etcd._cluster.judge.verdict import Step, Verdict
@@ -128,8 +129,6 @@ def _find_hint(verdict: Verdict) -> Controls:
     urls = {url for member in verdict.members for url in member.peer_urls if is_remote(url)}
     if not urls:
         return NO_CONTROLS
-    from dcos_etcd._machine.discovery.api import discover_member, find_among_several  # noqa: PLC0415 - slow
-
     with suppress(EtcdError, OSError):
         setup = find_among_several(lambda member: not urls.isdisjoint(member.peer_urls)) or discover_member()
         if not urls.isdisjoint(setup.peer_urls):

@@ -14,12 +14,13 @@ from dcos_etcd.models.advice import (
     join,
     on_etcd,
 )
+lazy from dcos_etcd._cluster.examine import private
+lazy from dcos_etcd._cluster.examine.sources import Answers, Details
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from dcos_etcd._calls.arguments import ClusterAccess
-    from dcos_etcd._cluster.examine.sources import Answers
     from dcos_etcd._core_types import DiagnosisResult
 
 
@@ -42,8 +43,6 @@ class DiagnosisTask[R](Task[R]):
 
     def _finish(self, result: DiagnosisResult) -> R:
         if _has_private(result):
-            from dcos_etcd._cluster.examine import private  # noqa: PLC0415 - slow, and mostly not needed
-
             result = private.confirm(result, self.timeout)
         return self.build_result(result)
 
@@ -92,7 +91,5 @@ def _omit(values: Mapping[str, object], name: str) -> dict[str, Any]:
 
 
 def to_answers(result: DiagnosisResult) -> Answers:
-    from dcos_etcd._cluster.examine.sources import Answers, Details  # noqa: PLC0415 - slow, and mostly not needed
-
     subjects = tuple(one["member_id"] for one in result["findings"])
     return Answers(to_diagnosis(result), build_model(tuple[Details, ...], result["details"]), subjects)

@@ -14,6 +14,8 @@ from dcos_etcd._machine import data_dir
 from dcos_etcd._machine.discovery.settings import DEFAULTS, PEER_URLS
 from dcos_etcd.models import DataDirInspection, Finding, MemberSetup
 from dcos_etcd.models.advice import join
+lazy from dcos_etcd._cluster.examine.held import read_keys
+lazy from dcos_etcd._cluster.examine.survey import Status
 
 
 def sort_answers(setup: MemberSetup, data: DataDirInspection, answers: Answers) -> tuple[str | None, list[str]]:
@@ -52,9 +54,6 @@ def find_unlocked(
     server = next((server for server in from_answers(answers) if server.is_running and _has_ids(server, data)), None)
     if server is None or data.end_index is None:
         return None
-    from dcos_etcd._cluster.examine.held import read_keys  # noqa: PLC0415 - slow, and mostly not needed
-    from dcos_etcd._cluster.examine.survey import Status  # noqa: PLC0415
-
     access = {**connection, "tls": setup.tls}
     status = run_quietly(Status, _core.request_status(access=ClusterAccess(server.endpoint, **access)))
     is_current = data.ok and status.applied_index == data.end_index

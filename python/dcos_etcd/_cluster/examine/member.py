@@ -21,6 +21,7 @@ from dcos_etcd._machine.journal import Recovery, read_journal
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import DataDirInspection, Finding, MemberSetup
+lazy from dcos_etcd._cluster.examine.held import read_keys
 
 _START_TIME, _START_RATE = 20.0, 30 << 20
 """The seconds that a start may take, and the bytes of the database that make it one second longer."""
@@ -106,8 +107,6 @@ class MemberExaminer:
         # An etcd that starts is replaying its WAL, so its files would look inconsistent.
         if own.database not in ("whole", "unchecked") or not is_doubted or own.process == "starting":
             return own
-        from dcos_etcd._cluster.examine.held import read_keys  # noqa: PLC0415 - slow, and mostly not needed
-
         reading = read_keys(self.data, serving, access, self.keys)
         if reading.damage is not None:
             return replace(own, database="damaged", damage=own.damage or reading.damage)

@@ -24,6 +24,8 @@ from dcos_etcd._machine.unfinished import advise_ending
 from dcos_etcd.exceptions import AccessDeniedError, EtcdError, RecoveryError
 from dcos_etcd.models import DataDirInspection, HashKv, Member, MemberList, MemberSetup, RecoveryMember
 from dcos_etcd.models._convert import build_model
+lazy from dcos_etcd._cluster.examine.causes import read_version
+lazy from dcos_etcd._cluster.examine.member import MemberExaminer
 
 if TYPE_CHECKING:
     from typing import Literal
@@ -378,9 +380,6 @@ def _read_names(path: str) -> tuple[str, ...]:
 def _examine(
     setup: MemberSetup, own: Evidence, data: DataDirInspection | None, kept_keys: KeptKeys | None, *, is_for_plan: bool
 ) -> Evidence:
-    from dcos_etcd._cluster.examine.causes import read_version  # noqa: PLC0415 - slow, and only the agent needs them
-    from dcos_etcd._cluster.examine.member import MemberExaminer  # noqa: PLC0415
-
     examiner = MemberExaminer(setup)
     if own.is_running or not is_for_plan:
         examiner.data = data

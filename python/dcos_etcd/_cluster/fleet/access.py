@@ -16,6 +16,8 @@ from dcos_etcd._cluster.fleet.target import NAMED_CLUSTER
 from dcos_etcd._cluster.fleet.transport import Transport, check_host, split_command
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Tls
+lazy from dcos_etcd._cluster.fleet.docker import Docker
+lazy from dcos_etcd._cluster.fleet.kubectl import Kubectl
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterable, Sequence
@@ -94,8 +96,6 @@ def _choose_runtime(choice: Choice, ssh: Transport, timeout: float) -> Runtime |
     if conflicts := [*given[1:], *(name for name, value in others.items() if value)]:
         raise InvalidArgumentError(f"{option(given[0])} cannot be used with {option(conflicts[0])}; leave one out")
     if choice.statefulset is not None:
-        from dcos_etcd._cluster.fleet.kubectl import Kubectl  # noqa: PLC0415 - slow, and mostly not needed
-
         return Kubectl(
             choice.statefulset,
             choice.image,
@@ -104,8 +104,6 @@ def _choose_runtime(choice: Choice, ssh: Transport, timeout: float) -> Runtime |
             context=choice.context,
             kubeconfig=choice.kubeconfig,
         )
-    from dcos_etcd._cluster.fleet.docker import Docker  # noqa: PLC0415 - slow, and mostly not needed
-
     return Docker(to_list(choice.containers or ()), choice.image, choice.client_tls, timeout)
 
 

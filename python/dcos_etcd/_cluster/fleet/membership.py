@@ -20,6 +20,8 @@ from dcos_etcd.models.advice import (
     Advice,
     format_inline,
 )
+lazy from dcos_etcd._machine.dcos import local_master, master_lists
+lazy from dcos_etcd._machine.discovery.api import discover_member
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -31,8 +33,6 @@ if TYPE_CHECKING:
 
 def find_masters(without: Collection[str]) -> list[str] | None:
     """Return the hosts of a DC/OS cluster, or `None` if this machine is no master or has no list of them."""
-    from dcos_etcd._machine.dcos import local_master, master_lists  # noqa: PLC0415 - slow, and `aio` imports this module
-
     if not local_master.is_master():
         return None
     try:
@@ -53,8 +53,6 @@ class OwnMember(NamedTuple):
 
 def find_own_member(unit: str | None) -> OwnMember:
     """Return this machine's member, as far as it has one that this user can read."""
-    from dcos_etcd._machine.discovery.api import discover_member  # noqa: PLC0415 - slow, and `aio` imports this module
-
     try:
         setup = discover_member(unit=unit)
     except (EtcdError, OSError) as error:

@@ -18,6 +18,7 @@ from dcos_etcd._calls.tasks import StartableTask, run_raw
 from dcos_etcd.exceptions import SnapshotWarning
 from dcos_etcd.models import LeasedKeys, Member, RecoveryRisk, RestoreNeeds, Salvage
 from dcos_etcd.models._convert import build_model
+lazy from dcos_etcd._commands import read
 
 if TYPE_CHECKING:
     from dcos_etcd._commands.read import Snapshot
@@ -146,8 +147,6 @@ class ChosenData:
             return {user.name for user in snapshot.users if "root" in user.roles}
 
     def _open_file(self) -> Snapshot:
-        from dcos_etcd._commands import read  # noqa: PLC0415 - slow, and mostly not needed
-
         database = self.unpacked.database_fd() if self.unpacked else None
         with warnings.catch_warnings():
             warnings.simplefilter("ignore", SnapshotWarning)

@@ -13,6 +13,7 @@ from dcos_etcd._machine.discovery.access import current_tls
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Member
+lazy from dcos_etcd._commands.backup import backup
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -33,8 +34,6 @@ def take_seed(
     setup: MemberSetup, user: tuple[str, str] | None, progress: Callable[[Progress], object]
 ) -> tuple[Seed, IO[bytes]]:
     """Return a seed from the member of this machine, and its snapshot as a file without a name."""
-    from dcos_etcd._commands.backup import backup  # noqa: PLC0415 - slow, and few agents need it
-
     members = list_members(setup, user)
     index = request_status(setup, user).applied_index or 0
     term = next((run[2] for run in read_data(setup.data_dir, setup.wal_dir).runs if run[0] <= index <= run[1]), None)

@@ -15,6 +15,7 @@ from dcos_etcd._commands.drill.choice import NOT_STORED, choose
 from dcos_etcd._commands.drill.runner import AwaitingDrill, Drill
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import DrillResult
+lazy from dcos_etcd._commands.drill.verdict import judge
 
 if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
@@ -94,8 +95,6 @@ class _DrillTask(Task[DrillResult]):
 
 async def run_drill(drill: Drill) -> DrillResult:
     """Test a backup and store the result, as `drill` describes it."""
-    from dcos_etcd._commands.drill.verdict import judge  # noqa: PLC0415 - the import of the servers is slow
-
     drill.members = check_integer("members", drill.members, minimum=1)
     if drill.members > _MAX_MEMBERS:
         raise InvalidArgumentError(f"members: {drill.members} servers are too many for one machine; use 1, 3 or 5")

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._calls.tasks import StartableTask, run_task
+lazy from dcos_etcd._servers.processes import run_in_thread
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -63,6 +64,4 @@ class AwaitingDrill(Drill):
         return await task.run_async()
 
     async def call[R](self, function: Callable[[], R]) -> R:
-        from dcos_etcd._servers.processes import run_in_thread  # noqa: PLC0415 - slow
-
         return await run_in_thread(function)

@@ -26,6 +26,7 @@ from dcos_etcd.exceptions import EtcdError, JobError
 from dcos_etcd.models import BackupReport, FailedStep, JobReport, Problem, PruneReport
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._warnings import add_warnings, list_warnings, make_warning
+lazy from dcos_etcd._commands.job.server import listen
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterable
@@ -152,8 +153,6 @@ class Upkeep:
         """Answer at `metrics_address` during a `with` block. `interval` is the time between two backups."""
         if self._settings.metrics_address is None:
             return nullcontext()
-        from dcos_etcd._commands.job.server import listen  # noqa: PLC0415 - slow, and mostly not needed
-
         address = split_address(self._settings.metrics_address)
         return listen(address, lambda: self._metrics, partial(self._list_problems, interval + REFRESH_SECONDS))
 

@@ -9,6 +9,7 @@ from dcos_etcd._calls.waiting import pause
 from dcos_etcd.cli._memory import tune_malloc
 from dcos_etcd.cli._output import DONE
 from dcos_etcd.cli._parsing.spec import Spec
+lazy from dcos_etcd._cluster.agent import serve
 
 _IDLE_TIME = 600
 
@@ -21,8 +22,6 @@ def _run(flags: argparse.Namespace) -> int:
     if flags.wait:
         _wait_until_idle()
         return DONE
-    from dcos_etcd._cluster.agent import serve  # noqa: PLC0415 - a container that only waits should stay small
-
     tune_malloc()
     serve()
     return DONE

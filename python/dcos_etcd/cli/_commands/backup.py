@@ -12,7 +12,7 @@ from contextlib import redirect_stdout, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM
@@ -53,9 +53,9 @@ from dcos_etcd.cli._reload import reload_settings
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.exceptions import ArchiveExistsError, CorruptSnapshotError, JobError
 from dcos_etcd.models import BackupReport
-
-if TYPE_CHECKING:
-    from dcos_etcd.models import JobReport
+lazy from dcos_etcd.cli import _plans
+lazy from dcos_etcd.dcos._backup import MasterRoute
+lazy from dcos_etcd.models import FailedStep, JobReport
 
 _SLASH_HINT = "to keep many backups in a repository, give a new name that ends with a slash, such as backups/"
 _PLAN_FIELDS = (
@@ -179,8 +179,6 @@ def _choose_route(flags: argparse.Namespace, connection: dict[str, Any]) -> Call
             warn_about_retired_unit(routed or connection)
             access = to_access(routed or complete_connection(connection))
             return Route(access, *map(containers.get, ("containers", "statefulset", "context", "image")))
-        from dcos_etcd.dcos._backup import MasterRoute  # noqa: PLC0415 - slow, and needed only on a master
-
         if flags.path != "-" and (local_path := as_local_path(flags.path)) and not is_repository(flags.path):
             _check_path(local_path)
         return MasterRoute(connection["dial_timeout"], connection["command_timeout"], **master)
@@ -272,8 +270,6 @@ def _copy_to_stdout(path: str) -> None:
 
 
 def _print_plan(task: BackupTask, flags: argparse.Namespace) -> None:
-    from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
-
     if flags.path == "-":
         task = replace(task, path=f"{tempfile.gettempdir()}/{os.urandom(8).hex()}{_stdout_extension(task)}")
     plan = Steps(task.plan).run()
@@ -289,8 +285,6 @@ def review_plan(plan: BackupPlan) -> dict[str, Any]:
         print_warning("endpoint-skipped", f"{skipped.endpoint} would be skipped: {skipped.reason}")
     print_warnings(plan.warnings)
     if error := plan.include_error:
-        from dcos_etcd.models import FailedStep, JobReport  # noqa: PLC0415 - a plain backup starts faster
-
         report = JobReport(failed_steps=(FailedStep(step="include", message=error),))
         raise JobError(f"the data would be saved, but {error}", report=report)
     return {name: getattr(plan, name) for name in _PLAN_FIELDS}

@@ -11,6 +11,7 @@ from dcos_etcd.cli._ping import add_ping_flag, with_ping
 from dcos_etcd.cli._report import print_result
 from dcos_etcd.cli._repository import open_repository
 from dcos_etcd.models import JobReport, RepositoryAlarm, RepositoryCheck
+lazy from dcos_etcd.cli import _plans
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -37,8 +38,6 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 def _run(flags: argparse.Namespace) -> str | None:
     repository = open_repository(flags.path)
     if flags.dry_run:
-        from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
-
         _plans.skip_check_writes(flags)
     try:
         check = repository.check(

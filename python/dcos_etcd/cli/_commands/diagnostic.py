@@ -20,6 +20,10 @@ from dcos_etcd.cli._report import print_report, write_html
 from dcos_etcd.models import Diagnosis, EndpointFacts, Finding, MemberSetup
 from dcos_etcd.models.advice import join
 from dcos_etcd.models.diagnosis import FOLLOW_FIRST
+lazy from dcos_etcd import dcos
+lazy from dcos_etcd._cluster.diagnose.all_members import diagnose_all_members
+lazy from dcos_etcd._cluster.diagnose.member import add_finding, describe_unexamined, examine
+lazy from dcos_etcd.cli._members import show_progress
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -74,8 +78,6 @@ def _run(flags: argparse.Namespace) -> int:
         diagnosis = _diagnose_here(flags, connection)
         report = diagnosis._printable()
     else:
-        from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master
-
         timeouts = {name: connection[name] for name in ("dial_timeout", "command_timeout")}
         found = dcos.diagnostic(**timeouts, **master)
         diagnosis, report = found.diagnosis, found._printable()
@@ -104,8 +106,6 @@ def _diagnose_here(flags: argparse.Namespace, connection: dict[str, Any]) -> Dia
         completed = completed | {"endpoints": connection.get("endpoints", [found.client_url]), "tls": found.tls}
     with using(read_user_flags(flags, None if completed == connection else completed)):
         if isinstance(found, MemberSetup):
-            from dcos_etcd._cluster.diagnose.member import examine  # noqa: PLC0415 - slow
-
             access = {name: completed[name] for name in ("user", "dial_timeout", "command_timeout")}
             endpoints, expected = connection.get("endpoints", ()), to_list(",".join(flags.expect))
             return examine(found, access, endpoints, expected, is_named=is_named)
@@ -113,8 +113,6 @@ def _diagnose_here(flags: argparse.Namespace, connection: dict[str, Any]) -> Dia
     if found is None:
         return diagnosis
     if any(facts.reachable for facts in diagnosis.endpoints):
-        from dcos_etcd._cluster.diagnose.member import add_finding, describe_unexamined  # noqa: PLC0415 - slow
-
         return add_finding(diagnosis, describe_unexamined(found.message, "Remove this cause, and run this again."))
     cause = Finding(
         id="settings-unreadable",
@@ -133,9 +131,6 @@ def _diagnose_here(flags: argparse.Namespace, connection: dict[str, Any]) -> Dia
 
 
 def _diagnose_all(flags: argparse.Namespace, connection: dict[str, Any], remote: dict[str, Any]) -> Diagnosis:
-    from dcos_etcd._cluster.diagnose.all_members import diagnose_all_members  # noqa: PLC0415 - slow
-    from dcos_etcd.cli._members import show_progress  # noqa: PLC0415
-
     for name in ("endpoints", "expect", "masters", "root"):
         if getattr(flags, name, None) and f"ETCDCTL_{name.upper()}" not in os.environ:
             chooser = next(iter(shared.read_container_flags(flags)), "all-members")

@@ -9,6 +9,7 @@ from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._ping import add_ping_flag, with_ping
 from dcos_etcd.cli._report import print_report
+lazy from dcos_etcd.cli import _plans
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -38,8 +39,6 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 @with_ping
 def _run(flags: argparse.Namespace) -> str | None:
     if flags.dry_run:
-        from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
-
         _plans.print_drill(flags)
         return None
     result = drill(

@@ -29,6 +29,7 @@ from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._ping import pinging_errors
 from dcos_etcd.cli._repository import open_repository
+lazy from dcos_etcd.cli import _plans
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -70,8 +71,6 @@ def _record(flags: argparse.Namespace) -> int:
     job = _job.read_job_flags(flags)._replace(ping_url=flags.ping_url)
     path, options = open_repository(flags.path).path, read_backup_flags(flags)
     if flags.dry_run:
-        from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
-
         print_problems(options.warnings)
         route = Route(access, None, None, None, None)
         backup = BackupTask(path, lambda: route, lambda: options, JobSettings(Retention()), None, None)

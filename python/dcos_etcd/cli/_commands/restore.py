@@ -30,6 +30,8 @@ from dcos_etcd.cli._printed_keys import resolve_prefixes
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.cli._terminal import terminal_width
 from dcos_etcd.models import RestoreReport
+lazy from dcos_etcd import dcos
+lazy from dcos_etcd._base.output.prose import wrap_prose
 
 # Flags that select the restored member or its directories. If none of these flags is given on a DC/OS master, the
 # restore uses the member and the directories of the master.
@@ -122,8 +124,6 @@ def _run(flags: argparse.Namespace) -> int:
         member["existing"] = "discard" if flags.discard_old else "keep" if flags.replace else "refuse"
         report = dcos_etcd.restore(flags.path, owner=flags.owner, progress=flags.progress, **member, **data)
     else:
-        from dcos_etcd import dcos  # noqa: PLC0415 - slow, and needed only on a master
-
         if flags.owner is not None:
             raise UsageError(
                 "--owner needs --data-dir on a DC/OS master", "without --data-dir the files belong to dcos_etcd"
@@ -169,8 +169,6 @@ def _wrap(text: str) -> str:
     width = terminal_width(sys.stdout)
     if width is None:
         return escape_line(text)
-    from dcos_etcd._base.output.prose import wrap_prose  # noqa: PLC0415 - needed only on a terminal
-
     return wrap_prose("", escape_line(text), width, indent=0)
 
 

@@ -26,6 +26,10 @@ from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._report import print_result
 from dcos_etcd.exceptions import CorruptSnapshotError, DataDefect, EtcdError, InvalidArgumentError, SnapshotError
 from dcos_etcd.models import VerifyReport
+lazy from dcos_etcd._commands.drill.damage import mark_bad
+lazy from dcos_etcd._commands.repository import Repository
+lazy from dcos_etcd.cli import _plans
+lazy from dcos_etcd.cli._json import error_id
 
 if TYPE_CHECKING:
     from dcos_etcd.models import RepositoryVerification
@@ -85,8 +89,6 @@ def _check(path: str, flags: argparse.Namespace) -> VerifyReport | RepositoryVer
 
 
 def _check_repository(path: str, flags: argparse.Namespace) -> RepositoryVerification:
-    from dcos_etcd._commands.repository import Repository  # noqa: PLC0415 - `verify` starts faster
-
     return Repository(path).verify(
         all_backups=flags.all_backups,
         mark_bad=not flags.dry_run,
@@ -147,8 +149,6 @@ def _verify(path: str, flags: argparse.Namespace) -> int:
 
 def _print_failure(path: str, error: BaseException) -> None:
     """Give a file that was not verified its own report, so that the last report is not that of a good file."""
-    from dcos_etcd.cli._json import error_id  # noqa: PLC0415 - needed only after an error
-
     message, _ = (isinstance(error, Exception) and describe_error(error)) or (f"{path} was not verified", None)
     # A URL that is refused can contain keys.
     shown = None if isinstance(error, InvalidArgumentError) else path
@@ -156,11 +156,7 @@ def _print_failure(path: str, error: BaseException) -> None:
 
 
 def _mark_bad(error: SnapshotError, flags: argparse.Namespace) -> None:
-    from dcos_etcd._commands.drill.damage import mark_bad  # noqa: PLC0415 - `verify` starts faster
-
     if flags.dry_run:
-        from dcos_etcd.cli import _plans  # noqa: PLC0415 - needed only for --dry-run
-
         _plans.print_mark(error)
     elif warning := mark_bad(error):
         print_stderr("warning", warning)

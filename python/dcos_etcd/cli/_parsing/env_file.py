@@ -14,6 +14,7 @@ from dcos_etcd._calls.stores import is_store_variable
 from dcos_etcd.cli._output import UsageError, print_warning
 from dcos_etcd.cli._parsing.defaults import REPOSITORY, warn_about_typos
 from dcos_etcd.cli._parsing.paths import review_path
+lazy from dcos_etcd._machine.discovery import quoting
 
 _MAX_SIZE = 64 << 10
 _TOKENS = ("AWS_SESSION_TOKEN", "AWS_SECURITY_TOKEN", "AWS_TOKEN")
@@ -90,8 +91,6 @@ def _apply(changes: Mapping[str, str | None]) -> None:
 
 def _read(path: str, flag: str) -> dict[str, str]:
     """Return the variables of a file. No message quotes a value or a whole line, because it can be a secret."""
-    from dcos_etcd._machine.discovery import quoting  # noqa: PLC0415 - few commands need its patterns
-
     variables: dict[str, str] = {}
     for line in quoting.scan_env_file(_read_text(path, flag)):
         place = f"{flag}: line {line.number} of {path}"

@@ -5,6 +5,7 @@ import re
 import sys
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
+lazy from difflib import SequenceMatcher, get_close_matches
 
 from dcos_etcd._base.output.commands import PROGRAM
 from dcos_etcd.exceptions import CorruptSnapshotError
@@ -163,8 +164,6 @@ def _is_typo(typed: str, flag: str) -> bool:
 
     A flag with another word has another meaning: `--keep-tag` is not `--keep-last`, nor `--password-file` `--password`.
     """
-    from difflib import SequenceMatcher  # noqa: PLC0415 - needed only after an error
-
     typed, flag = typed.lstrip("-").replace("_", "-"), flag.lstrip("-")
     matcher = SequenceMatcher(None, typed, flag)
     unmatched = len(typed) + len(flag) - 2 * sum(block.size for block in matcher.get_matching_blocks())
@@ -173,8 +172,6 @@ def _is_typo(typed: str, flag: str) -> bool:
 
 def _suggest(unknown_name: str, known_names: Collection[str]) -> str | None:
     """Return "did you mean NAME?", or `None` if no known name is similar."""
-    from difflib import get_close_matches  # noqa: PLC0415 - needed only after an error
-
     similar = [known for known in known_names if known.startswith(unknown_name)] or get_close_matches(
         unknown_name, known_names, n=1, cutoff=_MIN_SIMILARITY
     )

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from dcos_etcd.cli._output import UsageError
+lazy from dcos_etcd import dcos
 
 
 def add_master_flags(
@@ -51,6 +52,4 @@ def read_master_flags(flags: argparse.Namespace, given_conflicting_flags: Sequen
         )
     if given_conflicting_flags:
         return None
-    from dcos_etcd import dcos  # noqa: PLC0415 - slow, because it imports modules for HTTP and TLS
-
     return arguments if arguments or dcos.is_master() else None

@@ -30,6 +30,8 @@ from dcos_etcd.cli._parsing.shared import (
 )
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._question import add_answer_flags
+lazy from dcos_etcd._base.commit import find_commit
+lazy from dcos_etcd.cli._parsing.slips import argument_hint, slip_hint
 
 
 class _Store(argparse.Action):
@@ -48,9 +50,8 @@ class CommandLineParser(argparse.ArgumentParser):
 
     def __init__(self, **options: Any) -> None:  # noqa: ANN401 - arguments of argparse
         # argparse would color only its own part of the help, and its suggestions would double our hints.
-        super().__init__(
-            allow_abbrev=False, formatter_class=FixedFormatter, color=False, suggest_on_error=False, **options
-        )
+        options |= {"color": False, "suggest_on_error": False}
+        super().__init__(allow_abbrev=False, formatter_class=FixedFormatter, **options)
         self.register("action", None, _Store)
         self.register("action", "store", _Store)
         self.ignored_flags: tuple[str, ...] = ()
@@ -118,8 +119,6 @@ class PrintVersionAction(argparse.Action):
     """The action of `--version`."""
 
     def __call__(self, *_arguments: object) -> NoReturn:
-        from dcos_etcd._base.commit import find_commit  # noqa: PLC0415 - it imports `subprocess`
-
         commit = find_commit()
         print(f"{PROGRAM} {_core.__version__}" + (f" (commit {commit})" if commit else ""))
         raise SystemExit(DONE)
@@ -207,8 +206,6 @@ def parse_command_line(arguments: Sequence[str]) -> argparse.Namespace:
     try:
         _parse_command(parser, rest, flags)
     except UsageError as error:
-        from dcos_etcd.cli._parsing.slips import slip_hint  # noqa: PLC0415 - needed only after an error
-
         error.hint = slip_hint(command, arguments, str(error)) or error.hint
         raise
     is_filled = fill_path(flags, positionals, os.environ)
@@ -253,8 +250,6 @@ def _reject_unknown(unknown: list[str], parser: CommandLineParser) -> None:
     if not unknown:
         return
     if not unknown[0].startswith("-"):
-        from dcos_etcd.cli._parsing.slips import argument_hint  # noqa: PLC0415 - needed only after an error
-
         hint = argument_hint(unknown[0], parser.list_effective_flags()) or parser.usage_hint
         raise UsageError(f"unexpected argument: {unknown[0]}", hint)
     flag = unknown[0].partition("=")[0]

@@ -10,8 +10,13 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
+lazy import secrets
+lazy import tempfile
 
 from dcos_etcd._base.paths import clean_local_path
+lazy from dcos_etcd.kubernetes._server.kubeconfig import written
+lazy from dcos_etcd.kubernetes._server.listener import listen
+lazy from dcos_etcd.kubernetes._server.routes import Api
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator
@@ -39,13 +44,6 @@ class Server:
 def serve(store: Store, path: StrPath | None, report: Callable[[str], None] | None = None) -> Generator[Server]:
     """Answer requests in threads during a `with` block. `report` gets the warnings that clients get."""
     # These imports are slow, and only this function needs them.
-    import secrets  # noqa: PLC0415
-    import tempfile  # noqa: PLC0415
-
-    from dcos_etcd.kubernetes._server.kubeconfig import written  # noqa: PLC0415
-    from dcos_etcd.kubernetes._server.listener import listen  # noqa: PLC0415
-    from dcos_etcd.kubernetes._server.routes import Api  # noqa: PLC0415
-
     with ExitStack() as stack:
         if path is None:
             path = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dcos-etcd-"))) / "kubeconfig"
