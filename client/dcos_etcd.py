@@ -400,6 +400,8 @@ class UrlPath(PosixPath):
     def __str__(self) -> str:
         return super().__str__().replace(":/", "://", 1)
 
+    __fspath__ = __str__
+
 
 class Packer(pickle.Pickler):
     def __init__(self, file: io.BytesIO, channel: Channel, pack: Callable[[BaseException], object]) -> None:

@@ -3,6 +3,7 @@ from __future__ import annotations
 import dataclasses
 import inspect
 import json
+import os
 import pickle
 import typing
 from datetime import UTC, datetime, timedelta
@@ -23,7 +24,7 @@ from dcos_etcd.models import (
     SnapshotStatus,
     VerifyReport,
 )
-from dcos_etcd.models._convert import build_model
+from dcos_etcd.models._convert import UrlPath, build_model
 from dcos_etcd.models.snapshot import status_cells
 from support import sample_reports
 from support.sample_reports import copy_with_fields
@@ -159,3 +160,9 @@ def test_any_number_can_be_formatted_as_a_size() -> None:
 
 def test_json_has_the_same_escapes_as_go() -> None:
     assert dump_json({"name": "a<b>&\u2028é"}) == '{"name":"a\\u003cb\\u003e\\u0026\\u2028é"}'
+
+
+def test_the_path_of_an_object_is_its_url_for_each_function_that_takes_a_path() -> None:
+    path = UrlPath("s3://bucket/a") / "etcd.db"
+
+    assert str(path) == os.fspath(path) == "s3://bucket/a/etcd.db"

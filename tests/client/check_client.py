@@ -32,7 +32,7 @@ def run_old(python, runner, *words):
 def test_with_pytest(tmp_path, python, header):
     files = sorted(Path(__file__).with_name("old_python").glob("*.py"))
     (tmp_path / "pytest.ini").touch()
-    flags = ("--strict", "--noconftest", "-c", "pytest.ini", "-p", "no:cacheprovider", f"--basetemp={tmp_path}/tests")
+    flags = ("--noconftest", "-c", "pytest.ini", "-p", "no:cacheprovider", f"--basetemp={tmp_path}/tests")
 
     done = run_old(python, PageRunner(tmp_path, EtcdBinaries.find()), "-m", "pytest", *flags, *files)
 

@@ -56,6 +56,8 @@ class UrlPath(PosixPath):
         """Return the URL, with the second slash that `Path` removes."""
         return super().__str__().replace(":/", "://", 1)
 
+    __fspath__ = __str__
+
 
 def _to_path(path_or_url: str | Path) -> Path:
     return UrlPath(path_or_url) if "://" in str(path_or_url) else Path(path_or_url)

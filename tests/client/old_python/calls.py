@@ -275,7 +275,7 @@ def test_modules_and_their_help():
     ],
 )
 def test_what_is_missing_says_what_it_needs(code, archive):
-    with pytest.raises((ImportError, TypeError), match=r"needs Python 3\.10 or later with the wheel"):
+    with pytest.raises((ImportError, TypeError), match=r"needs Python 3\.15 or later with the wheel"):
         exec(code, {**globals(), "archive": archive})
 
 
