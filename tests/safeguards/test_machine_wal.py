@@ -52,6 +52,20 @@ def test_a_wal_that_can_not_be_copied_stays_as_it_is(tmp_path, make, cause):
     assert read_tree(tmp_path) == files
 
 
+def test_a_wal_that_can_not_be_read_does_not_count_as_missing(tmp_path):
+    setup = describe(tmp_path / "data", tmp_path / "wal")
+    setup.data_dir.mkdir()
+    setup.wal_dir.mkdir()
+    separate_wal.pack(setup)
+    (setup.data_dir / "member").mkdir()
+    (setup.data_dir / "member/wal").symlink_to("wal")
+
+    with pytest.raises(RecoveryError, match="the WAL can't be copied"):
+        separate_wal.unpack(setup)
+
+    assert separate_wal.is_blocked(setup.wal_dir)
+
+
 def test_the_wal_of_a_running_etcd_is_not_packed(tmp_path):
     with Cluster(1, extra_args=[*QUICK_START, f"--wal-dir={tmp_path / 'wal'}"]) as cluster:
         [member] = cluster.members

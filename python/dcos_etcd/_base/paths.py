@@ -34,6 +34,15 @@ def resolve_path(path: str | os.PathLike[str]) -> str:
     return _core.resolve_path(expand_path(path))
 
 
+def exists(path: Path) -> bool:
+    """Return whether a file exists. `Path.exists` would take one that can't be read, as on a bad disk, for missing."""
+    try:
+        path.stat()
+    except FileNotFoundError, NotADirectoryError:
+        return False
+    return True
+
+
 def sync_dir(path: Path) -> None:
     """Sync a directory, so that a rename in it survives a power loss."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)

@@ -24,6 +24,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
+from dcos_etcd._base.paths import exists
 from dcos_etcd.exceptions import RecoveryError
 
 if TYPE_CHECKING:
@@ -68,7 +69,7 @@ def pack(setup: MemberSetup) -> None:
     with _explain(wal_dir, setup.data_dir / "member/wal"), ExitStack() as stack:
         outer = stack.enter_context(pin(wal_dir, setup.owner))
         segments = _open_segments(outer, stack)
-        if segments or (setup.data_dir / "member").exists():
+        if segments or exists(setup.data_dir / "member"):
             member = stack.enter_context(pin(setup.data_dir / "member", setup.owner))
             _delete_partial(member)
             stack.callback(_delete_partial, member)
@@ -87,7 +88,7 @@ def unpack(setup: MemberSetup) -> None:
         return
     with _explain(setup.data_dir / "member/wal", wal_dir), ExitStack() as stack:
         outer, member, segments = stack.enter_context(pin(wal_dir)), None, {}
-        if (setup.data_dir / "member/wal").exists():
+        if exists(setup.data_dir / "member/wal"):
             member = stack.enter_context(pin(setup.data_dir / "member"))
             segments = _open_segments(stack.enter_context(pin(Path("wal"), parent=member)), stack)
         _clear(outer)

@@ -19,6 +19,7 @@ from itertools import islice
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from dcos_etcd._base.paths import exists
 from dcos_etcd._calls.programs import run_program
 from dcos_etcd.exceptions import DiscoveryError
 
@@ -147,7 +148,7 @@ def can_access(path: Path, test: str, user: int, groups: list[int]) -> bool:
 def _find_program(root: Path, name: str) -> Path:
     # The program is not searched in PATH, because PATH may contain a directory that other users can write to.
     places = (root / "usr/bin" / name, root / "bin" / name)
-    program = next((place for place in places if place.exists()), None)
+    program = next((place for place in places if exists(place)), None)
     if program is None:
         raise DiscoveryError(f"{places[0]} does not exist")
     return program

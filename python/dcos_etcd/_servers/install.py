@@ -68,7 +68,7 @@ def cache_dir() -> Path:
 
 
 def is_complete(directory: Path) -> bool:
-    return all(os.path.isfile(directory / program) for program in REQUIRED_PROGRAMS)  # noqa: PTH113 - never raises
+    return all(os.path.isfile(directory / program) for program in REQUIRED_PROGRAMS)
 
 
 def install(fetch: Callable[[Path], None], accepted: str) -> Path:

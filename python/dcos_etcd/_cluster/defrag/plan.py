@@ -11,6 +11,7 @@ from dcos_etcd import _core
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import option
+from dcos_etcd._base.paths import exists
 from dcos_etcd._cluster.defrag.cluster import DIAGNOSE
 from dcos_etcd._cluster.defrag.members import find_data_dirs, find_quota, list_members
 from dcos_etcd._cluster.examine.answers import ask_cluster
@@ -93,7 +94,7 @@ class Plan:
         """Etcd replaces its database by path, whatever file has that path by now."""
         with suppress(KeyError, OSError):
             data_dir = self.data_dirs[member.id]
-            if (data_dir / "member/snap/db").exists() and not _core.find_lock_holder(str(data_dir), wal_dir=None):
+            if exists(data_dir / "member/snap/db") and not _core.find_lock_holder(str(data_dir), wal_dir=None):
                 return (
                     f"{member.name} does not use the database in {data_dir}, and would overwrite it. Was a volume "
                     "mounted there after etcd had started? Take a backup, and restart etcd"

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
+from dcos_etcd._base.paths import exists
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.examine import peers
 from dcos_etcd._cluster.examine.survey import to_log
@@ -85,7 +86,7 @@ class LocalMember:
     @classmethod
     def create(cls, recovery: Recovery, setup: MemberSetup) -> LocalMember:
         """Begin the journal of a new recovery."""
-        had_data_dir = setup.data_dir.exists()
+        had_data_dir = exists(setup.data_dir)
         files = find_platform(setup).read_start_files(setup)
         journal = Journal(recovery=recovery, setup=setup, state="staging", had_data_dir=had_data_dir, start_files=files)
         begin_journal(journal)

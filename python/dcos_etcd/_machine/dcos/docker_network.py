@@ -7,6 +7,8 @@ that script accepts one that exists.
 
 from pathlib import Path
 
+from dcos_etcd._base.paths import exists
+
 _SETTINGS = "opt/mesosphere/etc/calico"
 _CREATE = (
     "docker network create --driver calico --ipam-driver calico-ipam --opt org.projectcalico.profile=calico "
@@ -22,4 +24,4 @@ WARNING = (
 
 
 def has_calico(root: Path) -> bool:
-    return (root / _SETTINGS / "calico_enabled").exists()
+    return exists(root / _SETTINGS / "calico_enabled")

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.options import either
+from dcos_etcd._base.paths import exists
 from dcos_etcd._calls.programs import run_program
 from dcos_etcd._calls.signatures import check_arguments
 from dcos_etcd._machine import system
@@ -125,7 +126,7 @@ def is_master(root: StrPath = "/") -> bool:
     >>> dcos_etcd.dcos.is_master()
     True
     """
-    return (Path(root) / DETECT_IP).exists()
+    return exists(Path(root) / DETECT_IP)
 
 
 def read_local_master(root: StrPath = "/") -> LocalMaster:
@@ -143,7 +144,7 @@ def read_local_master(root: StrPath = "/") -> LocalMaster:
 
 
 def _detect_ip(script: Path) -> str:
-    if not script.exists():
+    if not exists(script):
         raise DcosError(
             f"this is not a DC/OS master ({script} does not exist); give "
             + either("--endpoints or --data-dir, or --root DIR", "`root`, or use the functions of dcos_etcd itself")

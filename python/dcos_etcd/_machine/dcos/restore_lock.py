@@ -11,6 +11,7 @@ import fcntl
 import os
 from typing import TYPE_CHECKING, Self
 
+from dcos_etcd._base.paths import exists
 from dcos_etcd.exceptions import DataDirInUseError
 
 if TYPE_CHECKING:
@@ -50,7 +51,7 @@ class RestoreLock:
         Raises:
             DataDirInUseError: Another restore holds the lock.
         """
-        directory = next(path for path in (self._state_dir, *self._state_dir.parents) if path.is_dir())
+        directory = next(path for path in (self._state_dir, *self._state_dir.parents) if exists(path) and path.is_dir())
         if any(_is_same_file(descriptor, directory) for descriptor in self._descriptors):
             return
         descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)

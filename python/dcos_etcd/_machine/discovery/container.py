@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
+from dcos_etcd._base.paths import exists
 from dcos_etcd._machine import data_dir
 from dcos_etcd._machine.discovery import managers
 from dcos_etcd._machine.discovery.launch import Launch
@@ -75,13 +76,13 @@ def find_data_dir(peer_urls: Collection[str]) -> Path | None:
 def _check_directory(directory: Path) -> None:
     """A wrong path would look like a member that has lost its data."""
     path = directory.absolute()
-    if not (path / "member").exists():
+    if not exists(path / "member"):
         # Data beside it can be that of another member, which the examination finds out.
         nearby = map(Path, _core.find_nearby(str(path)))
         if meant := next((place for place in nearby if place in path.parents or path in place.parents), None):
             raise InvalidArgumentError(f"{directory} is not the data directory; the data is in {meant}")
     is_on_volume = path.parent != Path("/") and path.parent.is_mount()
-    if directory.is_file() or not (directory.exists() or is_on_volume):
+    if directory.is_file() or not (exists(directory) or is_on_volume):
         raise InvalidArgumentError(f"{directory} is no directory; mount the volume, and give its data directory")
 
 

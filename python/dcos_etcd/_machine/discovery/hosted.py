@@ -10,6 +10,7 @@ from itertools import dropwhile
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from dcos_etcd._base.paths import exists
 from dcos_etcd._machine.data_dir import nearest_dir
 from dcos_etcd._machine.discovery import bitnami
 from dcos_etcd._machine.discovery.container import add_stored
@@ -184,8 +185,8 @@ def _list_data(container: Container) -> Iterator[str]:
     for mount in container.mounts:
         with suppress(OSError):
             top = Path(mount.seen_at)
-            for place in [top] if (top / "member").exists() else sorted(top.iterdir()):
-                if os.path.exists(place / "member/snap"):  # noqa: PTH110 - never raises
+            for place in [top] if exists(top / "member") else sorted(top.iterdir()):
+                if os.path.exists(place / "member/snap"):
                     yield str(Path(mount.path) / place.relative_to(top))
 
 
@@ -197,7 +198,7 @@ def _find_volume(container: Container, data_dir: Path) -> Mount | None:
 def _choose_keep_dir(data_dir: Path, volume: Mount) -> Path | None:
     """Return a place beside the data directory, because start scripts delete that directory with all that is in it."""
     beside = data_dir.parent / _STATE_NAME / data_dir.name
-    is_inside = data_dir == Path(volume.seen_at) or os.path.exists(data_dir / _STATE_NAME)  # noqa: PTH110 - never raises
+    is_inside = data_dir == Path(volume.seen_at) or os.path.exists(data_dir / _STATE_NAME)
     with suppress(OSError):
         return beside if not is_inside and os.access(nearest_dir(beside), os.W_OK) else None
     return None
@@ -218,5 +219,5 @@ def _check_bitnami(setup: MemberSetup, launch: Launch) -> Iterator[str]:
             "disasterRecovery.enabled=false)"
         )
     note = setup.data_dir.parent / "member_removal.log"
-    if note.exists() and not os.access(note.parent, os.W_OK):
+    if exists(note) and not os.access(note.parent, os.W_OK):
         yield f"{note} makes the start script delete all data, and etcd's user can't move it; delete it from the volume"

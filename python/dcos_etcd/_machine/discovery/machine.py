@@ -61,7 +61,7 @@ class Machine:
 
     def exists(self, name: str) -> bool:
         """Return whether a file is known to exist. It is not if its directory is closed to this user."""
-        return os.path.exists(self.path(name))  # noqa: PTH110 - `Path.exists` raises `PermissionError`
+        return self.path(name).exists()
 
     def is_closed(self, name: str) -> bool:
         """Return whether a directory exists, but this user can't look into it."""

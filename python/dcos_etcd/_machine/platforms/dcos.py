@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM, Command, quote
+from dcos_etcd._base.paths import exists
 from dcos_etcd._machine.data_dir import is_missing
 from dcos_etcd._machine.dcos import docker_network
 from dcos_etcd._machine.dcos.local_master import INITIAL_NODES, INITIAL_STATE, UNIT, build_initial_cluster
@@ -124,7 +125,7 @@ class Dcos(Systemd):
         return tuple(map(StartFile.read, _list_start_files(setup)))
 
     def forbid_new_cluster(self, setup: MemberSetup) -> None:
-        if setup.data_dir.parent.is_dir():
+        if exists(setup.data_dir.parent):
             _write(setup, INITIAL_STATE, "existing")
 
     def describe_cluster(self, setup: MemberSetup, initial_cluster: str, state: str = "new") -> None:

@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
+from dcos_etcd._base.paths import exists
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._machine import hosting, server_log, system
 from dcos_etcd._machine.platforms.base import Condition, Platform, ServiceState, Ssh, build_controls
@@ -184,7 +185,7 @@ def _is_taken(setup: MemberSetup) -> bool:
     if not hosting.current().control("state").is_running:
         return True
     with suppress(OSError):
-        return (setup.data_dir / "member/snap/db").exists() and not _Container(setup).list_users()
+        return exists(setup.data_dir / "member/snap/db") and not _Container(setup).list_users()
     return False
 
 

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 from dcos_etcd import _core
 from dcos_etcd._base import clock
 from dcos_etcd._base.output.commands import Command
-from dcos_etcd._base.paths import sync_dir
+from dcos_etcd._base.paths import exists, sync_dir
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._machine import kubelet, server_log, system
 from dcos_etcd._machine.discovery import pods
@@ -199,11 +199,11 @@ class StaticPod:
         return [
             _describe_twins(self._started / name, self._stopped / name)
             for name in dict.fromkeys((self._name, *_CONTROL_PLANE, *self.dependents()))
-            if (self._started / name).exists() and (self._stopped / name).exists()
+            if exists(self._started / name) and exists(self._stopped / name)
         ]
 
     def is_started(self) -> bool:
-        return (self._started / self._name).exists()
+        return exists(self._started / self._name)
 
     def list_users(self) -> list[str]:
         return _core.find_users(str(self._data_dir))
@@ -216,13 +216,13 @@ class StaticPod:
     def dependents(self) -> tuple[str, ...]:
         # The kubelet runs a copy such as `kube-apiserver.yaml.bak` as soon as the original is gone.
         names = {*_CONTROL_PLANE, *pods.list_control_plane(Machine(Path("/")), str(self._started))} - {self._name}
-        return tuple(name for name in sorted(names) if (self._started / name).exists())
+        return tuple(name for name in sorted(names) if exists(self._started / name))
 
     def parked(self) -> tuple[str, ...]:
-        return tuple(name for name in _CONTROL_PLANE if (self._stopped / name).exists())
+        return tuple(name for name in _CONTROL_PLANE if exists(self._stopped / name))
 
     def stopped_dependents(self, expected: Collection[str]) -> tuple[str, ...]:
-        return tuple(name for name in dict.fromkeys((*expected, *self.parked())) if not (self._started / name).exists())
+        return tuple(name for name in dict.fromkeys((*expected, *self.parked())) if not exists(self._started / name))
 
     def stop_dependents(self, names: Collection[str]) -> None:
         self._stopped.mkdir(mode=0o700, exist_ok=True)
@@ -293,8 +293,8 @@ class StaticPod:
 def _move(names: Iterable[str], source: Path, target: Path) -> None:
     """Move the files that are still in `source`. A file is never replaced."""
     for name in names:
-        if (source / name).exists():
-            if (target / name).exists():
+        if exists(source / name):
+            if exists(target / name):
                 raise RecoveryError(_describe_twins(source / name, target / name))
             # The directory of the manifests can be a file system of its own.
             shutil.move(source / name, target / name)

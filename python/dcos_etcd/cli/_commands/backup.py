@@ -16,6 +16,7 @@ from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM
+from dcos_etcd._base.paths import exists
 from dcos_etcd._calls.arguments import (
     DEFAULT_ENDPOINTS,
     STALL_TIMEOUT,
@@ -319,7 +320,8 @@ def _check_path(archive_path: Path) -> None:
         raise UsageError(
             f"argument PATH: {archive_path} already exists", hint if archive_path.suffix else f"{hint}; {_SLASH_HINT}"
         )
-    if not archive_path.absolute().parent.is_dir():
+    parent = archive_path.absolute().parent
+    if not (exists(parent) and parent.is_dir()):
         raise UsageError(f"argument PATH: the parent directory of {archive_path} does not exist")
 
 

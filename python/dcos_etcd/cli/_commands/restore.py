@@ -16,6 +16,7 @@ from dcos_etcd._base.output.commands import (
     quote,
 )
 from dcos_etcd._base.output.formats import encode_base64, escape_line, to_json_value
+from dcos_etcd._base.paths import exists
 from dcos_etcd._calls.arguments import as_local_path, core_path
 from dcos_etcd._calls.moments import locate
 from dcos_etcd._calls.tasks import run_task
@@ -128,7 +129,7 @@ def _run(flags: argparse.Namespace) -> int:
             raise UsageError(
                 "--owner needs --data-dir on a DC/OS master", "without --data-dir the files belong to dcos_etcd"
             )
-        if as_local_path(flags.path) and not Path(run_task(locate(core_path(flags.path)))).exists():
+        if as_local_path(flags.path) and not exists(Path(run_task(locate(core_path(flags.path))))):
             raise UsageError(f"argument PATH: {flags.path} does not exist")
         report = dcos.restore(flags.path, discard_old=flags.discard_old, progress=flags.progress, **master, **data)
     note = f"the restore is complete: the new data directory is {report.data_dir}"
