@@ -141,7 +141,7 @@ def copy_needed_libraries(source: Path, directory: Path) -> None:
     """Copies the shared libraries that the files in a directory need, and those that these need, to `lib`."""
     files = find_elf_files(directory)
     while files:
-        # Programs of python-build-standalone name a library as `$ORIGIN/../lib/libpython3.13.so.1.0`.
+        # Programs of python-build-standalone name a library as `$ORIGIN/../lib/libpython3.15.so.1.0`.
         names = set(re.findall(r"\(NEEDED\).*\[(?:.*/)?(.+)\]", read_elf("--dynamic", *files)))
         files = [directory / "lib" / name for name in sorted(names) if (source / name).exists()]
         files = [file for file in files if not file.exists()]

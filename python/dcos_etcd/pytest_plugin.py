@@ -118,7 +118,7 @@ def pytest_load_initial_conftests(
 
 
 def _has_etcd(directory: Path) -> bool:
-    return any(os.path.isfile(path) for path in (directory / "etcd", *directory.glob("*/etcd")))
+    return any(path.is_file() for path in (directory / "etcd", *directory.glob("*/etcd")))
 
 
 def _warn_about_root(config: pytest.Config, directory: str) -> None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import gzip
 import hashlib
 import io
-import os
 import platform
 import re
 import tarfile
@@ -68,7 +67,7 @@ def cache_dir() -> Path:
 
 
 def is_complete(directory: Path) -> bool:
-    return all(os.path.isfile(directory / program) for program in REQUIRED_PROGRAMS)
+    return all((directory / program).is_file() for program in REQUIRED_PROGRAMS)
 
 
 def install(fetch: Callable[[Path], None], accepted: str) -> Path:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import socket
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
@@ -203,7 +202,7 @@ def _name_id(recovery_id: str | None) -> str:
 def _default_hosts(without: Collection[str]) -> list[str]:
     if masters := membership.find_masters(without):
         return masters
-    if os.path.exists(PATH.parent):
+    if PATH.parent.exists():
         return [check_host(socket.gethostname(), "the name of this machine")]
     raise InvalidArgumentError(
         f"this machine was in no recovery; give one or more of its members with {option('hosts')}"

@@ -186,7 +186,7 @@ def _list_data(container: Container) -> Iterator[str]:
         with suppress(OSError):
             top = Path(mount.seen_at)
             for place in [top] if exists(top / "member") else sorted(top.iterdir()):
-                if os.path.exists(place / "member/snap"):
+                if (place / "member/snap").exists():
                     yield str(Path(mount.path) / place.relative_to(top))
 
 
@@ -198,7 +198,7 @@ def _find_volume(container: Container, data_dir: Path) -> Mount | None:
 def _choose_keep_dir(data_dir: Path, volume: Mount) -> Path | None:
     """Return a place beside the data directory, because start scripts delete that directory with all that is in it."""
     beside = data_dir.parent / _STATE_NAME / data_dir.name
-    is_inside = data_dir == Path(volume.seen_at) or os.path.exists(data_dir / _STATE_NAME)
+    is_inside = data_dir == Path(volume.seen_at) or (data_dir / _STATE_NAME).exists()
     with suppress(OSError):
         return beside if not is_inside and os.access(nearest_dir(beside), os.W_OK) else None
     return None
