@@ -135,7 +135,8 @@ def kernel(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Kernel]:
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")
         kernel = Kernel(tmp_path_factory.mktemp("kernel"))
-    kernel.run("import dcos_etcd")
+    # With Pygments 3, IPython prints the codes of some colors as text, in any traceback.
+    kernel.run("%colors nocolor\nimport dcos_etcd")
     yield kernel
     kernel.client.stop_channels()
     with contextlib.suppress(RuntimeError):
