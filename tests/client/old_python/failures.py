@@ -19,6 +19,9 @@ from dcos_etcd import status
 from dcos_etcd.testing import make_snapshot
 
 # A slow backup, which prints `started` when it has written something.
+FORKING_PYTHON = [sys.executable, "-Wignore:This process:DeprecationWarning"]
+"""From Python 3.12 on, a fork warns about the threads of the client."""
+
 ENDLESS = """
 import os, sys, threading, time, dcos_etcd
 from dcos_etcd.testing import Cluster, make_snapshot
@@ -68,7 +71,7 @@ def archive(tmp_path):
 def start(script, directory):
     """Return the program and its child, when the backup has begun."""
     options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "start_new_session": True}
-    program = subprocess.Popen([sys.executable, "-c", ENDLESS + script], cwd=directory, **options)
+    program = subprocess.Popen([*FORKING_PYTHON, "-c", ENDLESS + script], cwd=directory, **options)
     assert program.stdout.readline() == b"started\n", program.stdout.read()
     return program, min(list_children(program.pid))
 
@@ -177,7 +180,7 @@ if not os.fork():
     sys.exit(print(dcos_etcd.status(sys.argv[1]).total_key))
 print(os.wait()[1], old.total_key)
 """
-    output = subprocess.check_output([sys.executable, "-c", script, archive], stderr=subprocess.STDOUT)
+    output = subprocess.check_output([*FORKING_PYTHON, "-c", script, archive], stderr=subprocess.STDOUT)
 
     assert output == b"this SnapshotStatus is from before a fork, or its process has ended\n2\n0 2\n"
 
