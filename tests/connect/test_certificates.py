@@ -126,9 +126,9 @@ def older_than_1970():
 
 
 def bad_string():
-    """The server also sends a certificate that is not needed, whose name is a VisibleString."""
+    """The server also sends a certificate that is not needed, whose name is invalid UTF-8."""
     root = authority(name="old")
-    return Case([issue(CA), rewrite(root, None, b"\x0c\x03old", b"\x1a\x03old")], refusal="type of string")
+    return Case([issue(CA), rewrite(root, None, b"\x0c\x03old", b"\x0c\x03o\xffd")], refusal="type of string")
 
 
 POLICY, OTHER_POLICY, ANY_POLICY = policies("1.2.3"), policies("1.2.4"), policies("2.5.29.32.0")
@@ -221,8 +221,6 @@ CONSTRAINTS = {
             "a b@example.org": "malformed name",
         }.items()
     },
-    "IPv4 as IPv6": lambda: signed(CA, hosts=MAPPED),
-    "IPv4 as IPv6, other network": lambda: signed(only_for("::/0"), hosts=MAPPED, refusal="not permitted"),
 }
 BY_KEY = {f"key {key}": lambda key=key: Case([issue(CA, key=key)], client=[issue(CLIENT_CA, key=key)]) for key in KEYS}
 HANDSHAKES = {
@@ -304,12 +302,11 @@ def install(directory, case):
     return flags + [f"--key={write(directory / 'client.key', one.key_pem())}" for one in case.client[:1]]
 
 
-def serve_tls(directory, *flags, url="https://127.0.0.1:{port}"):
+def serve_tls(directory, *flags, url="https://127.0.0.1:{port}", **options):
     install(directory, Case())
     write(directory / "clients.pem", CLIENT_CA.pem)
-    return serve(
-        directory, url, "--cert-file=server.pem", "--key-file=server.key", "--trusted-ca-file=clients.pem", *flags
-    )
+    files = ("--cert-file=server.pem", "--key-file=server.key", "--trusted-ca-file=clients.pem")
+    return serve(directory, url, *files, *flags, **options)
 
 
 @pytest.fixture(scope="module")
@@ -340,6 +337,15 @@ def compare(server, case):
 @pytest.mark.parametrize("kind", CASES)
 def test_connects_where_etcdctl_does(server, kind):
     compare(server, CASES[kind]())
+
+
+def test_an_ipv4_address_in_the_form_of_ipv6_counts_as_ipv4(tmp_path):
+    """An etcd that is built with Go 1.27 can't load such a certificate."""
+    with serve_tls(tmp_path, release="3.4") as old:
+        compare(old, signed(CA, hosts=MAPPED))
+        flags = install(old.directory, signed(only_for("::/0"), hosts=MAPPED))
+
+        assert "not permitted" in old.back_up(f"--endpoints={old.urls[0]}", *flags).stderr
 
 
 @pytest.mark.parametrize("kind", HANDSHAKES)
