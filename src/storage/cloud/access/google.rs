@@ -66,7 +66,8 @@ pub(super) fn connect(bucket: &str) -> Result<Bucket> {
     let outage_wait = Some(client.outage_wait());
     let (provider, origin) = credentials(source, &client)?;
     let builder = GoogleCloudStorageBuilder::new().with_http_connector(client).with_retry(RETRIES);
-    let builder = builder.with_credentials(provider).with_bucket_name(bucket);
+    // Otherwise even a single deletion would need the JSON API, and all other requests use only the XML API.
+    let builder = builder.with_credentials(provider).with_bucket_name(bucket).with_disable_bulk_delete(true);
     let store = options.build(&builder, GoogleCloudStorageBuilder::with_config, GoogleCloudStorageBuilder::build)?;
     Ok(Bucket { store: Arc::new(store), bulk_store: None, origin, outage_wait })
 }
