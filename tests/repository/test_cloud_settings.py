@@ -90,6 +90,10 @@ def test_keeps_the_keys_of_an_earlier_section_instead_of_those_of_the_machine(ma
     assert machine.key_id(**{CONFIG: f"[default]\n{keys('a')}[profile default]\nregion = r"}) == "a"
 
 
+def test_the_variable_for_dual_stack_refuses_no_value(machine):
+    assert machine.key_id(AWS_USE_DUALSTACK_ENDPOINT="disabled", **KEYS) == "env"
+
+
 @pytest.mark.parametrize("comment", ["  # note", "\t; note"])
 def test_does_not_sign_with_a_comment(machine, comment):
     header = machine.authorize("s3", **{CONFIG: f"[default]\nregion = eu-central-1{comment}\n{keys('a' + comment)}"})

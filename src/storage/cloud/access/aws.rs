@@ -58,7 +58,11 @@ pub(super) fn connect(bucket: &str) -> Result<Bucket> {
     let follower = RegionFollower::new(client, Arc::clone(&provider), settings.region());
     let builder =
         AmazonS3Builder::new().with_http_connector(follower).with_credentials(provider).with_bucket_name(bucket);
-    settings.options.0.retain(|(key, _)| !matches!(key, Key::Bucket | Key::DisableBulkDelete));
+    // `warn_about_addressing` has one rule for dual stack, whether it is set in a variable or in a profile.
+    settings
+        .options
+        .0
+        .retain(|(key, _)| !matches!(key, Key::Bucket | Key::DisableBulkDelete | Key::UseDualstackEndpoint));
     let build = |builder| settings.options.build(&builder, AmazonS3Builder::with_config, AmazonS3Builder::build);
     let retries = settings.retries()?;
     let bulk_retries = RetryConfig { max_retries: retries.max_retries.min(MAX_BULK_RETRIES), ..RETRIES };
