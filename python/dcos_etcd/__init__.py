@@ -180,17 +180,16 @@ def _load_name(name: str) -> object:
         return __dir__()
     if name in _SUBMODULES:
         return _import_submodule(name)
-    module = None
     # `from dcos_etcd import _core` calls this function too, and must not import the modules of the classes.
     if name[:1].isupper():
-        module = next((one for one in _MODULES_OF_CLASSES if name in _import_submodule(one).__all__), None)
+        for module in map(_import_submodule, _MODULES_OF_CLASSES):
+            if name in module.__all__:
+                value = globals()[name] = getattr(module, name)
+                return value
     if name in ("diagnostic", "diagnostics"):
         # With a `name` of its own, the error does not get Python's suggestion, which would be the class `Diagnosis`.
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}. Did you mean: 'diagnose'?", name=name)
-    if module is None:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    value = globals()[name] = getattr(_import_submodule(module), name)
-    return value
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 if not TYPE_CHECKING:  # a type checker would accept every name
