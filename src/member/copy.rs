@@ -12,7 +12,7 @@ use crate::base::error::{Error, Result, read_error};
 use crate::base::facts::Member;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::snapshot::file::{BLOCK_LEN, SnapshotFile, WriteDetector};
-use crate::snapshot::schema::{StoredMember, buckets};
+use crate::snapshot::schema::read_members;
 use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
 use crate::storage::disk::open_trusted;
 use crate::storage::encryption::Identities;
@@ -69,8 +69,7 @@ fn copy_database(path: &Path, copy: &File, dir: &Path, progress: &dyn Progress) 
 
 /// Returns the members in the database at `path`. A write of etcd can make this fail.
 pub fn read_stored_members(path: &Path) -> Result<Vec<Member>> {
-    let entries = buckets::bucket_entries(&open(path)?, buckets::MEMBERS).map_err(|error| read_error(error, path))?;
-    Ok(entries.iter().filter_map(|(id, json)| StoredMember::parse(id, json).ok()).map(Member::from).collect())
+    Ok(read_members(&open(path)?).map_err(|error| read_error(error, path))?.into_iter().map(Member::from).collect())
 }
 
 fn open(path: &Path) -> Result<Database<FileSource>> {

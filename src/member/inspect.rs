@@ -29,7 +29,7 @@ use crate::snapshot::file::member_dir;
 use crate::snapshot::raft::v2::V2Log;
 use crate::snapshot::raft::wal::{self, Run, WalEvent, WalSummary};
 use crate::snapshot::raft::{ConfChange, snap};
-use crate::snapshot::schema::{MetaBucketContents, StoredAlarm, StoredMember, buckets, open_key_space};
+use crate::snapshot::schema::{MetaBucketContents, StoredAlarm, StoredMember, buckets, open_key_space, read_members};
 use crate::snapshot::verify::DatabaseSummary;
 
 /// A member of the cluster, as recorded in the data directory.
@@ -169,6 +169,12 @@ pub fn inspect_member_dir(
     for member in found.log_members.iter_mut().filter(|member| member.name.is_empty()) {
         member.name.extend(found.members.iter().find(|one| one.id == member.id).map(|one| one.name.as_str()));
     }
+    // The database of etcd 3.4 has no votes, and any database can be behind the log.
+    for member in &mut found.members {
+        if let Some(logged) = found.log_members.iter().find(|logged| logged.id == member.id) {
+            member.is_learner = logged.is_learner;
+        }
+    }
     found.name = found.member_id.as_ref().and_then(|id| {
         let known = found.members.iter().chain(&found.log_members).filter(|member| member.id == *id);
         known.map(|member| &member.name).find(|name| !name.is_empty()).cloned()
@@ -207,25 +213,15 @@ impl MemberInspection {
             self.inspect_pages(&database, path, progress)?;
         }
         // A damaged bucket is treated like an empty bucket. The damage is reported only by the check of all pages.
-        let entries = |name| match buckets::bucket_entries(&database, name) {
-            Err(ReadError::Io(error)) => Err(Error::io("reading", path)(error)),
-            entries => Ok(entries.unwrap_or_default().into_iter()),
-        };
-        let members = entries(buckets::MEMBERS)?.filter_map(|(key, value)| StoredMember::parse(&key, &value).ok());
-        let members_by_id: MembersById = members.map(|member| (member.id, member.into())).collect();
-        self.members = members_by_id.into_values().collect();
+        let entries = |name| ignore_defect(buckets::bucket_entries(&database, name), path).map(Vec::into_iter);
+        self.members = ignore_defect(read_members(&database), path)?.into_iter().map(RecordedMember::from).collect();
         let alarms = entries(buckets::ALARM)?.filter_map(|(key, _)| StoredAlarm::parse(&key).ok());
         let names: BTreeSet<_> = alarms.map(|alarm| alarm.type_name()).collect();
         self.alarms = names.into_iter().collect();
         self.auth_enabled = entries(buckets::AUTH)?.any(|(key, value)| key == buckets::AUTH_ENABLED && value == [1]);
-        let mut meta = MetaBucketContents::default();
-        entries(buckets::META)?.for_each(|(key, value)| drop(meta.set_field(&key, &value)));
+        let meta = ignore_defect(MetaBucketContents::read_valid(&database), path)?;
         (self.applied_index, self.applied_term) = (meta.consistent_index, meta.term);
-        let key_bucket = match open_key_space(&database) {
-            Err(ReadError::Io(error)) => return Err(Error::io("reading", path)(error)),
-            found => found.ok(),
-        };
-        if let Some(found) = key_bucket {
+        if let Some(found) = ignore_defect(open_key_space(&database).map(Some), path)? {
             self.revision_with_wal = Some(meta.start_revision(found.last_key_revision));
             let finished = meta.finished_compact.map_or(0, |revision| revision.main);
             self.compact_revision = (meta.compact_revision().unwrap_or(0) == finished).then_some(finished);
@@ -352,7 +348,10 @@ impl MemberInspection {
                     if self.storage_minor() == Some(6) {
                         self.defects.extend(contents.defects);
                     }
-                    return Ok((snapshot.index, contents.members));
+                    // etcd 3.6 and later fill the file's list from the bucket `members`, whose votes can be outdated.
+                    let learners = contents.metadata.conf_state.learners;
+                    let mark = |one: StoredMember| StoredMember { is_learner: learners.contains(&one.id), ..one };
+                    return Ok((snapshot.index, contents.members.into_iter().map(mark).collect()));
                 }
                 Err(defect) => {
                     self.repaired_at_start.push(Defect::new(defect.code, format!("{name}: {}", defect.message)));
@@ -360,6 +359,14 @@ impl MemberInspection {
             }
         }
         Ok((0, Vec::new()))
+    }
+}
+
+/// Returns the default in place of a corrupt part of the database at `path`. A failed read stays an error.
+fn ignore_defect<T: Default>(read: std::result::Result<T, ReadError>, path: &Path) -> Result<T> {
+    match read {
+        Err(ReadError::Io(error)) => Err(Error::io("reading", path)(error)),
+        read => Ok(read.unwrap_or_default()),
     }
 }
 

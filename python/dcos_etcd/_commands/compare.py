@@ -279,7 +279,9 @@ def _diff_metadata(a: ClusterMetadata, b: ClusterMetadata) -> tuple[list[str], l
     if (a.auth_enabled is None) != (b.auth_enabled is None):
         # Client URLs are compared only if both sides have them. A snapshot of etcd 3.5.1 contains no client URLs.
         member_ids_without_client_urls = {member.id for member in (*a.members, *b.members) if not member.client_urls}
-        a, b = (_comparable(side, member_ids_without_client_urls) for side in (a, b))
+        # A snapshot of etcd 3.4 has no record of who votes.
+        has_votes = not any((side.cluster_version or "").startswith("3.4.") for side in (a, b))
+        a, b = (_comparable(side, member_ids_without_client_urls, has_votes=has_votes) for side in (a, b))
     parts_a, parts_b = _group_metadata(a), _group_metadata(b)
     if is_behind_proxy:
         del parts_a["members"]
@@ -292,16 +294,19 @@ def _diff_metadata(a: ClusterMetadata, b: ClusterMetadata) -> tuple[list[str], l
     return list(parts_a), differences
 
 
-def _comparable(metadata: ClusterMetadata, member_ids_without_client_urls: set[str]) -> ClusterMetadata:
+def _comparable(
+    metadata: ClusterMetadata, member_ids_without_client_urls: set[str], *, has_votes: bool
+) -> ClusterMetadata:
     """Clear the fields that snapshots and live clusters do not both report, so that they cause no difference.
 
     The client URLs of the members in `member_ids_without_client_urls` are removed too.
     """
+    members = (member if has_votes else replace(member, is_learner=False) for member in metadata.members)
     return replace(
         metadata,
         members=tuple(
             replace(member, client_urls=()) if member.id in member_ids_without_client_urls else member
-            for member in metadata.members
+            for member in members
         ),
         users=tuple(replace(user, no_password=False) for user in metadata.users),
         # The role `root` has all permissions. Servers before etcd 3.6 report only its stored permissions, so a

@@ -15,7 +15,7 @@ use crate::base::option::{INITIAL_CLUSTER, NAME};
 use crate::base::progress::NoProgress;
 use crate::member::{has_member, inspect_member_dir};
 use crate::snapshot::raft::{BootstrapConfig, derive_membership};
-use crate::snapshot::schema::{StoredMember, buckets};
+use crate::snapshot::schema::{StoredMember, read_members};
 
 /// Returns all warnings about the members of the new cluster.
 pub(super) fn warn_about_members(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Vec<String> {
@@ -33,8 +33,8 @@ pub(super) fn warn_about_members(plan: &RestorePlan<'_>, inputs: &RestoreInputs<
 
 /// Returns the members in a verified snapshot, or a warning if they can't be read. The restore does not need them.
 fn read_old_members(database: &Database<impl ReadAt>) -> (Vec<StoredMember>, Option<String>) {
-    match buckets::bucket_entries(database, buckets::MEMBERS) {
-        Ok(entries) => (entries.iter().filter_map(|(id, json)| StoredMember::parse(id, json).ok()).collect(), None),
+    match read_members(database) {
+        Ok(members) => (members, None),
         Err(error) => {
             let warning = format!(
                 "{NAME} and {INITIAL_CLUSTER} were not compared with the members in the snapshot ({error}). Check them \

@@ -10,7 +10,7 @@ use super::store::{EntryReadProgress, SnapshotReader};
 use crate::base::error::Result;
 use crate::base::progress::Progress;
 use crate::snapshot::schema::{
-    KeyBucketEntry, Lease, StoredAlarm, StoredMember, StoredRole, StoredUser, buckets, parse_u64,
+    KeyBucketEntry, Lease, StoredAlarm, StoredMember, StoredRole, StoredUser, Votes, buckets, parse_u64,
 };
 
 /// A lease, and the keys that are attached to it.
@@ -28,7 +28,9 @@ impl SnapshotReader {
     /// # Errors
     /// [`Error::Corrupt`](crate::Error::Corrupt) for a malformed member.
     pub fn members(&self) -> Result<Vec<StoredMember>> {
-        self.parse_bucket(buckets::MEMBERS, "member-malformed", StoredMember::parse)
+        let mut members = self.parse_bucket(buckets::MEMBERS, "member-malformed", StoredMember::parse)?;
+        Votes::from_meta(self.meta()).mark(&mut members);
+        Ok(members)
     }
 
     /// Returns the active alarms that are stored in the snapshot.

@@ -35,6 +35,8 @@ pub struct StoredMember {
 
 impl StoredMember {
     /// Parses a member in bucket `members`. The key must be the member id.
+    ///
+    /// The bucket's flag for learners is ignored, because only [`Votes`](super::Votes) is reliable.
     pub fn parse(member_id_key: &[u8], member_json: &[u8]) -> Result<Self, Malformed> {
         let id = parse_member_id(member_id_key)?;
         let member: Self =
@@ -42,7 +44,7 @@ impl StoredMember {
         if member.id != id {
             return Err(format!("member {:x} is stored under the key {id:x}", member.id));
         }
-        Ok(member)
+        Ok(Self { is_learner: false, ..member })
     }
 
     /// Returns the member as JSON, with the same bytes as etcd writes.

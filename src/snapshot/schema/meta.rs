@@ -31,6 +31,15 @@ pub struct MetaBucketContents {
 const FIRST_REVISION: i64 = 1;
 
 impl MetaBucketContents {
+    /// Reads the bucket `meta`, and leaves out its malformed entries.
+    pub fn read_valid<R: ReadAt>(database: &Database<R>) -> Result<Self, ReadError> {
+        let mut meta = Self::default();
+        for (key, value) in buckets::bucket_entries(database, buckets::META)? {
+            let _ = meta.set_field(&key, &value);
+        }
+        Ok(meta)
+    }
+
     /// Parses one entry of bucket `meta`, and stores the value in the field that corresponds to `key`. Unknown keys are
     /// ignored.
     pub fn set_field(&mut self, key: &[u8], value: &[u8]) -> Result<(), Malformed> {

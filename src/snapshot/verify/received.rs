@@ -12,7 +12,7 @@ use crate::base::facts::Member;
 use crate::base::progress::Progress;
 use crate::base::warning::{WarningId, Warnings};
 use crate::snapshot::file::{DatabaseCheck, Verdict};
-use crate::snapshot::schema::{StoredMember, buckets};
+use crate::snapshot::schema::read_members;
 
 /// The result of a [`StreamCheck`] for a backup.
 #[derive(Debug, Default)]
@@ -39,7 +39,8 @@ impl ReceivedDatabase {
     pub fn new(mut stream: StreamCheck, path: &Path, database_len: u64, progress: &dyn Progress) -> Result<Self> {
         let samples = stream.take_samples();
         let mut checked = stream.finish(path, database_len, progress)?;
-        let members = checked.opened.as_ref().and_then(|opened| read_members(&opened.database)).unwrap_or_default();
+        let members = checked.opened.as_ref().and_then(|opened| read_members(&opened.database).ok());
+        let members = members.into_iter().flatten().map(Member::from).collect();
         let mut received = Self { members, samples, ..Self::default() };
         let newer_format = checked.opened.as_ref().and_then(|opened| opened.contents.meta.unsupported_version());
         if let Some(version) = newer_format {
@@ -96,14 +97,6 @@ impl ReceivedDatabase {
         }
         Some(KeyProof::new(configs, self.needs.as_ref()?, &self.samples.take().unwrap_or_default()))
     }
-}
-
-fn read_members(database: &Database<Outline>) -> Option<Vec<Member>> {
-    let entries = database.entries(&database.bucket(buckets::MEMBERS).ok()??).ok()?;
-    let members = entries.iter().map(|(key, value)| StoredMember::parse(key, value).ok().map(Member::from));
-    let mut members: Vec<Member> = members.collect::<Option<_>>()?;
-    members.sort_by_key(|member| member.id);
-    Some(members)
 }
 
 #[cfg(test)]

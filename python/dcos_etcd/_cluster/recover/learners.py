@@ -45,6 +45,13 @@ def retire(run: Run) -> dict[str, str]:
         )[1]
 
 
+def warn_about_vote(member: Member) -> str:
+    return (
+        f"{member.name or member.id} is a learner in the backup, and gets a vote because it is among the hosts. If it "
+        "is a standby, recover without it, and add it again afterwards"
+    )
+
+
 def warn_about_retired(recovery: Recovery) -> Iterator[str]:
     """For the plan of an undo, which reaches only the voters."""
     for learner in recovery.learners:

@@ -131,7 +131,7 @@ class _Planner:
             data = self._export_survivor(survivor)
         export = data.export
         target_risks = check_members(self._fleet.access.named, self._surveys)
-        standbys = learners.locate(membership.find_learners(self._surveys, export.members), self._surveys)
+        standbys = self._find_standbys(export.members, are_named=hosts is not None)
         voters = {host: one for host, one in self._surveys.items() if host not in {one.host for one in standbys}}
         targets = membership.choose_targets(voters)
         voters = {target.host: voters[target.host] for target in targets}
@@ -187,6 +187,19 @@ class _Planner:
             warnings=warnings,
             rivals=rivals,
         )
+
+    def _find_standbys(self, in_backup: Sequence[Member], *, are_named: bool) -> tuple[Learner, ...]:
+        """Return the learners that the new cluster leaves out.
+
+        If no host has data, only the backup names learners, and they may have been promoted since. Such a host has no
+        etcd to stop either, so the operator can only have named it as a member.
+        """
+        listed = membership.find_learners(self._surveys, in_backup)
+        if are_named and not any(survey.members for survey in self._surveys.values()):
+            named = [member for member in listed if membership.is_covered(member, self._surveys)]
+            self._warnings += map(learners.warn_about_vote, named)
+            listed = [member for member in listed if member not in named]
+        return learners.locate(listed, self._surveys)
 
     def _judge(self) -> Verdict:
         return judge([survey.to_evidence(host) for host, survey in self._surveys.items()])

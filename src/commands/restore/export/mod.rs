@@ -32,7 +32,7 @@ use crate::base::progress::Progress;
 use crate::base::risk::Risk;
 use crate::repository::{Policy, Request, Selection, Source, choose};
 use crate::snapshot::file::{Manifest, Salvage, SnapshotFile};
-use crate::snapshot::schema::{StoredMember, StoredUser, buckets};
+use crate::snapshot::schema::{StoredUser, Votes, buckets, read_members};
 use crate::snapshot::verify::{self, Needs, Scanned, StreamCheck, VerifiedSnapshot, with_temp_file};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
@@ -74,6 +74,9 @@ pub struct Export {
     pub login_error: Option<&'static str>,
     /// Members of the old cluster.
     pub members: Vec<Member>,
+    /// The votes in the database.
+    #[serde(skip)]
+    pub votes: Votes,
     /// Size of the database in the archive in bytes.
     pub database_size: u64,
     /// Number of live keys before the options are applied. `None` with a `cut_revision`.
@@ -247,6 +250,10 @@ impl Export {
         // After a restore with etcdctl 3.4, the database also lists the members of the cluster before.
         if !manifest.members.is_empty() {
             self.members.clone_from(&manifest.members);
+            // A stored manifest can have its learners from the bucket `members`, if a proxy has sent the snapshot.
+            for member in &mut self.members {
+                member.is_learner &= !self.votes.is_voter(member.id);
+            }
         }
     }
 }
@@ -269,14 +276,14 @@ fn describe<R: ReadAt>(
     let outcome = snapshot.confirm(rewrite(&content))?;
     let mut warnings = content.warnings(outcome.as_ref());
     warnings.extend(warn_about_quota(outcome.as_ref().map_or(snapshot.database().size(), |outcome| outcome.size)));
-    let members = buckets::bucket_entries(snapshot.database(), buckets::MEMBERS);
-    let members = members.map_err(|error| read_error(error, &content.path))?.into_iter();
+    let members = read_members(snapshot.database()).map_err(|error| read_error(error, &content.path))?;
     let auth_enabled = contents.auth_enabled && !options.removals.disable_auth;
     let login = user.filter(|_| auth_enabled).map(|(name, password)| check_login(snapshot, name, password));
     Ok(Export {
         revision,
         cut_revision,
-        members: members.filter_map(|(id, json)| StoredMember::parse(&id, &json).ok()).map(Member::from).collect(),
+        members: members.into_iter().map(Member::from).collect(),
+        votes: Votes::from_meta(&contents.meta),
         database_size: snapshot.database().size(),
         key_count: cut_revision.is_none().then(|| contents.client_key_count()),
         auth_enabled,
