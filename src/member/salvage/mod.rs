@@ -46,12 +46,13 @@ use self::pages::Pages;
 use self::rebuild::Rebuilt;
 use super::copy::read_blocks;
 use super::replay::{Link, Refusal, Replay};
+use super::unused::is_v2_backup;
 use super::verify::try_open;
 use crate::base::error::{Error, Result, read_error};
 use crate::base::hex::hex_id;
 use crate::base::option::SALVAGE;
 use crate::base::progress::{Progress, ProgressStage};
-use crate::snapshot::file::{MemberFiles, Salvage, SnapshotFile, Way, WriteDetector, data_dirs_in};
+use crate::snapshot::file::{MemberFiles, Salvage, SnapshotFile, Way, WriteDetector, data_dirs_in, is_keyless};
 use crate::snapshot::raft::wal::{WalSummary, read_wal_dir};
 use crate::snapshot::schema::buckets;
 use crate::snapshot::verify::{VerifiedSnapshot, extract_to_temp, with_temp_file};
@@ -61,6 +62,7 @@ use crate::storage::encryption::Identities;
 const UNPROVEN: &str = "pages have no checksums, so old keys may be missing or back after their deletion, and \
                         revisions, leases, users and roles are unchecked. Only a backup that the WAL continues can \
                         prove them";
+const KEYLESS: &str = "the database has no bucket `key`, so nothing shows that the WAL has all writes of a v3 member";
 const UNLINKED: &str = "the WAL has no write of the backup, which may thus have another timeline";
 
 /// Options of a salvage.
@@ -84,6 +86,13 @@ pub fn salvage(
     let Some((path, member)) = location.as_local().and_then(|path| Some((path, find_member(path)?))) else {
         return salvage_file(location, options, identities, progress);
     };
+    if is_v2_backup(&member) {
+        return Err(Error::invalid_argument(format!(
+            "nothing can be saved of {}: neither its database nor its WAL has keys of the v3 API, as after 'etcdctl \
+             backup'. If a snapshot is in {location}, leave out {SALVAGE}",
+            member.display()
+        )));
+    }
     let database = member.join("snap/db");
     let detector = WriteDetector::new(&database).unwrap_or_default();
     let source = try_open(&database)?.map(|(file, len)| FileSource::new(file, len));
@@ -125,9 +134,13 @@ fn salvage_file(
 /// Adds the way on to an error about a data directory, if a salvage has something to work with.
 pub fn advise_salvage(error: Error, location: &Location) -> Error {
     let Some(member) = location.as_local().and_then(find_member) else { return error };
+    if is_v2_backup(&member) {
+        return error;
+    }
     let has_wal = || read_wal_dir(&member.join("wal")).is_ok_and(|wal| wal.entries > 0);
     let advice = format!("To save what is left, restore or read it with {SALVAGE}");
     let Ok(database) = try_open(&member.join("snap/db")) else { return error };
+    let database = database.filter(|_| !is_keyless(&Location::local(member.join("snap/db"))));
     let is_damage = database.is_none() || matches!(error, Error::Corrupt { .. } | Error::NotASnapshot { .. });
     let has_meta = || database.is_some_and(|(file, len)| bbolt::newest_meta(&FileSource::new(file, len)).is_ok());
     if is_damage && (has_meta() || has_wal()) { error.with_advice(&advice) } else { error }
@@ -440,6 +453,9 @@ impl Site<'_> {
         (report.revision, report.wal_writes) = (replay.revision(), replay.writes);
         if !replay.is_certain {
             report.doubts.extend(replay.warnings.iter().cloned());
+        }
+        if is_keyless(&Location::local(&self.pages.path)) {
+            report.doubts.push(KEYLESS.to_owned());
         }
         let mut report = self.find_missing(base, report);
         let has_loss = !replay.is_certain || !report.doubts.is_empty() || !report.missing_revisions.is_empty();

@@ -12,7 +12,7 @@ use crate::base::error::Result;
 use crate::base::option::SKIP_HASH_CHECK;
 use crate::repository::catalog::parse_file_name;
 use crate::repository::{SNAPSHOT_DIR, StoredBackup};
-use crate::snapshot::file::{data_dirs_in, member_dir};
+use crate::snapshot::file::{data_dirs_in, is_keyless, member_dir};
 use crate::storage::{Dir, ListedFile, Location, Tree};
 
 /// Number of local directories that are searched for backups.
@@ -50,7 +50,7 @@ pub(super) fn name_subdirs(root: &Location, tree: &Tree) -> Result<Option<String
     }
     let deeper = if tree.is_whole { None } else { Some(search(root, |_| true)?) };
     let files = &deeper.as_ref().unwrap_or(tree).files;
-    let dirs = files.iter().filter_map(|file| repository_of(&file.name)).filter(|dir| !dir.is_empty()).collect();
+    let dirs = files.iter().filter_map(|file| find_repository(root, file)).filter(|dir| !dir.is_empty()).collect();
     let refused = tree.refused.iter().rfind(|(dir, _)| dir != "lost+found");
     let refused = refused.map(|(dir, _)| format!("Run the command as a user that may read {}", root.join(dir)));
     let broken = || {
@@ -67,14 +67,19 @@ pub(super) fn name_subdirs(root: &Location, tree: &Tree) -> Result<Option<String
 fn explain_missing_database(dir: &Path) -> Option<String> {
     let is_member = |dir: &Path| dir.join("wal").is_dir() || (dir.ends_with("member") && dir.join("snap").is_dir());
     let database = [dir.join("member"), dir.to_owned()].into_iter().find(|dir| is_member(dir))?.join("snap/db");
-    matches!(database.try_exists(), Ok(false)).then(|| {
-        format!(
-            "{} is a data directory of etcd, but its database {} is missing. The WAL alone can't be restored: pass the \
-             data directory of another member, or a backup",
-            dir.display(),
-            database.display()
-        )
-    })
+    let flaw = match database.try_exists() {
+        Ok(false) => "is missing",
+        _ if is_keyless(&Location::local(&database)) => {
+            "has no keys of the v3 API, as after 'etcdctl backup' or a failed start"
+        }
+        _ => return None,
+    };
+    Some(format!(
+        "{} is a data directory of etcd, but its database {} {flaw}. The WAL alone can't be restored: pass the data \
+         directory of another member, or a backup",
+        dir.display(),
+        database.display()
+    ))
 }
 
 /// Lists the subdirectories for whose paths `is_wanted` is true, up to the limits.
@@ -98,7 +103,7 @@ pub(super) fn warn_about_subdirs(root: &Location, tree: &Tree, listed: &[StoredB
     let is_later = |dir: &str| times::find_all(dir).any(|(stamp, _)| stamp.seconds() > since);
     let deeper = root.as_local().filter(|_| !tree.is_whole).and_then(|_| search(root, is_later).ok());
     let files = tree.files.iter().chain(deeper.iter().flat_map(|deeper| &deeper.files));
-    let dirs = files.filter(is_newer).filter_map(|file| repository_of(&file.name));
+    let dirs = files.filter(is_newer).filter_map(|file| find_repository(root, file));
     let dirs = describe(root, &dirs.filter(|dir| !dir.is_empty()).collect())?;
     Some(format!("there are backups further down, which may be newer: to use them, pass {dirs}"))
 }
@@ -107,6 +112,11 @@ pub(super) fn warn_about_subdirs(root: &Location, tree: &Tree, listed: &[StoredB
 pub(super) fn warn_about_data_dir(root: &Location) -> Option<String> {
     let dir = data_dirs_in(root.as_local()?).into_iter().next()?;
     Some(format!("the data directory next to the backups may be newer: to use it, pass {}", shell_word(dir)))
+}
+
+/// Does the same as [`repository_of`], but leaves out a database that belongs to no v3 member.
+fn find_repository<'a>(root: &Location, file: &'a ListedFile) -> Option<&'a str> {
+    repository_of(&file.name).filter(|dir| !(dir.ends_with(DATABASE) && is_keyless(&root.join(dir))))
 }
 
 /// Returns the directory that lists a file, if its name looks like that of a backup. A member's database is not listed,

@@ -4,6 +4,13 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
+use bbolt::{Database, ReadAt};
+
+use super::SnapshotFile;
+use crate::snapshot::schema::buckets;
+use crate::storage::Location;
+use crate::storage::encryption::Identities;
+
 /// The WAL of a member, and the other files next to its database.
 #[derive(Debug)]
 pub enum MemberFiles {
@@ -24,15 +31,34 @@ pub struct PackedMember {
     pub is_complete: bool,
 }
 
+/// Returns whether a file is an intact bbolt database without the bucket `key`, and so belongs to no v3 member.
+///
+/// `etcdctl backup` writes such a database, and the scripts of kubespray and KubeKey put it next to each snapshot.
+pub(super) fn lacks_keys(source: impl ReadAt) -> bool {
+    let is_key_bucket = |name: &[u8]| name == buckets::KEY || buckets::similar_bucket(name) == Some(buckets::KEY);
+    let found = Database::open(source).and_then(|database| database.buckets());
+    found.is_ok_and(|found| !found.iter().any(|bucket| is_key_bucket(bucket.name())))
+}
+
+/// Returns whether a stored file is a database without the bucket `key`. A file that can't be read may have keys.
+pub fn is_keyless(database: &Location) -> bool {
+    SnapshotFile::open_file(database, &Identities::default()).is_ok_and(|file| lacks_keys(&*file.source))
+}
+
+fn has_database(member: &Path) -> bool {
+    let database = member.join("snap/db");
+    database.exists() && !is_keyless(&Location::local(database))
+}
+
 /// Returns the directory with `snap/db`, if `path` is a data directory or the directory `member` of one.
 pub fn member_dir(path: &Path) -> Option<PathBuf> {
-    [path.join("member"), path.to_owned()].into_iter().find(|dir| dir.join("snap/db").exists())
+    [path.join("member"), path.to_owned()].into_iter().find(|dir| has_database(dir))
 }
 
 /// Returns the data directories directly in `path`, such as `etcd` or `default.etcd`, sorted.
 pub fn data_dirs_in(path: &Path) -> Vec<PathBuf> {
     let children = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
-    let mut dirs: Vec<_> = children.filter(|child| child.join("member/snap/db").exists()).collect();
+    let mut dirs: Vec<_> = children.filter(|child| has_database(&child.join("member"))).collect();
     dirs.sort();
     dirs
 }

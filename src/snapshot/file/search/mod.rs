@@ -21,7 +21,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use bbolt::{Database, FileSource, ReadAt};
+use bbolt::{FileSource, ReadAt};
 
 pub(super) use self::findings::{Chosen, Findings};
 use self::findings::{MAX_SEGMENTS, Rank, is_image};
@@ -33,10 +33,10 @@ use super::decompressed_reader::{DecompressedReader, SourceReader, from_io_error
 use super::layout::{INCLUDED_ENTRY, KEY_REVISIONS_ENTRY, MANIFEST_ENTRY, SNAPSHOT_ENTRY, has_hash_trailer};
 use super::mangled::hides_snapshot;
 use super::mangled::text::leading_len;
+use super::member_files::lacks_keys;
 use super::size_limit::{TOO_LARGE, check_len, check_ratio, needed_len};
 use crate::base::error::{Error, Result};
 use crate::base::progress::{NoProgress, Progress};
-use crate::snapshot::schema::buckets;
 use crate::storage::disk::create_unnamed;
 use crate::storage::encryption::{DecryptedSource, Identities};
 
@@ -348,8 +348,7 @@ fn is_about_entry(error: &Error) -> bool {
 
 /// Returns whether a file is the intact database of another program that uses bbolt, such as containerd.
 fn is_other_database(copy: &FileSource) -> bool {
-    let open = || Database::open(FileSource::new(copy.file().try_clone().ok()?, copy.len())).ok();
-    !has_hash_trailer(copy.len()) && open().is_some_and(|database| matches!(database.bucket(buckets::KEY), Ok(None)))
+    !has_hash_trailer(copy.len()) && lacks_keys(copy)
 }
 
 fn is_segment(name: &str) -> bool {
