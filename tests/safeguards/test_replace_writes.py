@@ -100,6 +100,17 @@ def test_the_plan_names_the_writes_of_a_member_that_is_forked_with_the_same_id(s
     assert "writes that only m3 has" in " ".join(site.plan_replacement(host="c", drop_writes=True).warnings)
 
 
+def test_a_loss_that_grows_is_described_once(site):
+    fork(site)
+    plan = site.plan_replacement(host="c", drop_writes=True)
+    put_at(site, site.members[2], "after the plan")
+
+    warnings = {*plan.warnings, *plan.apply().warnings}
+
+    assert sum("writes that only m3 has" in warning for warning in warnings) == 1
+    assert any("between the plan and its stop" in warning for warning in warnings)
+
+
 def lose_logs(site, lose):
     """Lets etcd begin a new log over the old databases, of which that of the last member lags behind."""
     site.stop(site.members[2])

@@ -100,7 +100,9 @@ class LostKeys:
 
     def _field(self) -> tuple[str, object]:
         keys = f"{format_count(self.count, 'key')}{f' below {self.prefix}' * bool(self.prefix)}"
-        return ("replaced keys" if self.is_other_timeline else "lost writes to", f"{keys} on {self.host}")
+        if self.is_other_timeline:
+            return "other timeline", f"{keys} on {self.host}, not compared with the new data"
+        return "lost writes to", f"{keys} on {self.host}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

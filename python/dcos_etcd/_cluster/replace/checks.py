@@ -49,7 +49,8 @@ class Checked:
     warnings: list[str]
 
 
-def check(fleet: Fleet, request: Request, scene: Scene) -> Checked:
+def check(fleet: Fleet, request: Request, scene: Scene, planned: Checked | None = None) -> Checked:
+    """Refuse an unsafe replacement. `planned` is the result for its plan, if that is being applied."""
     risks = _find_risks(fleet, scene)
     refuse_unrelated_containers(scene.surveys)
     _check_journals(fleet, scene)
@@ -73,8 +74,14 @@ def check(fleet: Fleet, request: Request, scene: Scene) -> Checked:
         loss = find_loss(scene)
     check_consent(request, scene, loss)
     old_losses = {host: _check_old_host(fleet, request, scene, host) for host in scene.old_hosts}
-    warnings = [*(risk.message for risk in risks), *loss.describe(), *_warn(scene, loss)]
-    warnings += (text for host, one in old_losses.items() for text in _warn_about_old_host(scene, host, one))
+    warnings = [
+        *(risk.message for risk in risks),
+        *loss.describe(planned.loss if planned else None),
+        *_warn(scene, loss),
+    ]
+    for host, old_loss in old_losses.items():
+        warnings += old_loss.describe(planned.old_losses.get(host) if planned else None)
+        warnings += _warn_about_old_host(scene, host, old_loss)
     return Checked(risks, loss, old_losses, warnings)
 
 
@@ -214,7 +221,6 @@ def _seems_healthy(scene: Scene) -> bool:
 
 
 def _warn_about_old_host(scene: Scene, host: str, loss: Loss) -> Iterator[str]:
-    yield from loss.describe()
     if loss.gap is not None:
         data_dir = scene.old_hosts[host].setup.data_dir
         yield f"keep {data_dir} on {host}: 'dcos-etcdctl put-back' can copy keys from there into the cluster"

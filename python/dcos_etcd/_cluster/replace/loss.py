@@ -30,8 +30,11 @@ class Loss:
     revision: int | None
     is_open: bool
 
-    def describe(self) -> list[str]:
+    def describe(self, planned: Loss | None = None) -> list[str]:
+        """Keep the words of the plan for a loss that has only grown since, so that the operator reads them once."""
         name, gap = self.name, self.gap
+        if planned is not None and isinstance(gap, Gap) and isinstance(planned.gap, Gap):
+            return planned.describe()
         if gap is None:
             return []
         if isinstance(gap, Unknown):

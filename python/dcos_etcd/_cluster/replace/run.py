@@ -120,7 +120,7 @@ class _Run:
             loss.check_growth(self._planned.loss)
             self._set_note(has_quorum=True)
             self._loss = loss.gap
-            warnings += [*loss.describe(), *loss.count_late(self._planned.loss)]
+            warnings += [*loss.describe(self._planned.loss), *loss.count_late(self._planned.loss)]
             self._report("exchanging")
             self._repeat(lambda host: self._remove(host, {one.id for one in (*scene.old, *scene.unstarted)}))
             new = self._repeat(self._add_learner)
@@ -181,7 +181,7 @@ class _Run:
         self._scene = Finder(self._fleet, self._request).find()
         if _list_effects(self._scene) != _list_effects(planned):
             raise RecoveryError("the members have changed since the plan was made; make a new plan")
-        checked = checks.check(self._fleet, self._request, self._scene)
+        checked = checks.check(self._fleet, self._request, self._scene, self._planned)
         checked.loss.check_growth(self._planned.loss)
         for host, planned_loss in self._planned.old_losses.items():
             checked.old_losses.get(host, planned_loss).check_growth(planned_loss)
