@@ -139,6 +139,7 @@ class DiagnosisResult(TypedDict):
 
     details: Data[tuple[Details, ...]]
     findings: list[DiagnosisFinding]
+    lacks_root: bool
 
 class Teardown(TypedDict):
     """The deletion of a namespace; see `kubernetes/log/mod.rs`."""

@@ -4,7 +4,7 @@ import re
 from functools import partial
 
 from recover.following import DIAGNOSTIC, Operator
-from recover.sites import stop_all
+from recover.sites import lose_data, stop_all
 from support.machines.hosts import OPERATOR_HOME
 from support.waiting import repeat_until
 
@@ -86,3 +86,17 @@ def test_with_passwords_a_lost_quorum_needs_only_starts(own_site):
     assert "systemctl start" in finding["advice"]
     plan = first.machine.run("dcos-etcdctl", "recover", "--from-member", first.ip, "--dry-run")
     assert (plan.returncode, "give --user with the role root" in plan.stderr) == (1, True), plan
+
+
+def test_a_failed_first_start_shows_the_error_of_each_member(own_site):
+    for member in own_site.members:
+        lose_data(member)
+    for member in own_site.members:
+        member.configure({"name": f"unlisted-{member.name}"})
+        member.systemctl("start", "--no-block", member.unit)
+
+    def shows_errors(names, verdict):
+        return all(re.search(f"find local name .{{1,2}}unlisted-{name}", verdict) for name in names)
+
+    for command, names in ((DIAGNOSTIC, ["m1"]), (ALL_MEMBERS, ["m1", "m2", "m3"])):
+        repeat_until(partial(read_verdict, own_site.members[0], command), partial(shows_errors, names))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 import shutil
 import sys
 
@@ -12,10 +13,10 @@ import pytest
 from recover.coordinators import Coordinator, Point
 from recover.following import Operator
 from recover.replacing import break_database, check_whole, list_members, replace, serving, succeed
-from recover.sites import BACKUP, SAVED, check_error, each_release, list_sides, lose_data, on_sites
+from recover.sites import BACKUP, SAVED, build_command, check_error, each_release, list_sides, lose_data, on_sites
 from support.etcd.gateway import encode_base64
 from support.etcd.releases import find_etcd
-from support.machines.hosts import as_operator
+from support.machines.hosts import TEMPORARY, as_operator
 from support.waiting import repeat_until, wait_until
 
 
@@ -49,6 +50,75 @@ def test_replaces_a_reinstalled_member_from_its_own_machine(site):
         report = succeed(site, lost.name, on=lost)["report"]
 
     assert (report["kept"], list_sides(lost)) == (None, [])
+
+
+@on_sites("debian-3.5-trixie")
+def test_a_snapshot_of_etcdctl_recovers_the_members_that_were_replaced(own_site):
+    """Debian 13 has etcd 3.5.16, whose database lists each promoted member as a learner."""
+    site, snapshot = own_site, f"{TEMPORARY}/snapshot.db"
+    first, *replaced = site.members
+    for member in replaced:
+        break_database(site, member)
+        succeed(site, member.name, on=first)
+    keys = check_whole(site).keys
+    first.run(f"ETCDCTL_API=3 etcdctl {shlex.join(site.access)} snapshot save {snapshot}")
+    assert first.host_path(snapshot).read_bytes().count(b'"isLearner":true') >= 2
+    site.fetch(snapshot)
+    for member in site.members:
+        lose_data(member)
+
+    report = site.succeed(snapshot, "--yes")["report"]
+
+    assert [member["name"] for member in report["members"]] == ["m1", "m2", "m3"]
+    assert site.read().keys == keys
+    assert not any(member.get("isLearner") for member in list_members(first))
+
+
+def list_replacements(site):
+    """Returns the arguments of each `replace-member` that the diagnosis of all members advises."""
+    diagnose = build_command(site.workstation, "diagnostic", "--all-members", site.hosts, "--json")
+    findings = json.loads(site.workstation.machine.run(*diagnose).stdout)["findings"]
+    steps = [step["text"] for finding in findings for step in finding["steps"]]
+    return [shlex.split(step)[2:] for step in steps if step.startswith("dcos-etcdctl replace-member")]
+
+
+def test_the_advised_replacements_work_in_their_order(own_site):
+    site = own_site
+    first, *lost = site.members
+    for member in lost:
+        lose_data(member)
+    site.succeed("--from-member=m1", "--hosts=m1", "--without=m2,m3", "--yes")
+
+    commands = list_replacements(site)
+
+    assert [command[0] for command in commands] == ["m2", "m3"]
+    for command in commands:
+        succeed(site, *command)
+    assert len(list_members(first)) == 3
+
+
+def test_the_advised_replacement_has_a_user_if_the_certificates_lack_the_role_root(own_site):
+    site = own_site
+    first, second, lost = site.members
+    for member in site.members:
+        for name in ("server", "client", "peer"):
+            names = ("localhost", "127.0.0.1", member.ip, member.name)
+            member.write_certificate(name, site.group.authority.issue_cert(*names, common_name="reader"))
+    etcdctl = f"etcdctl {shlex.join(site.access)}"
+    for words in ("user add root:secret", "user grant-role root root", "user add reader:secret", "auth enable"):
+        first.run(f"{etcdctl} {words}")
+    lose_data(lost)
+    wait_until(lambda: first.has_leader() and second.has_leader())
+
+    [command] = repeat_until(lambda: list_replacements(site), bool)
+    succeed(site, *(f"{word}:secret" if word == "--user=root" else word for word in command))
+
+    for member in site.members:
+        member.crash(member.unit)
+    for member in site.members[1:]:
+        lose_data(member)
+    done = site.workstation.machine.run(*build_command(site.workstation, "diagnostic", "--all-members", site.hosts))
+    assert re.search("dcos-etcdctl recover --from-member .* --user=root", done.stdout), done.stdout
 
 
 def test_a_new_address_needs_no_new_list_in_the_settings(own_site):

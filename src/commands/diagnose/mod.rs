@@ -347,6 +347,8 @@ pub struct Diagnosis {
     pub healthy: bool,
     /// True if the keys of all members were compared, or if the cluster has only one member.
     pub keys_compared: bool,
+    /// True if a voter has refused a request that needs the role root.
+    pub lacks_root: bool,
 }
 
 /// Sends requests to all members of a cluster, and checks the answers.
@@ -377,5 +379,7 @@ pub async fn diagnose(options: &DiagnoseOptions) -> Result<Diagnosis> {
         keys: rules::group_keys(&endpoints, entry),
     };
     let details = endpoints.iter().map(describe).collect();
-    Ok(Diagnosis { header, members, endpoints, details, findings, healthy, keys_compared })
+    // A learner refuses even the password of root.
+    let lacks_root = endpoints.iter().any(|entry| entry.lacks_rights && entry.is_learner != Some(true));
+    Ok(Diagnosis { header, members, endpoints, details, findings, healthy, keys_compared, lacks_root })
 }

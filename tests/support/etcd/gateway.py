@@ -137,7 +137,7 @@ class Gateway:
     def list_alarms(self) -> set[tuple[int, str]]:
         """Returns the member id and the kind of each raised alarm."""
         alarms = self.call("maintenance/alarm").get("alarms") or []
-        return {(int(alarm["memberID"]), alarm["alarm"]) for alarm in alarms}
+        return {(int(alarm.get("memberID", 0)), alarm["alarm"]) for alarm in alarms}
 
 
 def open_connection(url: str, context: ssl.SSLContext | None = None, timeout: float = 30) -> http.client.HTTPConnection:

@@ -61,6 +61,11 @@ class UserFlags(NamedTuple):
     etcdctl: tuple[str, ...] = ()
     answer: str = "--yes"
 
+    def with_user(self, name: str) -> UserFlags:
+        """Return the flags with which each command logs in as this user."""
+        members = (*(word for word in self.members if not word.startswith("--user=")), f"--user={name}")
+        return self._replace(login={**self.login, "user": name}, members=members)
+
 
 USER_FLAGS = ContextVar("USER_FLAGS", default=UserFlags())  # noqa: B039 - it is never changed
 

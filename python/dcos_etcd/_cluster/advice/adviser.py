@@ -11,7 +11,7 @@ from dcos_etcd._cluster.advice.causes import describe_causes, describe_checks, d
 from dcos_etcd._cluster.advice.gathering import NEVER_START, WITHOUT_SSH, advise_gathering
 from dcos_etcd._cluster.advice.intent import ask_about_strangers, ask_about_units
 from dcos_etcd._cluster.advice.means import ByHand, Means, WithAgents
-from dcos_etcd._cluster.advice.situation import AGAIN, Situation, add_unit, describe_copies, explain, label
+from dcos_etcd._cluster.advice.situation import AGAIN, Situation, describe_copies, explain, label
 from dcos_etcd._cluster.findings import traits_of
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.copies import Gap
@@ -45,7 +45,7 @@ class Adviser(Situation):
     """Has one method for each action."""
 
     def advise(self, step: Step) -> Placed:
-        with using(add_unit(self.unit)):
+        with using(self.flags):
             worded = self._word(step)
         steps, place = worded.steps, worded.place
         if step.action == "gather":
@@ -62,7 +62,7 @@ class Adviser(Situation):
         if member.has_old_peers:
             return join("Its old peers still run, and may have all keys. Compare them before you restore anything.")
         has_peers = self.controls_of(member).may_have_peers
-        with using(add_unit(self.unit)):
+        with using(self.flags):
             restore = self._choose_means().restore("BACKUP")
         return join(
             "If the cluster has other members, run this diagnosis on them first." if has_peers else None,
@@ -391,6 +391,11 @@ class Adviser(Situation):
                 "there for a folder 'member'. If you find one, or a volume is not mounted, correct the data-dir "
                 "setting or the mount instead.",
                 condition("Otherwise"),
+            )
+        if failed := label(member for member in self.verdict.members if member.has_logged):
+            checks = join(
+                f"etcd on {failed} has logged an error. If this cluster is new, correct its cause, and start etcd.",
+                checks,
             )
         steps = self._carry_out(lambda means: means.restore("BACKUP"))
         return join(checks, "Restore a BACKUP; the writes after it are lost.", steps)

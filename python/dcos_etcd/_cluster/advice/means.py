@@ -55,7 +55,7 @@ class WithAgents:
                 text += f'To give its data to all members instead, see "{self._recovery(member)}". '
                 flags.append("--drop-writes")
         if not self._situation.is_local:
-            others = hosts_flag(other.host for other in self._verdict.serving if other is not member)
+            others = hosts_flag(other.host for other in self._list_serving(member))
             successor = self._situation.wording.prepare_successor(self._situation.controls_of(member), member.name)
             flags += [*(successor.flags if member.is_gone else ("--host", member.host)), *others]
         command = Command(PROGRAM, "replace-member", member.name, *flags, Need.MEMBERS)
@@ -78,6 +78,13 @@ class WithAgents:
         for member in serving or [member for member in members if member.has_keys]:
             steps += (condition(f"Only if {member.name} has the correct keys"), with_plan(self._recovery(member)))
         return steps
+
+    def _list_serving(self, member: Evidence) -> list[Evidence]:
+        """Return the others that serve when this member is replaced. Those of the steps before count for the quorum."""
+        replaced = [step.member for step in self._verdict.steps if step.action == "replace" and step.member]
+        earlier = replaced[: replaced.index(member)] if member in replaced else []
+        returned = [other for other in earlier if not other.is_gone]
+        return [other for other in dict.fromkeys((*self._verdict.serving, *returned)) if other is not member]
 
     def _introduce(self) -> str:
         return self._obstacles(self._verdict.members) + self._describe_plan()

@@ -67,6 +67,13 @@ class Situation:
         is_needed = any(controls.ambiguity for controls in known)
         return units.pop() if is_needed and len(units) == 1 else None
 
+    @property
+    def flags(self) -> UserFlags:
+        """The user's flags, with the unit and the login that the advised commands need."""
+        flags = add_unit(self.unit)
+        needs_user = any("user" in dict(controls.login) for controls in self.controls.values())
+        return flags.with_user("root") if needs_user else flags
+
     def controls_of(self, member: Evidence | None) -> Controls:
         if member is not None and member in self.controls:
             return self.controls[member]

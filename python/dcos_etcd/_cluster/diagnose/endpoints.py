@@ -15,7 +15,7 @@ from dcos_etcd._calls.arguments import (
     to_list,
 )
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking, model_task
-from dcos_etcd._cluster.examine.answers import DiagnosisTask, to_answers, to_diagnosis
+from dcos_etcd._cluster.examine.answers import DiagnosisTask, choose_flags, to_answers, to_diagnosis
 from dcos_etcd._machine.unfinished import add_recovery_finding
 from dcos_etcd.models import Diagnosis, MemberList
 lazy from dcos_etcd._cluster.diagnose.repairs import add_repairs
@@ -68,7 +68,8 @@ def build_diagnosis(result: DiagnosisResult) -> Diagnosis:
     """Convert the result of the core, and add the repairs to its findings."""
     if not (result["findings"] and result.get("details")):
         return to_diagnosis(result)
-    return add_repairs(to_answers(result))
+    with using(choose_flags(result)):
+        return add_repairs(to_answers(result))
 
 
 @make_blocking

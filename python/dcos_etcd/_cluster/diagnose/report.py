@@ -48,7 +48,7 @@ class Report:
     def build(self, others: Iterable[Finding], host: str | None = None) -> Diagnosis:
         """`others` are the findings about the machines that the judge has not seen. The core has run on `host`."""
         verdict = self._adviser.verdict
-        findings = list(filter(None, map(self._tell_step, verdict.steps)))
+        findings = self._add_logs([self._tell_step(step) for step in verdict.steps])
         later = LATER if verdict.steps else "Run this diagnosis again."
         unsaid = {"no-leader"}
         if has_expired_certificate(verdict):
@@ -77,6 +77,22 @@ class Report:
             ]
         is_healthy = self._answers.diagnosis.healthy and all(finding.severity != "critical" for finding in findings)
         return replace(self._answers.diagnosis, findings=tuple(findings), healthy=is_healthy)
+
+    def _add_logs(self, findings: list[Finding]) -> list[Finding]:
+        """Add the logged error of each stopped member to the finding of its step, or else to the first finding.
+
+        `findings` has one item for each step. The text report shows no evidence of the findings that wait for these.
+        """
+        steps = self._adviser.verdict.steps
+        for member in self._adviser.controls:
+            is_shown = any(member.state in finding.evidence for finding in findings)
+            if findings and member.has_logged and not member.is_running and not is_shown:
+                own = (number for number, step in enumerate(steps) if member in (step.member, step.problem.member))
+                number = next(own, 0)
+                state = member.state if self._adviser.is_local else f"on {member.name}: {member.state}"
+                evidence = "; ".join(filter(None, (findings[number].evidence, state)))
+                findings[number] = replace(findings[number], evidence=evidence)
+        return findings
 
     def _list_second_etcds(self) -> Iterator[Finding]:
         for member, controls in self._adviser.controls.items():
@@ -123,7 +139,7 @@ class Report:
         is_examined = any(member.answer == "follows" for member in self._adviser.controls)
         return faults == {"member-is-learner"} and self._answers.diagnosis.healthy and not is_examined
 
-    def _tell_step(self, step: Step) -> Finding | None:
+    def _tell_step(self, step: Step) -> Finding:
         adviser = self._adviser
         if adviser.is_local and step.action == "gather":
             step = replace(step, problem=self._choose_problem(step))

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import Command, Need
+from dcos_etcd._base.output.commands import USER_FLAGS, Command, Need, UserFlags, using
 from dcos_etcd._calls.tasks import BlockingTask, StartableTask, Task
 from dcos_etcd.models import Diagnosis, Finding
 from dcos_etcd.models._convert import build_model
@@ -71,8 +71,15 @@ def ask_cluster(
 
 
 def to_diagnosis(result: DiagnosisResult) -> Diagnosis:
-    diagnosis = build_model(Diagnosis, _omit(result, "details") | {"findings": ()})
-    return replace(diagnosis, findings=tuple(map(_to_finding, result["findings"])))
+    diagnosis = build_model(Diagnosis, _omit(result, "details", "lacks_root") | {"findings": ()})
+    with using(choose_flags(result)):
+        return replace(diagnosis, findings=tuple(map(_to_finding, result["findings"])))
+
+
+def choose_flags(result: DiagnosisResult) -> UserFlags:
+    """Return the flags of the advised commands, all of which need the role root."""
+    flags = USER_FLAGS.get()
+    return flags.with_user("root") if result.get("lacks_root") else flags
 
 
 def _to_finding(fields: Mapping[str, Any]) -> Finding:
@@ -86,8 +93,8 @@ def _to_finding(fields: Mapping[str, Any]) -> Finding:
     return replace(build_model(Finding, _omit(fields, "member_id")), steps=join(parts))
 
 
-def _omit(values: Mapping[str, object], name: str) -> dict[str, Any]:
-    return {key: value for key, value in values.items() if key != name}
+def _omit(values: Mapping[str, object], *names: str) -> dict[str, Any]:
+    return {key: value for key, value in values.items() if key not in names}
 
 
 def to_answers(result: DiagnosisResult) -> Answers:

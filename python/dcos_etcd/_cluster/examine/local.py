@@ -13,7 +13,7 @@ from dcos_etcd._base.output.commands import DIAGNOSE, USER_FLAGS, UserFlags, usi
 from dcos_etcd._calls.arguments import ClusterAccess, to_seconds
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._calls.waiting import pause
-from dcos_etcd._cluster.examine import causes, identity, intent, restart, sources
+from dcos_etcd._cluster.examine import causes, identity, intent, login, restart, sources
 from dcos_etcd._cluster.examine.answers import ask_cluster
 from dcos_etcd._cluster.examine.member import MemberExaminer
 from dcos_etcd._cluster.examine.neighbours import Neighbours
@@ -348,6 +348,12 @@ class Examiner:
             return replace(own, empty_start=f"{own.empty_start}; {found[0]}")
         return replace(own, elsewhere=found, unsearched=tuple(self.member.search.unread))
 
+    def _needs_user(self, own: Evidence) -> bool:
+        if self._connection["user"] or self.member.data is None:
+            return False
+        access = self._access([own.endpoint]) if own.answers_clients else None
+        return login.needs_user(self._setup, self.member.data, access)
+
     def _read_controls(self, own: Evidence) -> Controls:
         setup = self._setup
         controls = self._platform.read_controls(setup, has_failed=own.process == "failed")
@@ -355,6 +361,7 @@ class Examiner:
         has_member_list = own.is_running or bool(self.member.data is not None and self.member.data.members)
         return replace(
             controls,
+            login=(*controls.login, ("user", "root")) if self._needs_user(own) else controls.login,
             descriptor=data_dir.find_deleted_database() if own.database == "deleted" else None,
             obstacles=() if is_forcing else setup.obstacles or controls.obstacles,
             may_have_peers=controls.may_have_peers and not has_member_list,
@@ -367,8 +374,8 @@ class Examiner:
 
 def to_flags(setup: MemberSetup, user: tuple[str, str] | None) -> UserFlags:
     """Return the flags with which advised commands reach the member."""
-    login = read_login(setup) | ({"user": user[0]} if user else {})
-    return UserFlags(endpoints=setup.client_url, login=login, members=(f"--user={user[0]}",) if user else ())
+    flags = UserFlags(endpoints=setup.client_url, login=read_login(setup))
+    return flags.with_user(user[0]) if user else flags
 
 
 def _may_be_election(own: Evidence, others: Sequence[Evidence]) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import shutil
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
@@ -10,7 +9,7 @@ from typing import TYPE_CHECKING
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._calls.tasks import run_quietly
-from dcos_etcd._cluster.examine import sources
+from dcos_etcd._cluster.examine import login, sources
 from dcos_etcd._cluster.judge import evidence
 from dcos_etcd._cluster.judge.evidence import Evidence
 from dcos_etcd._machine.data_dir import inspect, nearest_dir
@@ -21,8 +20,8 @@ from dcos_etcd._machine.member_files import check_mounts
 from dcos_etcd._machine.platforms.registry import find_platform, find_service
 from dcos_etcd._machine.replacement import Replacement, read_replacement
 from dcos_etcd._machine.unfinished import advise_ending
-from dcos_etcd.exceptions import AccessDeniedError, EtcdError, RecoveryError
-from dcos_etcd.models import DataDirInspection, HashKv, Member, MemberList, MemberSetup, RecoveryMember
+from dcos_etcd.exceptions import EtcdError, RecoveryError
+from dcos_etcd.models import DataDirInspection, Member, MemberList, MemberSetup, RecoveryMember
 from dcos_etcd.models._convert import build_model
 lazy from dcos_etcd._cluster.examine.causes import read_version
 lazy from dcos_etcd._cluster.examine.member import MemberExaminer
@@ -35,13 +34,6 @@ if TYPE_CHECKING:
 _STATUS_TIMEOUT = 2.0
 
 _MAX_TERMS = 10_000
-
-_SUBJECT = re.compile(rb"(?:[\x17\x18][\x0d\x0f]\d{12,14}Z){2}\x30([\x00-\x7f]|\x81.|\x82..)", re.DOTALL)
-"""In DER: the two times of the validity, and the length of the subject that follows them."""
-
-_COMMON_NAME_ID = b"\x06\x03\x55\x04\x03"
-_COMMON_NAME = re.compile(_COMMON_NAME_ID + rb"[\x0c\x13\x14\x16]([\x00-\x7f])")
-"""In DER: the id of a common name, the type of its text, and its length."""
 
 LATE_WRITES = (
     "etcd has got writes since its data was copied, and they would be lost; before a new recovery, stop its clients, "
@@ -349,32 +341,12 @@ def take_survey(
 
 
 def _check_root(setup: MemberSetup, status: Status) -> Status:
-    """Any valid certificate gets the status, but only that of a user with the role root gets the hash for the proof."""
+    """The proof of a repair needs the role root."""
     if setup.tls is None or setup.tls.cert is None:
         return status
-    if status.answers and not status.denied:
-        try:
-            # etcd checks the user before it rejects the revision, so nothing is hashed.
-            access = local_access(setup, None, _STATUS_TIMEOUT)
-            run_quietly(HashKv, _core.request_hash_kv(access=access, revision=1 << 62))
-        except EtcdError as error:
-            if isinstance(error, AccessDeniedError):
-                status = replace(status, denied=True, error=f"{setup.tls.cert} is not for a user with the role root")
-    # In a container, the operator's certificate can take the place of the member's.
-    presented = find_platform(setup).connect(setup).tls or setup.tls
-    return replace(status, cert_names=_read_names(str(presented.cert)))
-
-
-def _read_names(path: str) -> tuple[str, ...]:
-    """Return etcd's user: the last common name of the subject, or `""`. An unreadable certificate gives no item."""
-    der = next(iter(_core.read_certificates(path)), b"")
-    if not (start := _SUBJECT.search(der)):
-        return ()
-    subject = der[start.end() :][: int.from_bytes(start[1][1:] or start[1], "big")]
-    names = [subject[found.end() :][: found[1][0]] for found in _COMMON_NAME.finditer(subject)]
-    if not names:
-        return () if _COMMON_NAME_ID in subject else ("",)
-    return (names[-1].decode(errors="replace"),)
+    if status.answers and not status.denied and login.lacks_root(local_access(setup, None, _STATUS_TIMEOUT)):
+        status = replace(status, denied=True, error=f"{setup.tls.cert} is not for a user with the role root")
+    return replace(status, cert_names=login.read_cert_names(setup))
 
 
 def _examine(

@@ -10,7 +10,7 @@ class Controls:
 
     Attributes:
         start: The command that starts etcd. It is empty if the platform has none, like `stop`.
-        login: The certificates for its etcd, by the names of their flags.
+        login: The certificates for its etcd, by the names of their flags, and the user if they are not enough.
         log: The command that shows the log of etcd, or an empty text.
         descriptor: The file descriptor of a deleted database.
         obstacles: Why `recover` and `replace-member` would refuse this machine.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::answers::{by_cluster, has_no_leader, join_endpoints, known_members};
+use super::keys;
 use crate::base::advice::{Command, Need, Steps, steps};
 use crate::base::facts::Alarm;
 use crate::base::option::ENDPOINTS;
@@ -10,6 +11,8 @@ use crate::base::size::format_size;
 use crate::base::version::EtcdVersion;
 use crate::commands::diagnose::{EndpointFacts, Finding, Severity};
 use crate::snapshot::schema::DEFAULT_QUOTA;
+
+const CORRUPT: &str = "CORRUPT";
 
 /// Minimum number of missing raft entries for which the diagnosis requests the status of a member again. Fewer missing
 /// entries are normal, because the diagnosis itself adds some entries to the raft log.
@@ -38,49 +41,50 @@ const MIN_WARNED_FREE_BYTES: i64 = 100 * 1024 * 1024;
 pub(super) fn check_alarms(endpoints: &[EndpointFacts], findings: &mut Vec<Finding>) {
     let members = known_members(endpoints);
     let alarms: BTreeSet<&Alarm> = endpoints.iter().flat_map(|entry| &entry.cluster_alarms).collect();
+    let is_corrupt = alarms.iter().any(|alarm| alarm.name == CORRUPT);
+    let disarm = |first: &str| advise_disarming(endpoints, first, is_corrupt);
     for Alarm { member_id, name: alarm } in alarms {
         let member = members.get(member_id);
+        let is_left_over = member.is_none() && !members.is_empty();
         let name = match member {
             Some(member) => member.label(),
-            None if members.is_empty() => format!("{member_id:x}"),
-            None => format!("{member_id:x}, which is not a member any more"),
+            None if is_left_over => format!("{member_id:x}, which is not a member any more"),
+            None => format!("{member_id:x}"),
         };
-        let disarm = || Command::etcdctl(&["alarm", "disarm"]);
-        let (finding_id, message, mut advice) = match alarm.as_str() {
+        let left_over = || disarm("The alarm is left over from a removed member, or from before a restore.");
+        let (finding_id, message, advice) = match alarm.as_str() {
+            // etcd 3.4 and 3.5 give the alarm of the periodic check the id 0, so an unknown id proves no removal.
+            CORRUPT => (
+                "alarm-corrupt",
+                format!(
+                    "etcd has found that {} differs from the other members: the cluster rejects reads and writes",
+                    member.map_or_else(|| "the data of a member".into(), |_| format!("the data of member {name}"))
+                ),
+                disarm(""),
+            ),
             "NOSPACE" => (
                 "alarm-nospace",
                 format!("the database of member {name} reached its quota: the cluster rejects writes"),
-                steps![
-                    shrink_steps(endpoints, needs_compaction(endpoints)),
-                    "If that frees too little, defrag names the largest prefixes: delete keys, or raise \
-                     --quota-backend-bytes. --auto-compaction-retention keeps old versions from piling up again."
-                ],
-            ),
-            "CORRUPT" => (
-                "alarm-corrupt",
-                format!(
-                    "the data of member {name} differs from the other members: the cluster rejects reads and writes"
-                ),
-                steps![
-                    "If there is a finding key-space-mismatch, follow its advice first. When all members have the same \
-                 keys, clear the alarm:",
-                    disarm()
-                ],
+                if is_left_over {
+                    left_over()
+                } else {
+                    steps![
+                        shrink_steps(endpoints, needs_compaction(endpoints)),
+                        "If that frees too little, defrag names the largest prefixes: delete keys, or raise \
+                         --quota-backend-bytes. --auto-compaction-retention keeps old versions from piling up again."
+                    ]
+                },
             ),
             other => (
                 "alarm-unknown",
                 format!("member {name} has an alarm of the unknown type {other}"),
-                steps![
-                    "Read about this alarm in the documentation of your etcd version. When its cause is repaired, clear \
-                 it:",
-                    disarm()
-                ],
+                if is_left_over {
+                    left_over()
+                } else {
+                    disarm("Read about this alarm in the documentation of your etcd version, and repair its cause.")
+                },
             ),
         };
-        if member.is_none() && !members.is_empty() {
-            advice =
-                steps!["The alarm is left over from a removed member, or from before a restore. Clear it:", disarm()];
-        }
         let entry = endpoints.iter().find(|entry| entry.member_id == Some(*member_id));
         let size = entry.and_then(|entry| entry.db_size);
         let size = size.map_or_else(String::new, |size| format!("; its database has {}", format_size(size)));
@@ -88,6 +92,31 @@ pub(super) fn check_alarms(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
         let finding = Severity::Critical.for_cluster(finding_id, message, evidence, advice);
         findings.push(Finding { endpoint: entry.map(|entry| entry.endpoint.clone()), ..finding });
     }
+}
+
+/// Returns the advice to clear an alarm, after the sentence `first`.
+///
+/// `etcdctl alarm disarm` clears all alarms at once. Without `CORRUPT`, members with different keys would serve them.
+fn advise_disarming(endpoints: &[EndpointFacts], first: &str, is_corrupt: bool) -> Steps {
+    let after_first = |text: &str| format!("{first} {text}").trim_start().to_owned();
+    let text = if !is_corrupt {
+        "Clear the alarm:"
+    } else if keys::differ(endpoints) {
+        return steps![after_first(
+            "Clear no alarm yet, because the members have different keys. Follow the advice for key-space-mismatch \
+             first, and then run this diagnosis again."
+        )];
+    } else if keys::all_compared(endpoints) {
+        "All members have the same keys now. Clear the alarm:"
+    } else {
+        return steps![after_first(
+            "Clear no alarm yet, because the keys of some members could not be compared. Run this diagnosis again when \
+             all members answer, as a user with the role root. If a member accepts only local clients, compare its \
+             data directory with another member by 'dcos-etcdctl diff'. Only if all have the same keys, clear the \
+             alarm with 'etcdctl alarm disarm'."
+        )];
+    };
+    steps![after_first(text), Command::etcdctl(&["alarm", "disarm"])]
 }
 
 /// Reports members that lack entries of the raft log or apply them too slowly.

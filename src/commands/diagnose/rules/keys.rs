@@ -55,6 +55,11 @@ pub(super) fn compare_keys(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
     );
 }
 
+/// Returns whether members of one cluster were found to have different keys.
+pub(super) fn differ(endpoints: &[EndpointFacts]) -> bool {
+    members_by_cluster(endpoints).iter().any(|members| find_mismatch(members).is_some())
+}
+
 /// Returns whether the user may neither hash nor read the keys of a voter. A learner refuses even the password of root.
 fn is_denied(entry: &EndpointFacts) -> bool {
     entry.lacks_rights && entry.is_learner != Some(true) && !matches!(entry.key_digest, Some(Ok(_)))

@@ -426,6 +426,24 @@ fn reports_each_alarm_once() {
 }
 
 #[test]
+fn no_alarm_is_cleared_until_all_members_are_known_to_have_the_same_keys() {
+    let is_cleared = |member_id, change: fn(&mut [EndpointFacts])| {
+        let found = findings_after(3, |all| {
+            let alarms = [(member_id, "CORRUPT"), (0xdead, "NOSPACE"), (1, "7")];
+            all[0].cluster_alarms = alarms.map(|(member_id, name)| Alarm { member_id, name: name.to_owned() }).to_vec();
+            change(all);
+        });
+        let alarms = found.iter().filter(|finding| finding.id.starts_with("alarm-"));
+        alarms.map(|finding| finding.advice.text().contains("\n  etcdctl alarm disarm")).collect::<Vec<_>>()
+    };
+    for member_id in [0, 2, 0xdead] {
+        assert_eq!(is_cleared(member_id, |_| {}), [true; 3]);
+        assert_eq!(is_cleared(member_id, |all| all[1].hash_kv.as_mut().unwrap().hash += 1), [false; 3]);
+        assert_eq!(is_cleared(member_id, |all| make_unreachable(&mut all[2])), [false; 3]);
+    }
+}
+
+#[test]
 fn a_database_at_its_quota_is_critical_without_an_alarm() {
     let found = findings_after(1, |all| {
         (all[0].db_size, all[0].db_size_in_use, all[0].db_size_quota) = (Some(100), Some(100), Some(100));
