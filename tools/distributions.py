@@ -48,6 +48,9 @@ TESTS = [
 ]
 """Tests that run with every CPython."""
 
+CORE = re.compile(r"dcos_etcd/_core\.[\w-]+\.so")
+"""The extension module in a wheel. Its name includes the ABI and the platform."""
+
 NOT_IN_SDIST = re.compile(r"/(target|dist|\.venv|\.git|\.ci)/|\.so$|__pycache__")
 
 
@@ -114,7 +117,7 @@ def check_wheel(wheel: Path) -> None:
         for path in PACKAGE.rglob(pattern)
     }
     modules.add("dcos_etcd/commit.txt")
-    core = {name for name in names if re.fullmatch(r"dcos_etcd/_core\.[\w-]+\.so", name)}
+    core = set(filter(CORE.fullmatch, names))
     metadata = {name for name in names if name.startswith(f"{info}/")}
     libraries = {name for name in names if name.startswith("dcos_etcd.libs/")}
     assert len(core) == 1, f"{wheel.name}: extension modules: {core}"
@@ -139,7 +142,8 @@ def check_c_library(wheel: Path, platforms: set[str]) -> None:
     if any(tag.startswith("musllinux_1_2_") for tag in platforms):
         # auditwheel can read such a wheel only on a distribution with musl.
         with zipfile.ZipFile(wheel) as opened, tempfile.TemporaryDirectory() as directory:
-            core = opened.extract("dcos_etcd/_core.abi3.so", directory)
+            [name] = filter(CORE.fullmatch, opened.namelist())
+            core = opened.extract(name, directory)
             dynamic = subprocess.check_output(["readelf", "--dynamic", core], text=True)
         assert re.findall(r"\(NEEDED\).*\[(.+)\]", dynamic) == ["libc.so"], f"{wheel.name}: {dynamic}"
         return

@@ -1,4 +1,8 @@
-"""Tests that a build on another operating system ends before it compiles anything."""
+"""Tests of the guards of a build: before it compiles anything, and on the finished wheels."""
+
+import subprocess
+import zipfile
+from importlib import import_module
 
 import pytest
 
@@ -13,3 +17,22 @@ def test_other_systems_are_sent_to_the_image(system, status):
     done = run_program(program, ROOT / "tools", system)
 
     assert (done.returncode, "docker build" in done.stderr) == (status, status != 0), done.stderr
+
+
+def test_a_musl_wheel_may_need_only_the_c_library(tmp_path, monkeypatch):
+    monkeypatch.syspath_prepend(ROOT / "tools")
+    check_c_library = import_module("distributions").check_c_library
+
+    def check_module_with(*libraries):
+        link = ["cc", "-shared", "-nostdlib", "-Wl,--no-as-needed", "-o"]
+        for library in libraries:
+            subprocess.run([*link, library, "-x", "c", "/dev/null"], cwd=tmp_path, check=True)
+        subprocess.run([*link, "core", *libraries], cwd=tmp_path, check=True)
+        with zipfile.ZipFile(tmp_path / "musl.whl", "w") as wheel:
+            wheel.writestr("dcos_etcd/_core.pyi", "")
+            wheel.write(tmp_path / "core", "dcos_etcd/_core.abi3-x86_64-linux-musl.so")
+        check_c_library(tmp_path / "musl.whl", {"musllinux_1_2_x86_64"})
+
+    check_module_with("libc.so")
+    with pytest.raises(AssertionError, match="libgcc_s"):
+        check_module_with("libc.so", "libgcc_s.so.1")
