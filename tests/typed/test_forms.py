@@ -154,6 +154,7 @@ def test_days_and_years_are_those_of_the_zone(zone):
         ("Mon Dec  7 06:00:00 IST 2026", "several time zones are called IST"),
         ("2026-12-07 06:00 XYZ", "the time zone XYZ is unknown"),
         ("2026-12-07 06:00 Europe/Paradise", "has no time zone Europe/Paradise"),
+        ("2026-12-07 06:00 America/Argentina", "has no time zone America/Argentina"),
         ("2026-12-07 06:00 +0100 UTC", "two different time zones"),
         ("2026-12-07 06:00 +25:00", "no time zone has the offset"),
         ("2026-03-29 02:30 Europe/Berlin", "does not exist in Europe/Berlin"),
@@ -180,6 +181,13 @@ def test_refuses_a_time_that_is_not_certain(zone, text, message):
     zone(BERLIN)
     with pytest.raises(ValueError, match=re.escape(message)):
         read(text)
+
+
+@needs_tzdata
+def test_each_zone_of_the_time_zone_database_is_read():
+    for name in (name for name in zoneinfo.available_timezones() if "/" in name):
+        expected = f"{datetime(2026, 12, 7, 18, tzinfo=zoneinfo.ZoneInfo(name)).astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"
+        assert read(f"2026-12-07 18:00 {name}") == read(f"2026-12-07 6 pm {name}") == expected
 
 
 @needs_tzdata

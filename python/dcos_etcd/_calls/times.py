@@ -26,7 +26,8 @@ _MONTH = rf"(?P<month>{'|'.join(f'{name}|{name[:3]}' for name in _MONTHS)}|sept)
 _DAY = r"(?P<day>\d\d?)(?:st|nd|rd|th|\.)?"
 _YEAR = r"(?P<year>\d{4})"
 _NAMED_DAY = r"(?P<named>today|yesterday)"
-_HALF = r"(?: ?(?P<half>[ap])\.?m\.?)"
+# The zone `America/Lima` does not begin with the word `am`.
+_HALF = r"(?: ?(?P<half>[ap])\.?m(?![a-z]*/)\.?)"
 # An hour alone is a time only before `am` or `pm`.
 _CLOCK = rf"(?P<hour>\d\d?)(?::(?P<minute>\d\d)(?::(?P<second>\d\d)(?:[.,]\d+)?)?|(?= ?[ap]\.?m)){_HALF}?"
 _DIGITS = r"(?P<hour>\d\d)(?:(?P<minute>\d\d)(?:(?P<second>\d\d)(?:[.,]\d+)?)?)?"
