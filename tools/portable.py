@@ -37,6 +37,9 @@ DOCUMENTS = ("LICENSE", "*.md", "deploy/[!.]*.*", "docs/**/*.md", "docs/*.svg", 
 LICENSES = "share/licenses"
 """The directory below the CPython that has the licenses of all libraries."""
 
+ZONES = "share/zoneinfo"
+"""The directory below the CPython in which the package searches the time zones."""
+
 UNUSED_MODULES = (
     "_pyrepl",
     "config-*",
@@ -102,6 +105,7 @@ def install_package(cpython: Path, directory: Path, add_package: Callable[[Path]
     shutil.copy(program, python)
     copy_needed_libraries(cpython / "lib", directory)
     run("strip", *find_elf_files(directory))
+    copy_time_zones(cpython, directory)
     copy_cpython_licenses(cpython, directory, directory / LICENSES)
     add_package(library / "site-packages")
     for texts in library.glob("site-packages/*.dist-info/licenses"):
@@ -112,6 +116,12 @@ def install_package(cpython: Path, directory: Path, add_package: Callable[[Path]
     run(python, "-I", "-B", "-m", "compileall", "-q", "-b", "-s", directory, library)
     for source in library.rglob("*.py"):
         source.unlink()
+
+
+def copy_time_zones(cpython: Path, directory: Path) -> None:
+    """Copies the time zones, for machines without tzdata. A CPython without its own gets those of this machine."""
+    source = cpython / ZONES if (cpython / ZONES).is_dir() else Path("/usr", ZONES)
+    shutil.copytree(source, directory / ZONES, ignore=shutil.ignore_patterns("build", "localtime", "posix", "right"))
 
 
 def install_wheel(target: Path) -> None:

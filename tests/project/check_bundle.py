@@ -23,6 +23,7 @@ from support.etcd.mirror import serve_mirror
 from support.machines.etcd_machines import ManagedMachines
 from support.machines.hosts import BUNDLE, LINK
 from support.paths import ROOT
+from support.time_zones import BERLIN_OFFSETS, TWICE_IN_BERLIN
 from support.waiting import wait_until
 
 DIST = ROOT / "dist"
@@ -157,6 +158,14 @@ def test_trusts_the_authorities_of_the_system_with_an_empty_environment(store, m
     assert (tmp_path / ".cache/dcos-etcd/etcd/3.6.2/etcd").is_file()
 
 
+@on_centos
+def test_knows_time_zones_on_a_machine_without_them(tmp_path):
+    system = [*CENTOS_FILES, "--bind", str(tmp_path), str(tmp_path)]
+    command = [str(unpack(tmp_path)), "keys", f"{tmp_path}/", f"--at={TWICE_IN_BERLIN}"]
+
+    assert BERLIN_OFFSETS in run_isolated(system, command, status=2)
+
+
 def test_the_launcher_needs_nothing_on_the_path(tmp_path):
     (tmp_path / "dcos-etcdctl").symlink_to(unpack(tmp_path))
 
@@ -207,4 +216,4 @@ def list_licenses(directory):
 def test_bundle_has_the_licenses_of_its_libraries(tmp_path):
     names = list_licenses(unpack(tmp_path).parents[1] / "python/share/licenses")
 
-    assert [name for name in (*LIBRARIES, "openssl") if name not in names] == []
+    assert [name for name in (*LIBRARIES, "openssl", "tzdata") if name not in names] == []

@@ -18,6 +18,7 @@ from support.first_run import OUTCOMES, SERVICES, WRITERS, list_required, write_
 from support.machines.containers.compose import Project, start_docker
 from support.machines.containers.images import PRODUCT
 from support.paths import ROOT
+from support.time_zones import BERLIN_OFFSETS, TWICE_IN_BERLIN
 from support.waiting import repeat_until
 
 GUIDE = group_code_blocks(ROOT / "docs/guide/containers.md")
@@ -71,6 +72,12 @@ def test_has_the_licenses_of_its_libraries(host):
 
     ours = ("LICENSE-crates.txt", "LICENSE-rust-library.html")
     assert [name for name in (*ours, "LICENSE.txt", "libc6/copyright", "LGPL-2.1") if name not in files] == []
+
+
+def test_knows_time_zones(host):
+    done = host.machine.run("docker", "run", "--rm", PRODUCT, "keys", "/data/", f"--at={TWICE_IN_BERLIN}")
+
+    assert BERLIN_OFFSETS in done.stderr
 
 
 @pytest.mark.parametrize("line", {**COMMANDS, **HIDDEN_COMMANDS, **IN_IMAGE})

@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+import sys
 import zoneinfo
 from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
@@ -142,6 +143,22 @@ def test_days_and_years_are_those_of_the_zone(zone):
     assert read("yesterday 14:00 local") == read("yesterday 14:00 NZDT") == "2026-12-17T01:00:00Z"
     assert read("yesterday 14:00 UTC") == "2026-12-16T14:00:00Z"
     assert read("Dec 31 23:00 UTC", NOW + timedelta(days=20)) == "2026-12-31T23:00:00Z"
+
+
+@needs_tzdata
+def test_a_moved_python_reads_its_own_zones_and_then_those_of_the_machine(tmp_path, monkeypatch):
+    def install(directory, name, like):
+        (tmp_path / directory / "Test").mkdir(parents=True, exist_ok=True)
+        (tmp_path / directory / "Test" / name).symlink_to(f"/usr/share/zoneinfo/{like}")
+
+    install("python/share/zoneinfo", "Both", like="Asia/Tokyo")
+    install("machine", "Both", like="Europe/Berlin")
+    install("machine", "Local", like="Europe/Berlin")
+    monkeypatch.setattr(zones, "SYSTEM_ZONES", tmp_path / "machine")
+    monkeypatch.setattr(sys, "base_prefix", str(tmp_path / "python"))
+
+    assert read("2026-12-07 12:00 Test/Both") == "2026-12-07T03:00:00Z"
+    assert read("2026-12-07 12:00 test/local") == "2026-12-07T11:00:00Z"
 
 
 @needs_tzdata

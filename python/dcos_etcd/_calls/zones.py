@@ -1,14 +1,21 @@
 """Finds the moment that a time on the clock of a zone means. Errors are `ValueError`, as in `quantities`."""
 
 import re
+import sys
 import time
+from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
+from pathlib import Path
 lazy from zoneinfo import ZoneInfo
 
 from dcos_etcd._calls.quantities import UnknownFormError
 
 LOCAL = "local"
 """The name for the zone of this machine."""
+
+SYSTEM_ZONES = Path("/usr/share/zoneinfo")
+
+_ZONE_NAME = re.compile(r"[\w+-]+(/[\w+-]+)+", re.ASCII)
 
 _UTC_NAMES = ("Z", "UT", "UTC", "GMT")
 
@@ -73,11 +80,16 @@ def _find(name: str) -> tzinfo | None:
 
 
 def _load(name: str) -> tzinfo:
-    for spelling in (name, name.title()):
-        try:
+    """Read a zone by its name. Python's own zones come before the machine's, which CentOS 7 no longer updates.
+
+    `ZoneInfo` alone is not enough: a moved Python, as in the bundle, searches only the directory that it was built for.
+    """
+    for spelling in (name, name.title()) if _ZONE_NAME.fullmatch(name) else ():
+        with suppress(KeyError, ValueError, OSError):
             return ZoneInfo(spelling)
-        except KeyError, ValueError, OSError:
-            continue
+        for directory in (Path(sys.base_prefix, "share/zoneinfo"), SYSTEM_ZONES):
+            with suppress(ValueError, OSError), (directory / spelling).open("rb") as file:
+                return ZoneInfo.from_file(file, key=spelling)
     raise ValueError(f"this machine has no time zone {name}; check the name, or write an offset such as +01:00")
 
 
