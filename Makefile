@@ -410,9 +410,10 @@ target/old-pytest: | $(TOOLS)
 	$(BIN)/python -m pip install --quiet --no-warn-conflicts --target $@.new pytest==6.2.5 pluggy==0.13.1
 	mv $@.new $@
 
+# Without the variable, micromamba would choose packages for the glibc of this machine, and not for that of CentOS 7.
 target/cpython:
 	rm -rf $@.new
-	$(MICROMAMBA) --prefix $(CURDIR)/$@.new --relocate-prefix /opt/dcos-etcd/python python=3.15
+	CONDA_OVERRIDE_GLIBC=2.17 $(MICROMAMBA) --prefix $(CURDIR)/$@.new --relocate-prefix /opt/dcos-etcd/python python=3.15
 	mv $@.new $@
 
 # The Python and the pytest of DC/OS.
