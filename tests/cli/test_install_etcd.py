@@ -74,7 +74,7 @@ def test_fixtures_and_drills_use_the_installed_release(mirror, cache, tmp_path):
     assert dcos_etcd.drill(tmp_path / "a.db", members=1).ok
 
 
-@pytest.mark.parametrize(("words", "version"), [([], "3.7.1"), (["3.5"], "3.5.30"), (["v3.8.0-rc.1"], "3.8.0-rc.1")])
+@pytest.mark.parametrize(("words", "version"), [([], "3.7.5"), (["3.5"], "3.5.30"), (["v3.8.0-rc.1"], "3.8.0-rc.1")])
 def test_downloads_a_release_once(words, version, mirror, cache):
     archive = mirror.publish(version)
 

@@ -248,16 +248,22 @@ def test_the_panic_of_etcd_3_7_at_an_old_wal_is_named_and_repaired(own_site):
     member = make_single(own_site)
     lose_data(member)
     member.configure({"initial-cluster-state": "new"})
-    for line in ("3.5", "3.6", "3.7"):
+    for line in ("3.5", "3.6", ">=3.7.4"):
+        shutil.copy(find_etcd(line).etcd, member.host_path(f"/root/etcd-{line.strip('>=')}"))
+    # The tests have no release that still panics. This is the output of 3.7.1 with such a WAL.
+    panic = "panic: unmarshal should never fail (proto: cannot parse invalid wire-format data) [recovered]"
+    member.write("/root/etcd-3.7.1", f"#!/bin/sh\necho '{panic}' >&2\nexit 2\n", 0o755)
+    for line in ("3.5", "3.6", "3.7.1"):
         stop(member)
-        shutil.copy(find_etcd(line).etcd, member.host_path(f"/root/etcd-{line}"))
         member.run(f"mount --bind /root/etcd-{line} /usr/bin/etcd; systemctl reset-failed; systemctl start etcd || :")
-        if line != "3.7":
+        if line != "3.7.1":
             member.connect().put(line.encode(), b"value")
             wait_until(lambda line=line: f'"cluster-version":"{line}' in member.run("journalctl -u etcd -n 60 -o cat"))
 
-    command = find(member, "wal-of-older-etcd")["advice"].split('"')[1]
-    member.run(f"{command} --yes")
+    find(member, "wal-of-older-etcd", "Install etcd 3.7.4 or later")
+    stop(member)
+    member.run("mount --bind /root/etcd-3.7.4 /usr/bin/etcd")
+    follow(member, "local-etcd-silent", "Start it")
 
     member.run("dcos-etcdctl backup /root/b.db")
     assert {"3.5", "3.6"} <= set(member.run("dcos-etcdctl keys /root/b.db").split())

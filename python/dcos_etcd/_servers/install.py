@@ -22,7 +22,7 @@ from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
 
 OFFICIAL_DOWNLOADS = "https://github.com/etcd-io/etcd/releases/download"
 
-TESTED_RELEASES = {"3.4": "3.4.23", "3.5": "3.5.30", "3.6": "3.6.16", "3.7": "3.7.1"}
+TESTED_RELEASES = {"3.4": "3.4.23", "3.5": "3.5.30", "3.6": "3.6.16", "3.7": "3.7.5"}
 """The release of each line that this package is tested with, oldest first."""
 
 PROGRAMS = ("etcd", "etcdctl", "etcdutl")

@@ -175,8 +175,8 @@ def check_machine(
                 "left."
             ),
         )
-    if line and _V2_REQUEST in line and not (isinstance(version, tuple) and version < (3, 7)):
-        yield _describe_v2_request(setup, line)
+    if line and _V2_REQUEST in line and (not isinstance(version, tuple) or (3, 7) <= version < (3, 7, 4)):
+        yield _describe_v2_request(line)
     stored = parse_version(data.storage_version if data is not None else None)
     # etcd 3.5 stores no version. The log still has the line after the newer program is back.
     needed = stored[:2] if isinstance(stored, tuple) else (3, 5)
@@ -191,19 +191,14 @@ def check_machine(
         )
 
 
-def _describe_v2_request(setup: MemberSetup, line: str) -> Finding:
-    """Up to 3.5, etcd announces its members and its version by v2 requests. 3.7 can't replay them."""
-    recover = Command(PROGRAM, "recover", "--from-member", setup.name, Need.MEMBERS)
+def _describe_v2_request(line: str) -> Finding:
+    """Up to 3.5, etcd announces its members and its version by v2 requests. 3.7 skips them only since 3.7.4."""
     return Finding(
         id="wal-of-older-etcd",
         severity="critical",
-        message="etcd 3.7 and later can't replay a WAL that still has entries of etcd 3.5 or older",
+        message="etcd 3.7.0 to 3.7.3 can't replay a WAL that still has entries of etcd 3.5 or older",
         evidence=f"its log says: {line}",
-        steps=join(
-            "No key is lost. Run etcd 3.6 once more with snapshot-count set to 1, until a new .snap file is in "
-            f'member/snap; then undo that setting, and upgrade. If you cannot go back to 3.6, "{recover}" plans to '
-            "give all members these keys with a new WAL."
-        ),
+        steps=join("No key is lost. Install etcd 3.7.4 or later, which skips these entries, and start it."),
     )
 
 
