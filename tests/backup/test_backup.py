@@ -18,6 +18,7 @@ import pytest
 import dcos_etcd
 from dcos_etcd import Progress
 from dcos_etcd.testing import Cluster
+from oracle import bbolt
 from support.command_line import call_main, cluster_flags, environment
 from support.etcd.background_writer import BackgroundWriter
 from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
@@ -304,3 +305,26 @@ def test_error_while_printing_the_report_names_the_archive(etcd_state: Cluster, 
     line = ran.stderr.splitlines()[-1]
     assert line == f"dcos-etcdctl: error: No space left on device (the archive {path} is complete)"
     dcos_etcd.verify(path)
+
+
+def test_a_database_of_etcd_3_8_is_saved_but_not_read(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    # etcd 3.4 serves a database with any storage version.
+    with Cluster(1, binaries=find_etcd("3.4"), extra_args=QUICK_START) as cluster:
+        cluster.etcdctl("put", "key", "value")
+        cluster.stop()
+        buckets = bbolt.read_buckets(cluster.members[0].db)
+        buckets[b"meta"][b"storageVersion"] = b"3.8.0"
+        bbolt.write_buckets(cluster.members[0].db, buckets)
+        cluster.start()
+        flags = cluster_flags(cluster.access)
+        saved = call_main("backup", "etcd.tar.gz", *flags)
+        jobs = [call_main("backup", "backups/", "--keep-last=1", "--keep-within=0s", *flags) for _ in range(2)]
+
+    assert (saved.returncode, "storage version 3.8.0 is too new" in saved.stderr) == (0, True)
+    assert [(job.returncode, "[backup-failed]" in job.stderr) for job in jobs] == [(1, True)] * 2
+    assert call_main("list", "backups/").stdout.count("unchecked") == 2
+    assert call_main("check", "backups/").returncode == 0
+    for command, *more in (["verify"], ["keys"], ["drill"], ["export", "etcd.db"], ["restore", "--data-dir=data"]):
+        done = call_main(command, "etcd.tar.gz", *more)
+        assert (done.returncode, "storage version 3.8.0 is newer" in done.stderr) == (1, True), command
