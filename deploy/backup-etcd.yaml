@@ -18,8 +18,11 @@ spec:
           restartPolicy: Never
           automountServiceAccountToken: false
           terminationGracePeriodSeconds: 90
-          # kubeadm's etcd accepts clients on 127.0.0.1 of each control-plane node.
+          # kubeadm's etcd accepts clients on 127.0.0.1 of each control-plane node, or with IPv6 on ::1.
           hostNetwork: true
+          # The pod gets the node's /etc/hosts, in which localhost often lacks ::1.
+          hostAliases:
+            - {ip: "::1", hostnames: [localhost]}
           # Without this, the name of a Service, such as that of MinIO, does not resolve.
           dnsPolicy: ClusterFirstWithHostNet
           nodeSelector:
@@ -37,7 +40,7 @@ spec:
               # For alerts, add "--ping-url=URL" with the quotes.
               args: [backup, --keep-daily=14, --max-age=2h, --max-rate=50MiB]
               env:
-                - {name: ETCDCTL_ENDPOINTS, value: "https://127.0.0.1:2379"}
+                - {name: ETCDCTL_ENDPOINTS, value: "https://localhost:2379"}
                 - {name: ETCDCTL_CACERT, value: /pki/ca.crt}
                 - {name: ETCDCTL_CERT, value: /pki/server.crt}
                 - {name: ETCDCTL_KEY, value: /pki/server.key}

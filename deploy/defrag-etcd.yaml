@@ -19,8 +19,11 @@ spec:
           restartPolicy: Never
           automountServiceAccountToken: false
           terminationGracePeriodSeconds: 90
-          # kubeadm's etcd accepts clients on 127.0.0.1 of each control-plane node.
+          # kubeadm's etcd accepts clients on 127.0.0.1 of each control-plane node, or with IPv6 on ::1.
           hostNetwork: true
+          # The pod gets the node's /etc/hosts, in which localhost often lacks ::1.
+          hostAliases:
+            - {ip: "::1", hostnames: [localhost]}
           nodeSelector:
             node-role.kubernetes.io/control-plane: ""
           tolerations:
@@ -35,7 +38,7 @@ spec:
               image: localhost/dcos-etcd:0.8.0
               args: [defrag, --min-gain=100MiB, --yes]
               env:
-                - {name: ETCDCTL_ENDPOINTS, value: "https://127.0.0.1:2379"}
+                - {name: ETCDCTL_ENDPOINTS, value: "https://localhost:2379"}
                 - {name: ETCDCTL_CACERT, value: /pki/ca.crt}
                 - {name: ETCDCTL_CERT, value: /pki/server.crt}
                 - {name: ETCDCTL_KEY, value: /pki/server.key}

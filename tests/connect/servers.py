@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import re
+import socket
 import subprocess
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
+
+import pytest
 
 from dcos_etcd._servers.processes import ReservedPort, spawn_process
 from support.command_line import call_main, environment
@@ -48,6 +51,13 @@ class Server:
         done = call_main("backup", path, *PATIENT, *flags, **variables)
         assert path.exists() == (done.returncode == 0), done.stderr
         return done
+
+
+def require_ipv6() -> None:
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        pytest.skip("this machine has no IPv6")
 
 
 @contextmanager

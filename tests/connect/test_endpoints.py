@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import json
 import shutil
-import socket
 
 import pytest
 
 import dcos_etcd
 from connect.certificates import issue
-from connect.servers import PATIENT, serve
+from connect.servers import PATIENT, require_ipv6, serve
 from dcos_etcd._cluster.examine.survey import request_status
 from discovery.trees import Tree
 from support.command_line import call_main
@@ -94,10 +93,7 @@ def test_discovery_checks_the_certificate_from_auto_tls(tree):
 
 
 def test_ipv6_address_in_a_certificate(tree):
-    try:
-        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
-    except OSError:
-        pytest.skip("this machine has no IPv6")
+    require_ipv6()
     with serve(tree.root, "https://[::1]:{port}", "--auto-tls") as server:
         flags = (f"--endpoints={server.urls[0]}", "--cacert=data/fixtures/client/cert.pem")
         assert (server.etcdctl_connects(*flags), server.back_up(*flags).returncode) == (True, 0)

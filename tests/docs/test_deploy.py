@@ -7,17 +7,22 @@ import shlex
 import shutil
 import subprocess
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 import yaml
 
-from dcos_etcd.testing import Cluster
+from connect.servers import require_ipv6, serve
+from dcos_etcd._servers.processes import spawn_process
+from dcos_etcd.testing import Certificates, Cluster
+from support.bare_machine import find_obstacle
 from support.command_line import call_main, environment
 from support.docs.documents import PAGES, group_code_blocks, read_code_blocks
 from support.etcd.diagnosing import LONG_TIMEOUT_VARIABLES
 from support.paths import ROOT
 from support.stores.age import KEYS
+from support.waiting import wait_until
 
 DEPLOY = ROOT / "deploy"
 
@@ -77,6 +82,67 @@ def test_systemd_service_backs_up_and_deletes_old_backups(tmp_path: Path) -> Non
     # The newest backup of each day is kept.
     assert [path.name[:16] for path in sorted(snapshots.glob("*.tar.zst"))[:-1]] == ["20200101T010000Z"]
     assert f'_alarms{{repository="{tmp_path}/"}} 0\n' in (tmp_path / "etcd.prom").read_text()
+
+
+@pytest.mark.parametrize("etcd_starts", [True, False])
+def test_at_boot_the_systemd_service_waits_for_etcd_but_not_forever(tmp_path, etcd_starts):
+    [line] = re.findall(r"(?m)^ExecStartPre=(.*)", (DEPLOY / "backup-etcd.service").read_text())
+    line = line.replace("/etc/", f"{tmp_path}/").replace("/proc/", f"{tmp_path}/").replace("$$", "$")
+    command = shlex.split(line.replace("/usr/local/bin/dcos-etcdctl", f"{sys.executable} -m dcos_etcd"))
+    uptime, log = tmp_path / "uptime", tmp_path / "log"
+    uptime.write_text("12.34 5.67\n")
+    with Cluster(1) as cluster:
+        cluster.stop()
+        settings = f"REPOSITORY={tmp_path}/backups/\nETCDCTL_ENDPOINTS={cluster.endpoints[0]}\n"
+        (tmp_path / "backup-etcd.env").write_text(settings)
+        with spawn_process(command, log) as waiting, ExitStack() as stack:
+            stack.callback(waiting.kill)
+            wait_until(lambda: log.read_text().count("error:") > 1)
+            assert waiting.poll() is None
+
+            if etcd_starts:
+                cluster.start()
+            else:
+                uptime.write_text("300.00 5.67\n")
+
+            assert waiting.wait() == 0
+    assert not (tmp_path / "backups").exists()
+
+
+@pytest.mark.parametrize("name", ["backup-etcd.yaml", "defrag-etcd.yaml", "record-etcd.yaml"])
+@pytest.mark.parametrize("address", ["127.0.0.1", "[::1]"])
+def test_a_pod_reaches_the_etcd_of_its_node_with_ipv4_and_ipv6(tmp_path, name, address):
+    if obstacle := find_obstacle():
+        pytest.skip(obstacle)
+    if ":" in address:
+        require_ipv6()
+    spec = yaml.safe_load((DEPLOY / name).read_text())["spec"]
+    pod = spec.get("jobTemplate", {"spec": spec})["spec"]["template"]["spec"]
+    [container] = pod["containers"]
+    [endpoint] = (variable["value"] for variable in container["env"] if variable["name"] == "ETCDCTL_ENDPOINTS")
+    # The kubelet appends the aliases to the file of the node.
+    aliases = "".join(f"{alias['ip']} {' '.join(alias['hostnames'])}\n" for alias in pod.get("hostAliases", ()))
+    (tmp_path / "hosts").write_text(f"127.0.0.1 localhost\n::1 ip6-localhost ip6-loopback\n{aliases}")
+    in_pod = [
+        "unshare",
+        "--map-root-user",
+        "--mount",
+        "sh",
+        "-c",
+        'mount -n --bind hosts /etc/hosts && exec "$@"',
+        "sh",
+    ]
+    tls = Certificates.create(tmp_path / "tls")
+    flags = (f"--cert-file={tls.server_cert}", f"--key-file={tls.server_key}")
+
+    with serve(tmp_path, f"https://{address}:{{port}}", *flags) as server:
+        endpoint = endpoint.replace("2379", server.urls[0].rpartition(":")[2])
+        variables = environment(ETCDCTL_ENDPOINTS=endpoint, ETCDCTL_CACERT=str(tls.ca), **LONG_TIMEOUT_VARIABLES)
+        arguments = container["args"] if name == "defrag-etcd.yaml" else ["backup", "backups/"]
+        command = [*in_pod, sys.executable, "-m", "dcos_etcd", *arguments]
+        done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)
+
+    assert done.returncode == 0, done.stderr
 
 
 def test_a_rule_fires_if_the_systemd_service_fails() -> None:
