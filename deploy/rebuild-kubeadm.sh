@@ -72,11 +72,17 @@ host_path() {
 
 # replace_addresses FILE OLD...: changes 10.0.0.1, but not 10.0.0.10, to the new node's address in each text.
 replace_addresses() {
-    local IFS='|'
-    local old=${*:2}
-    # shellcheck disable=SC2016 # the variable is that of jq
-    [ -z "$old" ] || edit "$1" --arg old "\\b(${old//./\\.})\\b" \
-        'walk(if type == "string" then gsub($old; env.NEW_ADDRESS) else . end)'
+    local old pattern
+    for old in "${@:2}"; do
+        # A node with two stacks has addresses of both families. Only those of the new address's family change.
+        case $old,$NEW_ADDRESS in
+            *:*,*:*) pattern="(?<![\\w:])$old(?![\\w:])" ;;
+            *.*,*.*) pattern="\\b${old//./\\.}\\b" ;;
+            *) continue ;;
+        esac
+        # shellcheck disable=SC2016 # the variable is that of jq
+        edit "$1" --arg old "$pattern" 'walk(if type == "string" then gsub($old; env.NEW_ADDRESS) else . end)'
+    done
 }
 
 find_encryption_configs() { grep -rlE 'kind"?: *"?EncryptionConfiguration' saved || true; }
@@ -123,15 +129,20 @@ note_secrets() {
 
 # Clients reach the API server at this endpoint. If it is a lost node's own address, it must change.
 move_endpoint() {
-    local endpoint host
+    local endpoint host port new=$NEW_ADDRESS
     endpoint=$(setting controlPlaneEndpoint)
-    host=${endpoint%:*}
+    # kubeadm accepts HOST, HOST:PORT, IPV6 and [IPV6]:PORT.
+    host=$(sed -E 's/^\[(.*)\].*/\1/; s/^([^:]*):[0-9]+$/\1/' <<<"$endpoint")
     if [ -n "$host" ] && ! jq -e --arg host "$host" 'any(.items[].status.addresses[]?; .address == $host)' \
         "$NOTES/planes.json" >/dev/null; then
         echo "Endpoint:    $endpoint, which must lead to $NEW_ADDRESS"
         return
     fi
-    edit kubeadm.yaml '(.controlPlaneEndpoint | strings) |= sub("^[^:]*"; env.NEW_ADDRESS)'
+    port=${endpoint#*"$host"}
+    port=${port#]}
+    [[ -z $port || $new != *:* ]] || new=[$new]
+    # shellcheck disable=SC2016 # the variable is that of jq
+    edit kubeadm.yaml --arg endpoint "$new$port" '(.controlPlaneEndpoint | strings) = $endpoint'
     echo "Endpoint:    $NEW_ADDRESS, because clients used a lost node's own address"
 }
 
@@ -469,6 +480,35 @@ prove() {
 
 # Step: resume
 
+# Prints the warnings about a Job and its pods. They say why a pod can't be created or started.
+list_warnings() {
+    kubectl -n kube-system get events --field-selector type=Warning --output json | jq -r --arg job "${1#*/}" \
+        '.items[] | select(.involvedObject.name + "-" | startswith($job + "-")) | "\(.reason): \(.message)"'
+}
+
+# `kubectl wait` can wait for only one condition, and would go on waiting for a Job that has failed.
+wait_for_job() {
+    local deadline=$((SECONDS + 1800)) end warning shown=
+    local conditions='.status.conditions // [] | map(select(.status == "True" and (.type | IN("Complete", "Failed"))))[0]'
+    echo "Waiting for $1. To watch it, run: kubectl -n kube-system logs --follow $1"
+    while :; do
+        end=$(kubectl -n kube-system get "$1" --output json | jq -r "$conditions // empty"' | "\(.type): \(.message)"')
+        while read -r warning; do
+            [[ $shown == *"$warning"* ]] || echo "warning: $warning" >&2
+            shown+=$warning
+        done < <(list_warnings "$1")
+        [[ -z $end && $SECONDS -lt $deadline ]] || break
+        sleep 2
+    done
+    # A Job that has passed its deadline has no pod left. Without the selector, kubectl would wait for one.
+    kubectl -n kube-system logs --selector "job-name=${1#*/}" --tail -1 || true
+    [[ $end != Complete:* ]] || return 0
+    [ -n "$end" ] || stop "the backup has not ended in 30 minutes" "run 'kubectl -n kube-system delete $1', fix the cause above, \
+and repeat this step"
+    stop "the backup has failed:${end#Failed:}" "fix the cause above, and repeat this step. If the cluster's bucket is gone, \
+see 'If the bucket is lost' in the runbook"
+}
+
 resume() {
     local job
     [ -e "$NOTES/prove.done" ] || stop "the step 'prove' has not succeeded in $PWD" "run 'cd /root', or '$0 prove' first"
@@ -477,11 +517,11 @@ resume() {
         echo "The cluster has no CronJob backup-etcd. Run one backup with the settings of your job, and --allow-other-cluster."
         return
     fi
+    # Retries would only delay the error.
     job=$(kubectl -n kube-system create job "take-over-$RANDOM" --from "$job" --dry-run=client --output json |
-        jq '.spec.template.spec.containers[0].args += ["--allow-other-cluster"]' |
+        jq '.spec.backoffLimit = 0 | .spec.template.spec.containers[0].args += ["--allow-other-cluster"]' |
         kubectl -n kube-system create --filename - --output name)
-    kubectl -n kube-system wait --for condition=complete --timeout 30m "$job" ||
-        stop "the backup has not succeeded" "read 'kubectl -n kube-system logs $job', and repeat this step"
+    wait_for_job "$job"
 }
 
 step=${1:-}

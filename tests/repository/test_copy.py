@@ -22,6 +22,7 @@ from support.etcd.gateway import connect
 from support.faults.faulty_servers import FaultyHttpProxy
 from support.paths import ROOT, TESTS
 from support.stores.age import KEYS
+from support.waiting import wait_for_next_second
 
 STORED = sorted(path.parent for path in TESTS.glob("project/releases/*/*/snapshots"))
 
@@ -111,6 +112,30 @@ def test_the_settings_can_name_both_repositories(original, tmp_path):
         dcos_etcd.copy(original, tmp_path / "copy", from_env=str(first))
     assert call_main("copy", "--from-env-file", first, "--env-file", second).returncode == 0
     assert read_files(tmp_path / "copy") == read_files(original)
+
+
+def test_the_runbook_continues_a_lost_repository_from_its_copy(original, tmp_path, monkeypatch):
+    settings, copy_back, _ = group_code_blocks(ROOT / "docs/guide/total-loss.md")["If the bucket is lost"]
+    copy, new = f"{tmp_path}/copy/", f"{tmp_path}/new/"
+    [old] = dcos_etcd.copy(original, copy).copy.backups
+    shutil.rmtree(original)
+    write_settings(tmp_path / "rescue.env", {"DCOS_ETCD_REPOSITORY": copy})
+    write_settings(tmp_path / settings.file, {"DCOS_ETCD_REPOSITORY": new})
+    monkeypatch.chdir(tmp_path)
+
+    done = call_main(*copy_back.text.splitlines()[-1].split()[1:])
+
+    assert done.returncode == 0, done.stderr
+    with Cluster(1, extra_args=QUICK_START) as rebuilt:
+        rebuilt.remove_data()
+        dcos_etcd.restore(copy, **rebuilt.members[0].restore_arguments)
+        rebuilt.start()
+        wait_for_next_second()
+        dcos_etcd.Repository(new).backup(allow_other_cluster=True, **rebuilt.access)
+    done = call_main("copy", new, copy, "--keep-daily=14", "--max-age=3h")
+    assert done.returncode == 0, done.stdout + done.stderr
+    names = [backup.name for backup in dcos_etcd.Repository(copy).list().snapshots]
+    assert (len(names), names[0]) == (2, old)
 
 
 def test_a_backup_that_is_pruned_during_the_run_is_no_failure(member, object_store, tmp_path):

@@ -20,7 +20,7 @@ def now() -> str:
 class Node:
     """Reports each pod as running, or as succeeded if its `restartPolicy` is `Never`.
 
-    A pod whose image has the tag `missing` stays pending.
+    A pod whose image has the tag `missing` stays pending, and one with the tag `failing` fails.
 
     The node has no address, so the API server can't try to reach a kubelet.
     """
@@ -72,6 +72,8 @@ class Node:
             waiting = {"ready": False, "state": {"waiting": {"reason": "ImagePullBackOff"}}}
             statuses = [{"name": one["name"], "image": one["image"], **waiting} for one in spec["containers"]]
             return {"phase": "Pending", "containerStatuses": statuses}
+        if any(container["image"].endswith(":failing") for container in spec["containers"]):
+            return {"phase": "Failed"}
         runs = spec["restartPolicy"] != "Never"
         state = {"running": {"startedAt": now()}} if runs else {"terminated": {"exitCode": 0, "reason": "Completed"}}
         return {
