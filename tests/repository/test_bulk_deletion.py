@@ -59,6 +59,10 @@ def test_deletes_singly_what_the_store_has_not_confirmed(prune, fault) -> None:
     assert (status, methods.count("DELETE"), left) == (0, 12, set())
 
 
+def test_repeats_a_bulk_deletion_as_often_as_other_requests(prune) -> None:
+    assert prune(lambda methods: "503 SlowDown" if len(methods) <= 3 else None) == (0, ["POST"] * 7, set())
+
+
 @pytest.mark.parametrize(("allowed", "left"), [(0, {".zst", ".json", ".age"}), (1, {".json", ".age"}), (2, {".age"})])
 def test_deletes_archives_then_manifests_then_changes(prune, allowed, left) -> None:
     outcome = prune(lambda methods: "403 AccessDenied" if len(methods) > allowed else None)

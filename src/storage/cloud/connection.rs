@@ -89,7 +89,7 @@ fn is_exception(entry: &str, url: &Url) -> bool {
     if port.is_some_and(|port| port.parse().ok() != url.port_or_known_default()) {
         return false;
     }
-    // The matcher has no ports, and its `*` matches no address.
+    // The matcher has no ports.
     let matcher = Matcher::builder().all("http://proxy").no(host.trim_matches(['[', ']'])).build_lossy();
-    host == "*" || url.as_str().parse().is_ok_and(|uri| matcher.intercept(&uri).is_none())
+    url.as_str().parse().is_ok_and(|uri| matcher.intercept(&uri).is_none())
 }

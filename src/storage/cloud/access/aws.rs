@@ -24,10 +24,6 @@ type Found = (Provider<AwsCredential>, Origin);
 /// Maximum number of roles that are assumed one after the other. More are a loop.
 const MAX_CHAIN_LEN: usize = 8;
 
-/// Maximum number of retries of a bulk deletion. A server without this request answers with 501, which the crate
-/// `object_store` takes for a passing failure.
-const MAX_BULK_RETRIES: usize = 2;
-
 pub(super) fn connect(bucket: &str) -> Result<Bucket> {
     let mut options = Options::from_env("AWS_")?;
     options.fill(Key::Token, Setting::var("AWS_SECURITY_TOKEN"));
@@ -64,10 +60,9 @@ pub(super) fn connect(bucket: &str) -> Result<Bucket> {
         .0
         .retain(|(key, _)| !matches!(key, Key::Bucket | Key::DisableBulkDelete | Key::UseDualstackEndpoint));
     let build = |builder| settings.options.build(&builder, AmazonS3Builder::with_config, AmazonS3Builder::build);
-    let retries = settings.retries()?;
-    let bulk_retries = RetryConfig { max_retries: retries.max_retries.min(MAX_BULK_RETRIES), ..RETRIES };
-    let store = build(builder.clone().with_retry(retries).with_disable_bulk_delete(true))?;
-    let bulk_store = build(builder.with_retry(bulk_retries))?;
+    let builder = builder.with_retry(settings.retries()?);
+    let store = build(builder.clone().with_disable_bulk_delete(true))?;
+    let bulk_store = build(builder)?;
     Ok(Bucket { store: Arc::new(store), bulk_store: Some(Arc::new(bulk_store)), origin, outage_wait })
 }
 
