@@ -9,6 +9,8 @@ pub mod facts;
 pub mod hex;
 pub mod option;
 pub mod pem;
+#[cfg(feature = "client")]
+pub(crate) mod per_process;
 pub mod progress;
 pub mod risk;
 pub(crate) mod size;

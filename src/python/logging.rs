@@ -4,14 +4,16 @@
 //! code that waits for one of them empties the queue. So no thread of the core runs Python code.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::convert::Infallible;
+use std::mem;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{SystemTime, UNIX_EPOCH};
-use std::{mem, process};
 
 use log::{Level, LevelFilter, Log, Metadata, Record};
 use pyo3::prelude::*;
 
 use super::work::TaskReporter;
+use crate::base::per_process::PerProcess;
 
 /// Number of records that wait at most, for example while the event loop is blocked. Later ones are only counted.
 const CAPACITY: usize = 10_000;
@@ -26,25 +28,12 @@ struct Queue {
     tasks: Vec<Weak<TaskReporter>>,
 }
 
-/// The queue of one process. A forked child appends its own, because the inherited one has the records of the parent,
-/// and can be locked by a thread that the child does not have.
-struct Process {
-    id: u32,
-    queue: Mutex<Queue>,
-    child: OnceLock<Box<Process>>,
-}
-
-static FIRST_PROCESS: OnceLock<Box<Process>> = OnceLock::new();
+/// A forked child gets its own queue, because the inherited one has the records of the parent.
+static QUEUE: PerProcess<Mutex<Queue>> = PerProcess::new();
 
 fn queue() -> MutexGuard<'static, Queue> {
-    let (mut slot, id) = (&FIRST_PROCESS, process::id());
-    loop {
-        let process = slot.get_or_init(|| Box::new(Process { id, queue: Mutex::default(), child: OnceLock::new() }));
-        if process.id == id && process.child.get().is_none() {
-            return process.queue.lock().unwrap_or_else(PoisonError::into_inner);
-        }
-        slot = &process.child;
-    }
+    let Ok(queue) = QUEUE.get_or_try_init(|| Ok::<_, Infallible>(Mutex::default()));
+    queue.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns the last part of the logger's name for a module of this crate, such as `restore`.

@@ -9,6 +9,7 @@ import shutil
 import socket
 import sys
 import threading
+import uuid
 from multiprocessing.connection import Connection
 from pathlib import Path
 
@@ -20,6 +21,7 @@ from dcos_etcd import aio
 from dcos_etcd.testing import Cluster
 from support.etcd.diagnosing import LONG_TIMEOUTS
 from support.faults.faulty_servers import TcpProxy
+from support.stores.object_stores import ObjectStore
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 
@@ -69,6 +71,30 @@ def test_workers_of_multiprocessing_can_use_the_package(member: Cluster, archive
             worker.join(TIMEOUT)
             assert worker.exitcode == 0
         assert snapshot["/7"].value[:20] == value
+
+
+@pytest.mark.parametrize("child_reads", [True, False], ids=["read", "close"])
+def test_the_child_and_the_parent_can_read_a_snapshot_in_a_bucket(
+    member: Cluster, object_store: ObjectStore, monkeypatch: pytest.MonkeyPatch, *, child_reads: bool
+) -> None:
+    url = dcos_etcd.backup(f"{object_store.url}/{uuid.uuid4()}/", **member.access).path
+
+    def count_bytes() -> int:
+        return sum(len(entry.value) for entry in snapshot.values())
+
+    def use_snapshot() -> None:
+        assert not child_reads or count_bytes() == 8_000_000
+        snapshot.close()
+
+    with dcos_etcd.open(url) as snapshot:
+        # The child must keep the key with which the snapshot was opened.
+        monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
+        child = multiprocessing.get_context("fork").Process(target=use_snapshot, daemon=True)
+        child.start()
+        child.join(TIMEOUT)
+        child.kill()
+
+        assert (child.exitcode, count_bytes()) == (0, 8_000_000)
 
 
 class PausingProxy(TcpProxy):

@@ -17,13 +17,14 @@ use object_store::{
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::AbortHandle;
 
-use super::access::{Bucket, Origin, connect};
+use super::access::{Bucket, connect};
 use super::failure::{aborted, error_while, with_origin, wrong_length};
 use super::listing::is_usable;
-use super::outage::OutageWait;
 use super::tags::{Tags, WantsTags};
 use super::url::ObjectUrl;
+use super::variables::Variables;
 use crate::base::error::{Error, Result};
+use crate::base::per_process::PerProcess;
 use crate::base::threads::is_cancelled;
 use crate::storage::{FileSink, ListedFile};
 
@@ -48,14 +49,34 @@ pub(super) fn into_frames(body: &Bytes) -> PutPayload {
 /// Client for one bucket of an object store. Its functions wait until a request is finished.
 ///
 /// The requests run on the client's own threads. So a thread that runs asynchronous code can also call the functions.
+/// A forked child gets new threads and connections with its first request.
 pub(super) struct ObjectClient {
+    url: ObjectUrl,
+    /// The environment in which the client was created, so that a forked child reaches the same store.
+    variables: Variables,
+    session: PerProcess<Session>,
+    warnings: Mutex<Vec<String>>,
+}
+
+/// The threads and the connections that a client has in one process.
+struct Session {
     /// Threads that run the requests. `None` only after `drop` has taken them.
     runtime: Option<Runtime>,
-    store: Arc<dyn ObjectStore>,
-    bulk_store: Option<Arc<dyn ObjectStore>>,
-    origin: Arc<Origin>,
-    pub(super) outage_wait: Option<OutageWait>,
-    warnings: Mutex<Vec<String>>,
+    bucket: Bucket,
+}
+
+impl Session {
+    fn open(url: &ObjectUrl, variables: Variables) -> Result<Self> {
+        let bucket = variables.scope(|| connect(url))?;
+        let runtime = Builder::new_multi_thread()
+            .on_thread_start(move || variables.adopt())
+            .worker_threads(WORKER_THREADS)
+            .thread_name("dcos-etcd-store")
+            .enable_all()
+            .build()
+            .map_err(Error::io("connecting to", &url.to_path()))?;
+        Ok(Self { runtime: Some(runtime), bucket })
+    }
 }
 
 impl fmt::Debug for ObjectClient {
@@ -65,7 +86,7 @@ impl fmt::Debug for ObjectClient {
     }
 }
 
-impl Drop for ObjectClient {
+impl Drop for Session {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
@@ -112,23 +133,27 @@ impl<T> Drop for PendingRequest<T> {
 impl ObjectClient {
     /// Creates a client for the bucket of `url`, with the settings in the environment. Sends no request.
     pub(super) fn new(url: &ObjectUrl) -> Result<Self> {
-        let Bucket { store, bulk_store, origin, outage_wait } = connect(url)?;
-        let variables = super::Variables::current();
-        let runtime = Builder::new_multi_thread()
-            .on_thread_start(move || variables.adopt())
-            .worker_threads(WORKER_THREADS)
-            .thread_name("dcos-etcd-store")
-            .enable_all()
-            .build()
-            .map_err(Error::io("connecting to", &url.to_path()))?;
-        Ok(Self {
-            runtime: Some(runtime),
-            store,
-            bulk_store,
-            origin: origin.into(),
-            outage_wait,
+        let client = Self {
+            url: url.clone(),
+            variables: Variables::current(),
+            session: PerProcess::new(),
             warnings: Mutex::default(),
-        })
+        };
+        client.session()?;
+        Ok(client)
+    }
+
+    fn session(&self) -> Result<&Session> {
+        self.session.get_or_try_init(|| Session::open(&self.url, self.variables.clone()))
+    }
+
+    /// Makes the requests wait during an outage, unless the user has limited the number of attempts.
+    pub(super) fn outlast_outages(&self) {
+        if let Ok(session) = self.session()
+            && let Some(wait) = &session.bucket.outage_wait
+        {
+            wait.enable();
+        }
     }
 
     /// Returns the warnings about uploads that no report has taken yet.
@@ -136,36 +161,43 @@ impl ObjectClient {
         self.warnings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts `request` on a thread of the client.
-    pub(super) fn start_request<T: Send + 'static>(
+    /// Starts a request on a thread of the client. `request` gets the store of this process.
+    pub(super) fn start_request<T: Send + 'static, F: Future<Output = object_store::Result<T>> + Send + 'static>(
         &self,
-        request: impl Future<Output = object_store::Result<T>> + Send + 'static,
+        request: impl FnOnce(Arc<dyn ObjectStore>) -> F,
     ) -> PendingRequest<T> {
+        // `send` only fails if the caller no longer waits for the result.
         let (sender, result) = sync_channel(1);
-        let origin = Arc::clone(&self.origin);
-        let task = self.runtime.as_ref().map(|runtime| {
-            let task = runtime.spawn(async move {
-                // `send` only fails if the caller no longer waits for the result.
-                let _ = sender.send(request.await.map_err(|error| with_origin(error, origin)));
-            });
-            task.abort_handle()
-        });
+        let task = match self.session() {
+            Ok(Session { runtime, bucket }) => runtime.as_ref().map(|runtime| {
+                let (request, origin) = (request(Arc::clone(&bucket.store)), bucket.origin.clone());
+                let task = runtime.spawn(async move {
+                    let _ = sender.send(request.await.map_err(|error| with_origin(error, origin)));
+                });
+                task.abort_handle()
+            }),
+            Err(error) => {
+                let source = error.to_string().into();
+                let _ = sender.send(Err(object_store::Error::Generic { store: "client", source }));
+                None
+            }
+        };
         PendingRequest { task, result }
     }
 
-    /// Runs `request` on a thread of the client, and waits for its result.
-    pub(super) fn run_request<T: Send + 'static>(
+    /// Runs a request on a thread of the client, and waits for its result.
+    pub(super) fn run_request<T: Send + 'static, F: Future<Output = object_store::Result<T>> + Send + 'static>(
         &self,
-        request: impl Future<Output = object_store::Result<T>> + Send + 'static,
+        request: impl FnOnce(Arc<dyn ObjectStore>) -> F,
     ) -> object_store::Result<T> {
         self.start_request(request).wait()
     }
 
     /// Reads a part of an object, and the metadata of the object.
     pub(super) fn read_range(&self, url: &ObjectUrl, range: Range<u64>) -> object_store::Result<(Bytes, ObjectMeta)> {
-        let (store, name) = (Arc::clone(&self.store), url.object_name());
+        let name = url.object_name();
         let options = GetOptions { range: Some(GetRange::Bounded(range)), ..GetOptions::default() };
-        self.run_request(async move {
+        self.run_request(|store| async move {
             let answer = store.get_opts(&name, options).await?;
             let metadata = answer.meta.clone();
             Ok((receive_body(answer).await?, metadata))
@@ -179,9 +211,9 @@ impl ObjectClient {
         range: Range<u64>,
         e_tag: Option<String>,
     ) -> PendingRequest<Bytes> {
-        let (store, name) = (Arc::clone(&self.store), url.object_name());
+        let name = url.object_name();
         let options = GetOptions { range: Some(GetRange::Bounded(range)), if_match: e_tag, ..GetOptions::default() };
-        self.start_request(async move { receive_body(store.get_opts(&name, options).await?).await })
+        self.start_request(|store| async move { receive_body(store.get_opts(&name, options).await?).await })
     }
 
     /// Does the same as [`Self::start_read`], and returns the frames as they have arrived, which saves a copy.
@@ -191,9 +223,9 @@ impl ObjectClient {
         range: Range<u64>,
         e_tag: Option<String>,
     ) -> PendingRequest<Vec<Bytes>> {
-        let (store, name, len) = (Arc::clone(&self.store), url.object_name(), range.end - range.start);
+        let (name, len) = (url.object_name(), range.end - range.start);
         let options = GetOptions { range: Some(GetRange::Bounded(range)), if_match: e_tag, ..GetOptions::default() };
-        self.start_request(async move {
+        self.start_request(|store| async move {
             let frames: Vec<Bytes> = store.get_opts(&name, options).await?.into_stream().try_collect().await?;
             let received: usize = frames.iter().map(Bytes::len).sum();
             if received as u64 == len { Ok(frames) } else { Err(wrong_length()) }
@@ -202,8 +234,8 @@ impl ObjectClient {
 
     /// Reads a whole object.
     pub(super) fn read_object(&self, url: &ObjectUrl, max_len: u64) -> Result<Vec<u8>> {
-        let (store, name) = (Arc::clone(&self.store), url.object_name());
-        let bytes = self.run_request(async move {
+        let name = url.object_name();
+        let bytes = self.run_request(|store| async move {
             let answer = store.get(&name).await?;
             if answer.meta.size > max_len {
                 let source = format!("larger than {} MiB", max_len >> 20).into();
@@ -217,22 +249,22 @@ impl ObjectClient {
     /// Creates or replaces an object. The request has no condition, so it can be sent again after a
     /// network error.
     pub(super) fn put(&self, url: &ObjectUrl, content: &[u8]) -> Result<()> {
-        let (store, name, content) = (Arc::clone(&self.store), url.object_name(), Bytes::copy_from_slice(content));
-        self.run_request(async move { store.put(&name, into_frames(&content)).await })
+        let (name, content) = (url.object_name(), Bytes::copy_from_slice(content));
+        self.run_request(|store| async move { store.put(&name, into_frames(&content)).await })
             .map(drop)
             .map_err(error_while("writing", url))
     }
 
     /// Starts to upload a new object in parts.
     pub(super) fn start_upload(&self, url: &ObjectUrl) -> Result<Box<dyn MultipartUpload>> {
-        let (store, name) = (Arc::clone(&self.store), url.object_name());
-        self.run_request(async move { store.put_multipart(&name).await }).map_err(error_while("writing", url))
+        let name = url.object_name();
+        self.run_request(|store| async move { store.put_multipart(&name).await }).map_err(error_while("writing", url))
     }
 
     /// Returns the size and the ETag of an object, or `None` if it does not exist.
     pub(super) fn find_object(&self, url: &ObjectUrl) -> Result<Option<ObjectMeta>> {
-        let (store, name) = (Arc::clone(&self.store), url.object_name());
-        match self.run_request(async move { store.head(&name).await }) {
+        let name = url.object_name();
+        match self.run_request(|store| async move { store.head(&name).await }) {
             Ok(metadata) => Ok(Some(metadata)),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(error_while("accessing", url)(error)),
@@ -241,10 +273,10 @@ impl ObjectClient {
 
     /// Starts to read a label of an object, see [`Dir::read_labels`](crate::storage::Dir::read_labels).
     pub(super) fn start_label(&self, url: &ObjectUrl, key: &'static str) -> PendingRequest<Option<String>> {
-        let (store, name) = (Arc::clone(&self.store), url.object_name());
+        let name = url.object_name();
         let mut options = GetOptions { head: true, ..GetOptions::default() };
         options.extensions.insert(WantsTags);
-        self.start_request(async move {
+        self.start_request(|store| async move {
             let answer = match store.get_opts(&name, options).await {
                 // Another program has deleted it since the listing.
                 Err(object_store::Error::NotFound { .. }) => return Ok(None),
@@ -260,10 +292,10 @@ impl ObjectClient {
     /// Returns whether the listing of `dir` contains the object `name`. Only the part of the listing around the name is
     /// read.
     pub(super) fn is_listed(&self, dir: &ObjectUrl, name: &str) -> Result<bool> {
-        let (store, prefix, wanted) = (Arc::clone(&self.store), dir.object_name(), dir.join(name).object_name());
+        let (prefix, wanted) = (dir.object_name(), dir.join(name).object_name());
         // The listing begins after this name.
         let offset = dir.join(name.get(..name.len().saturating_sub(1)).unwrap_or(name)).object_name();
-        let found = self.run_request(async move {
+        let found = self.run_request(|store| async move {
             let mut objects = store.list_with_offset(Some(&prefix), &offset);
             while let Some(object) = objects.try_next().await? {
                 if is_usable(&object) && object.location >= wanted {
@@ -277,16 +309,16 @@ impl ObjectClient {
 
     /// Starts to delete an object. S3 reports no error if it does not exist, but the other stores do.
     pub(super) fn start_delete(&self, url: &ObjectUrl) -> PendingRequest<()> {
-        let (store, name) = (Arc::clone(&self.store), url.object_name());
-        self.start_request(async move { store.delete(&name).await })
+        let name = url.object_name();
+        self.start_request(|store| async move { store.delete(&name).await })
     }
 
     /// Deletes objects below `dir` in bulk, in any order. Returns the objects whose deletion the store has confirmed, which
     /// are none if it lacks or refuses the request.
     pub(super) fn delete_bulk(&self, dir: &ObjectUrl, names: &[String]) -> Result<HashSet<ObjectName>> {
-        let Some(store) = self.bulk_store.clone() else { return Ok(HashSet::new()) };
+        let Some(store) = self.session()?.bucket.bulk_store.clone() else { return Ok(HashSet::new()) };
         let objects: Vec<_> = names.iter().map(|name| dir.join(name).object_name()).collect();
-        let results = self.run_request(async move {
+        let results = self.run_request(|_| async move {
             Ok(store.delete_stream(stream::iter(objects).map(Ok).boxed()).collect::<Vec<_>>().await)
         });
         Ok(results.map_err(error_while("deleting in", dir))?.into_iter().flatten().collect())
@@ -294,8 +326,8 @@ impl ObjectClient {
 
     /// Adds all objects below `url` to `files`, page by page. Their names are relative to `url`.
     pub(super) fn list_objects<F: FileSink>(&self, url: &ObjectUrl, mut files: F) -> Result<F> {
-        let (store, prefix, dir) = (Arc::clone(&self.store), url.object_name(), url.clone());
-        let listed = self.run_request(async move {
+        let (prefix, dir) = (url.object_name(), url.clone());
+        let listed = self.run_request(|store| async move {
             let (mut objects, mut count) = (store.list(Some(&prefix)), 0);
             let (mut offset, mut last) = (None::<ObjectName>, None);
             // Hashes need less memory than names. Equal ones can only hide an error, and never a file.
@@ -332,8 +364,8 @@ impl ObjectClient {
 
     /// Lists the objects and the prefixes directly below `url`.
     pub(super) fn list_level(&self, url: &ObjectUrl) -> Result<(Vec<ListedFile>, Vec<String>)> {
-        let (store, prefix) = (Arc::clone(&self.store), url.object_name());
-        let found = self.run_request(async move { store.list_with_delimiter(Some(&prefix)).await });
+        let prefix = url.object_name();
+        let found = self.run_request(|store| async move { store.list_with_delimiter(Some(&prefix)).await });
         let found = found.map_err(error_while("listing", url))?;
         let files = found.objects.iter().filter(|object| is_usable(object)).map(|object| to_file(url, object));
         let dirs = found.common_prefixes.iter().filter_map(|dir| dir.filename().map(str::to_owned));

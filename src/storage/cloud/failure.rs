@@ -2,7 +2,6 @@
 
 use std::io;
 use std::mem;
-use std::sync::Arc;
 use std::time::SystemTime;
 
 use bbolt::shorten;
@@ -29,12 +28,12 @@ pub(super) fn error_while(
 #[derive(Debug, thiserror::Error)]
 #[error("{source}")]
 struct SignedFailure {
-    origin: Arc<Origin>,
+    origin: Origin,
     source: Box<dyn std::error::Error + Send + Sync>,
 }
 
 /// Adds the origin of the credentials to an error that they may have caused.
-pub(super) fn with_origin(mut error: object_store::Error, origin: Arc<Origin>) -> object_store::Error {
+pub(super) fn with_origin(mut error: object_store::Error, origin: Origin) -> object_store::Error {
     use object_store::Error::{Generic, PermissionDenied, Unauthenticated};
     if let Generic { source, .. } | PermissionDenied { source, .. } | Unauthenticated { source, .. } = &mut error {
         *source = Box::new(SignedFailure { origin, source: mem::replace(source, "".into()) });
@@ -277,7 +276,7 @@ mod tests {
             let source = format!("status 400: <Error><Code>{code}</Code><Message>why</Message></Error>").into();
             let error = object_store::Error::Generic { store: "S3", source };
             let origin = Origin::new("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
-            let message = error_while("reading", &url)(with_origin(error, origin.into())).to_string();
+            let message = error_while("reading", &url)(with_origin(error, origin)).to_string();
             assert!(message.starts_with("reading s3://bucket/x: ") && message.contains(advice), "{message}");
             assert!(message.ends_with(&format!("The store says \"{code}: why\"")), "{message}");
         }

@@ -30,9 +30,7 @@ impl Remote {
     }
 
     pub(in crate::storage) fn outlast_outages(&self) {
-        if let Some(wait) = &self.client.outage_wait {
-            wait.enable();
-        }
+        self.client.outlast_outages();
     }
 
     pub(in crate::storage) fn warn(&self, warning: String) {

@@ -170,7 +170,7 @@ impl ObjectUpload {
     fn commit(&mut self) -> object_store::Result<PutResult> {
         let mut multipart = self.multipart.take().ok_or_else(|| aborted("the upload has ended"))?;
         let request = async move { Ok((multipart.complete().await, multipart)) };
-        let (completed, multipart) = self.client.run_request(CONDITION.scope(self.condition, request))?;
+        let (completed, multipart) = self.client.run_request(|_| CONDITION.scope(self.condition, request))?;
         self.multipart = completed.is_err().then_some(multipart);
         completed
     }
@@ -244,7 +244,7 @@ impl ObjectUpload {
         let free = self.wait_for_parts(MAX_RUNNING_PARTS - 1)?;
         let part = Bytes::from(mem::replace(&mut self.next_part, free.unwrap_or_else(|| Vec::with_capacity(PART_LEN))));
         if let Some(multipart) = self.multipart.as_mut().filter(|_| !part.is_empty()) {
-            self.running_parts.push_back((self.client.start_request(multipart.put_part(into_frames(&part))), part));
+            self.running_parts.push_back((self.client.start_request(|_| multipart.put_part(into_frames(&part))), part));
         }
         Ok(())
     }
@@ -309,7 +309,7 @@ impl Drop for ObjectUpload {
         // Parts that are being sent are cancelled first. Otherwise the store could receive them after the abort.
         self.running_parts.clear();
         if let Some(mut multipart) = self.multipart.take() {
-            self.client.start_request(async move { multipart.abort().await }).wait_at_most(CLEANUP_TIME);
+            self.client.start_request(|_| async move { multipart.abort().await }).wait_at_most(CLEANUP_TIME);
         }
     }
 }
