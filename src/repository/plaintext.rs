@@ -67,7 +67,8 @@ impl Repository {
         match self.catalog() {
             Ok(catalog) => Ok(Encryption::new(&catalog.backups, &catalog.marks).is_on()),
             Err(Error::Io { source, .. })
-                if matches!(source.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
+                if self.location.as_local().is_some()
+                    && matches!(source.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
             {
                 Ok(false)
             }
@@ -86,13 +87,16 @@ impl Repository {
         ))
     }
 
-    /// Fails if a new plaintext file or repository would lie in the folder of an encrypted repository, or below it.
+    /// Fails if a new plaintext file or repository would lie in the folder of an encrypted repository, or below it,
+    /// or would have its name.
     #[cfg(feature = "client")]
     pub fn refuse_around(new: &crate::storage::Location) -> Result<()> {
         // The parent of the working directory is that directory again.
         let dirs = std::iter::successors(new.parent(), |dir| dir.parent().filter(|up| up.to_path() != dir.to_path()));
         let around = Self::containing(new).map(|(found, _)| found).into_iter().chain(dirs.map(|dir| Self::open(&dir)));
-        for repository in around {
+        // A URL without its slash is taken for a file if the repository of that name can't be listed.
+        let namesake = super::bare_url::is_bare_url(new).then(|| Self::open(&new.join("")));
+        for repository in namesake.into_iter().chain(around) {
             match repository.is_encrypted() {
                 Ok(false) => {}
                 Ok(true) => return Err(repository.plaintext_error()),

@@ -97,6 +97,24 @@ def test_a_web_page_is_no_empty_listing(machine, page):
     assert 'a proxy or a firewall, and says "Please sign in"' in done.stderr
 
 
+@pytest.mark.parametrize(
+    ("body", "advice"),
+    [
+        (xml("NoSuchKey", "No."), "check AWS_ENDPOINT_URL, and remove the bucket bucket from it"),
+        (PAGE, "a proxy or a firewall may have answered; check these, and AWS_ENDPOINT_URL"),
+    ],
+    ids=["bucket in the endpoint", "proxy"],
+)
+def test_a_listing_that_is_not_found_blames_the_endpoint(machine, body, advice):
+    machine.store.raw = raw_answer(404, body)
+    machine.set(**KEYS)
+
+    with pytest.raises(OSError, match=advice) as raised:
+        dcos_etcd.Repository("s3://bucket/etcd/").list()
+
+    assert not isinstance(raised.value, FileNotFoundError)
+
+
 def test_the_region_of_a_store_has_no_control_characters(machine):
     body = "<Error><Code>AuthorizationHeaderMalformed</Code><Region>eu\x1b[2J\nwest</Region></Error>"
     machine.store.raw = raw_answer(400, body)

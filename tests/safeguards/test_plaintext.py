@@ -200,24 +200,45 @@ def test_an_empty_list_of_recipients_is_refused(member, tmp_path, name):
 
 
 @pytest.mark.parametrize(
-    "command", ["backup {repository}", "backup {file}", "export {archive} {file}", "record {repository}"]
+    ("fault", "reason"),
+    [
+        ("400 BadRequest", "the request was refused"),
+        ("404 <html>nginx</html>", "HTTP status 404 Not Found, without an error code of a store"),
+        ("404 NoSuchBucket", "the bucket backups does not exist"),
+    ],
+    ids=["400", "page", "bucket"],
 )
-def test_a_failed_listing_lets_no_plaintext_through(member, archive, object_store, command):
-    repository = dcos_etcd.Repository(f"{object_store.url}/{uuid4()}/")
+@pytest.mark.parametrize(
+    "command",
+    ["backup {repository}/", "backup {repository}", "backup {file}", "export {archive} {file}", "record {repository}/"],
+)
+def test_a_failed_listing_lets_no_plaintext_through(member, archive, object_store, command, fault, reason):
+    name = str(uuid4())
+    url = f"{object_store.url}/{name}"
+    repository = dcos_etcd.Repository(f"{url}/")
     repository.backup(recipients=KEY, **member.access)
-    file = f"{repository.path.rstrip('/')}/by-hand.tar.zst"
-    words = [word.format(repository=repository.path, file=file, archive=archive) for word in command.split()]
+    words = [word.format(repository=url, file=f"{url}/by-hand.tar.zst", archive=archive) for word in command.split()]
     flags, writes = [] if "export" in words else cluster_flags(member.access), []
 
     def fail_listing(request):
         writes.extend([request] * request.startswith(("PUT", "POST")))
-        return "400 BadRequest" if "list-type" in request else None
+        return fault if "list-type" in request and name in request else None
 
     with FaultyHttpProxy(object_store.endpoint, fail_listing) as proxy:
         done = call_main(*words, *flags, AWS_ENDPOINT_URL=proxy.url)
 
     assert (done.returncode, writes) == (1, []), done.stderr
-    assert "snapshots: the request was refused" in done.stderr
+    assert f"snapshots: {reason}" in done.stderr
+
+
+def test_a_key_that_is_limited_to_its_folder_stores_plaintext(member, object_store):
+    name = str(uuid4())
+
+    with FaultyHttpProxy(object_store.endpoint, lambda line: None if name in line else "403 AccessDenied") as proxy:
+        url = f"{object_store.url}/parent/{name}/a.tar.zst"
+        done = call_main("backup", url, *cluster_flags(member.access), AWS_ENDPOINT_URL=proxy.url)
+
+    assert (done.returncode, dcos_etcd.verify(url).ok) == (0, True), done.stderr
 
 
 @pytest.mark.parametrize("command", ["backup", "backup --dry-run", "record"])

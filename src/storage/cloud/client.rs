@@ -18,7 +18,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::AbortHandle;
 
 use super::access::{Bucket, connect};
-use super::failure::{aborted, error_while, with_origin, wrong_length};
+use super::failure::{aborted, error_while, listing_error, with_origin, wrong_length};
 use super::listing::is_usable;
 use super::tags::{Tags, WantsTags};
 use super::url::ObjectUrl;
@@ -304,7 +304,7 @@ impl ObjectClient {
             }
             Ok(false)
         });
-        found.map_err(error_while("listing", dir))
+        found.map_err(listing_error(dir))
     }
 
     /// Starts to delete an object. S3 reports no error if it does not exist, but the other stores do.
@@ -359,14 +359,14 @@ impl ObjectClient {
                 offset = Some(end);
             }
         });
-        listed.map_err(error_while("listing", url))
+        listed.map_err(listing_error(url))
     }
 
     /// Lists the objects and the prefixes directly below `url`.
     pub(super) fn list_level(&self, url: &ObjectUrl) -> Result<(Vec<ListedFile>, Vec<String>)> {
         let prefix = url.object_name();
         let found = self.run_request(|store| async move { store.list_with_delimiter(Some(&prefix)).await });
-        let found = found.map_err(error_while("listing", url))?;
+        let found = found.map_err(listing_error(url))?;
         let files = found.objects.iter().filter(|object| is_usable(object)).map(|object| to_file(url, object));
         let dirs = found.common_prefixes.iter().filter_map(|dir| dir.filename().map(str::to_owned));
         Ok((files.collect(), dirs.collect()))

@@ -24,6 +24,25 @@ pub(super) fn error_while(
     move |error| Error::Io { action: failed_action, path: url.to_path(), source: to_io_error(&error, &url) }
 }
 
+/// Does the same as [`error_while`] for a listing, which counts as not found only if its bucket is missing.
+///
+/// A store lists a prefix without objects as empty. So any other 404 says nothing about the objects, and must not let
+/// an encrypted repository pass for a missing one.
+pub(super) fn listing_error(url: &ObjectUrl) -> impl FnOnce(object_store::Error) -> Error + use<> {
+    let convert = error_while("listing", url);
+    move |error| match error {
+        object_store::Error::NotFound { .. } if !lacks_bucket(&error) => {
+            convert(object_store::Error::Generic { store: "client", source: NoListing(error).into() })
+        }
+        _ => convert(error),
+    }
+}
+
+/// A listing was answered with the status 404.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct NoListing(object_store::Error);
+
 /// The failure of a request, with the origin of its credentials.
 #[derive(Debug, thiserror::Error)]
 #[error("{source}")]
@@ -116,7 +135,7 @@ fn explain(error: &object_store::Error, answer: &Answer, url: &ObjectUrl) -> (Ca
     let unknown = Origin::new("the credentials");
     let origin = find_cause::<SignedFailure>(error).map_or(&unknown, |failure| &failure.origin);
     let (bucket, credentials, endpoint) = (&url.bucket, &origin.name, url.service.endpoint_variable());
-    // The error of a listing has the same variant for every status.
+    // Some requests have the same variant of error for every status.
     let is_denied = matches!(error, StoreError::PermissionDenied { .. } | StoreError::Unauthenticated { .. })
         || ["401", "403"].iter().any(|status| answer.status().starts_with(status));
     if let Some(how) = describe_expiry(answer, origin).filter(|_| is_denied || !answer.code().is_empty()) {
@@ -148,6 +167,13 @@ fn explain(error: &object_store::Error, answer: &Answer, url: &ObjectUrl) -> (Ca
         StoreError::NotFound { .. } => (
             Cause::Other(io::ErrorKind::NotFound),
             "there is no such object; add a slash at the end if it is a repository".to_owned(),
+        ),
+        // With the bucket in the endpoint too, the store takes the listing for the read of an object with that name.
+        _ if find_cause::<NoListing>(error).is_some() && !answer.is_foreign() => (
+            OTHER,
+            format!(
+                "{status}; check {endpoint}, and remove the bucket {bucket} from it if the address contains that name"
+            ),
         ),
         _ if is_denied && answer.is_foreign() => (Cause::Denied, format!("access denied: {status}")),
         _ if is_denied => (
