@@ -1,14 +1,18 @@
 """An error has the store's own reason and no secret, and servers that bend the protocol work."""
 
 import re
+from urllib.parse import unquote
+from uuid import uuid4
 
 import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import make_snapshot
-from support.command_line import call_main
+from support.command_line import call_main, cluster_flags
+from support.faults.faulty_servers import FaultyHttpProxy
 from support.stores.cloud_machine import KEYS, SECRET
 from support.stores.http_server import raw_answer
+from support.stores.object_stores import BUCKET
 
 TOKEN = f"{SECRET}/of+session=="
 S3 = {**KEYS, "AWS_SESSION_TOKEN": TOKEN}
@@ -161,3 +165,65 @@ def test_a_range_with_the_status_200_is_taken_only_if_it_is_the_requested_one(ma
 
     assert (done.returncode, message is None or message in done.stderr) == (1 if fault else 0, True), done.stderr
     assert "corrupt" not in done.stderr
+
+
+@pytest.fixture
+def ceph_folder(object_store, monkeypatch):
+    """The URL of a folder in a store that denies the read of a missing object, and all requests outside the folder."""
+    client, folder = object_store.connect(), str(uuid4())
+
+    def deny(request):
+        method, path = request.split()
+        if method in {"GET", "HEAD"} and "?" not in path:
+            key = unquote(path).removeprefix(f"/{BUCKET}/")
+            listed = client.list_objects_v2(Bucket=BUCKET, Prefix=key).get("Contents", [])
+            return None if key in [found["Key"] for found in listed] else "403 AccessDenied"
+        return None if folder in path or path.endswith("?delete") else "403 AccessDenied"
+
+    with FaultyHttpProxy(object_store.endpoint, deny) as proxy:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", proxy.url)
+        yield f"{object_store.url}/{folder}/"
+
+
+def test_a_job_works_if_the_read_of_a_missing_object_is_denied(ceph_folder, small_cluster, tmp_path):
+    job = ["backup", ceph_folder, "--keep-daily=14", "--max-age=2h", *cluster_flags(small_cluster.access)]
+
+    for command in (job, ["check", ceph_folder], ["copy", ceph_folder, tmp_path / "copy"]):
+        done = call_main(*command)
+        assert done.returncode == 0, done.stderr
+
+    assert len(dcos_etcd.Repository(ceph_folder).list().snapshots) == 1
+
+
+def test_a_denied_name_that_is_not_listed_is_free(ceph_folder, small_cluster):
+    url = f"{ceph_folder}a.tar.zst"
+
+    with pytest.raises(FileNotFoundError, match="no such object"):
+        dcos_etcd.status(url)
+    done = call_main("backup", url, "--dry-run", *cluster_flags(small_cluster.access))
+
+    assert (done.returncode, "denied" in done.stdout + done.stderr) == (0, False), done.stderr
+
+
+@pytest.mark.parametrize("name", ["a.db", "a.db.é", "a"])
+def test_a_denied_object_that_is_listed_is_not_missing(object_store, name):
+    key = f"{uuid4()}/{name}"
+    object_store.connect().put_object(Bucket=BUCKET, Key=key, Body=b"x")
+
+    with FaultyHttpProxy(object_store.endpoint, lambda line: None if "?" in line else "403 AccessDenied") as proxy:
+        done = call_main("status", f"{object_store.url}/{key}", AWS_ENDPOINT_URL=proxy.url)
+
+    assert (done.returncode, "access denied" in done.stderr) == (1, True), done.stderr
+
+
+def test_a_dry_run_finds_the_region_although_the_answer_to_head_has_no_body(object_store, small_cluster):
+    def demand_region(_request):
+        if "/garage/s3/" in proxy.authorizations[-1]:
+            return None
+        return "400 <Error><Code>AuthorizationHeaderMalformed</Code><Region>garage</Region></Error>"
+
+    command = ["backup", f"{object_store.url}/{uuid4()}.tar.zst", "--dry-run", "--no-encryption"]
+    with FaultyHttpProxy(object_store.endpoint, demand_region) as proxy:
+        done = call_main(*command, *cluster_flags(small_cluster.access), AWS_ENDPOINT_URL=proxy.url)
+
+    assert done.returncode == 0, done.stderr

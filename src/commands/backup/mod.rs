@@ -346,6 +346,7 @@ async fn attempt(
         }
         // The archive is complete, but a repository does not list it without its manifest.
         uncancellable(|| publisher.publish(&mut saved, decision.as_ref(), observation, &mut reset))?;
+        publisher.note_write_only(&mut saved.report.warnings);
         publisher.finish(&mut saved.report, reset);
     }
     saved.report.warnings.push_each(WarningId::Store, location.take_warnings());

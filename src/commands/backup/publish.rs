@@ -22,6 +22,7 @@ use crate::repository::{
 use crate::snapshot::file::{Manifest, SnapshotFileFormat};
 use crate::snapshot::verify::HashedEntry;
 use crate::storage::Location;
+use crate::storage::cloud::Remote;
 use crate::storage::encryption::{self, Recipients};
 
 /// A complete archive.
@@ -73,6 +74,15 @@ impl Publisher {
             include: options.include.clone(),
             started_at_millis,
         })
+    }
+
+    /// Adds the warning of a denied listing if the key may list, but not read. A job then leaves out its check, which
+    /// would report each backup as unreadable.
+    pub(super) fn note_write_only(&self, warnings: &mut Warnings) {
+        let is_write_only = self.repository.location().as_remote().is_some_and(Remote::is_write_only);
+        if is_write_only && !warnings.iter().any(|warning| warning.id == WarningId::ListingDenied) {
+            warnings.push(WarningId::ListingDenied, "the repository can't be checked, because the key may not read it");
+        }
     }
 
     /// Returns the warnings that are known before the download.

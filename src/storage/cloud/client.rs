@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
+use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -18,7 +19,8 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::AbortHandle;
 
 use super::access::{Bucket, connect};
-use super::failure::{aborted, error_while, listing_error, with_origin, wrong_length};
+use super::answer::Answer;
+use super::failure::{aborted, error_while, is_denial, listing_error, with_origin, wrong_length};
 use super::listing::is_usable;
 use super::tags::{Tags, WantsTags};
 use super::url::ObjectUrl;
@@ -56,6 +58,8 @@ pub(super) struct ObjectClient {
     variables: Variables,
     session: PerProcess<Session>,
     warnings: Mutex<Vec<String>>,
+    /// Whether the credentials were not permitted to read the last upload back.
+    pub(super) is_write_only: AtomicBool,
 }
 
 /// The threads and the connections that a client has in one process.
@@ -138,6 +142,7 @@ impl ObjectClient {
             variables: Variables::current(),
             session: PerProcess::new(),
             warnings: Mutex::default(),
+            is_write_only: AtomicBool::new(false),
         };
         client.session()?;
         Ok(client)
@@ -232,18 +237,39 @@ impl ObjectClient {
         })
     }
 
+    /// Runs the first read of an object. If the read is denied, and the object is not listed, the error is `NotFound`.
+    ///
+    /// Ceph answers 403 for a missing object if the key may list only its own folder.
+    pub(super) fn read_or_missing<T>(
+        &self,
+        url: &ObjectUrl,
+        read: impl Fn() -> object_store::Result<T>,
+    ) -> object_store::Result<T> {
+        match read() {
+            Err(denial) if is_denial(&denial, url) => match self.is_listed(url) {
+                Ok(false) => Err(object_store::Error::NotFound { path: url.key.clone(), source: "not listed".into() }),
+                // The object may have been created since the first read.
+                Ok(true) => read(),
+                Err(_) => Err(denial),
+            },
+            result => result,
+        }
+    }
+
     /// Reads a whole object.
     pub(super) fn read_object(&self, url: &ObjectUrl, max_len: u64) -> Result<Vec<u8>> {
-        let name = url.object_name();
-        let bytes = self.run_request(|store| async move {
-            let answer = store.get(&name).await?;
-            if answer.meta.size > max_len {
-                let source = format!("larger than {} MiB", max_len >> 20).into();
-                return Err(object_store::Error::Generic { store: "client", source });
-            }
-            receive_body(answer).await
-        });
-        bytes.map(Vec::from).map_err(error_while("reading", url))
+        let read = || {
+            let name = url.object_name();
+            self.run_request(|store| async move {
+                let answer = store.get(&name).await?;
+                if answer.meta.size > max_len {
+                    let source = format!("larger than {} MiB", max_len >> 20).into();
+                    return Err(object_store::Error::Generic { store: "client", source });
+                }
+                receive_body(answer).await
+            })
+        };
+        self.read_or_missing(url, read).map(Vec::from).map_err(error_while("reading", url))
     }
 
     /// Creates or replaces an object. The request has no condition, so it can be sent again after a
@@ -264,7 +290,17 @@ impl ObjectClient {
     /// Returns the size and the ETag of an object, or `None` if it does not exist.
     pub(super) fn find_object(&self, url: &ObjectUrl) -> Result<Option<ObjectMeta>> {
         let name = url.object_name();
-        match self.run_request(|store| async move { store.head(&name).await }) {
+        let found = match self.run_request(|store| async move { store.head(&name).await }) {
+            // The answer to HEAD has no body. Only that to a read names the bucket's region, or distinguishes a wrong key
+            // from a missing permission.
+            Err(error)
+                if matches!(Answer::of(&error).status(), "400 Bad Request" | "401 Unauthorized" | "403 Forbidden") =>
+            {
+                self.read_or_missing(url, || self.read_range(url, 0..1)).map(|(_, metadata)| metadata)
+            }
+            found => found,
+        };
+        match found {
             Ok(metadata) => Ok(Some(metadata)),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(error_while("accessing", url)(error)),
@@ -289,12 +325,15 @@ impl ObjectClient {
         })
     }
 
-    /// Returns whether the listing of `dir` contains the object `name`. Only the part of the listing around the name is
+    /// Returns whether the listing of its folder contains an object. Only the part of the listing around the name is
     /// read.
-    pub(super) fn is_listed(&self, dir: &ObjectUrl, name: &str) -> Result<bool> {
-        let (prefix, wanted) = (dir.object_name(), dir.join(name).object_name());
+    pub(super) fn is_listed(&self, url: &ObjectUrl) -> Result<bool> {
+        let dir = url.folder();
+        let (prefix, wanted) = (dir.object_name(), url.object_name());
         // The listing begins after this name.
-        let offset = dir.join(name.get(..name.len().saturating_sub(1)).unwrap_or(name)).object_name();
+        let mut before = url.clone();
+        before.key.pop();
+        let offset = before.object_name();
         let found = self.run_request(|store| async move {
             let mut objects = store.list_with_offset(Some(&prefix), &offset);
             while let Some(object) = objects.try_next().await? {
@@ -304,7 +343,7 @@ impl ObjectClient {
             }
             Ok(false)
         });
-        found.map_err(listing_error(dir))
+        found.map_err(listing_error(&dir))
     }
 
     /// Starts to delete an object. S3 reports no error if it does not exist, but the other stores do.

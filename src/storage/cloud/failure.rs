@@ -103,10 +103,14 @@ pub fn has_expired_credentials(error: &Error) -> bool {
     has_cause(error, Cause::Expired)
 }
 
-/// Returns whether a request has failed for lack of a permission. The answer to `HEAD` has no error code, so there a
-/// wrong key looks the same.
+/// Returns whether a request has failed for lack of a permission.
 pub(crate) fn lacks_permission(error: &Error) -> bool {
     has_cause(error, Cause::Denied)
+}
+
+/// Does the same as [`lacks_permission`] for an error that is not converted yet.
+pub(super) fn is_denial(error: &object_store::Error, url: &ObjectUrl) -> bool {
+    explain(error, &Answer::of(error), url).0 == Cause::Denied
 }
 
 /// Returns whether the store has answered that the bucket does not exist.

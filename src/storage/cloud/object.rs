@@ -66,7 +66,7 @@ impl ObjectSource {
         let client = Arc::clone(client);
         // The end is read with a second request, because not every store can read the last bytes of an object whose
         // length is unknown.
-        let answer = client.read_range(url, 0..EDGE_LEN);
+        let answer = client.read_or_missing(url, || client.read_range(url, 0..EDGE_LEN));
         let (start, metadata) = answer.map_err(error_while("reading", url))?;
         let mut source = Self {
             client,

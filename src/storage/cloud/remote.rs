@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::client::ObjectClient;
 use super::failure::{error_while, wrong_length};
@@ -45,6 +46,11 @@ impl Remote {
         Ok(self.file_name().is_some() && self.client.find_object(&self.url)?.is_some())
     }
 
+    /// Returns whether the read of the last upload to this bucket was denied.
+    pub fn is_write_only(&self) -> bool {
+        self.client.is_write_only.load(Ordering::Relaxed)
+    }
+
     pub(in crate::storage) fn take_warnings(&self) -> Vec<String> {
         std::mem::take(&mut self.client.warnings())
     }
@@ -55,8 +61,7 @@ impl Remote {
 
     pub(in crate::storage) fn parent(&self) -> Option<Self> {
         self.file_name()?;
-        let key = self.url.key.rsplit_once('/').map_or("", |(parent, _)| parent).to_owned();
-        Some(Self { url: ObjectUrl { key, ..self.url.clone() }, client: Arc::clone(&self.client) })
+        Some(Self { url: self.url.folder(), client: Arc::clone(&self.client) })
     }
 
     pub(in crate::storage) fn file_name(&self) -> Option<&str> {
@@ -79,7 +84,7 @@ impl Remote {
 
     /// Returns whether the listing of this prefix contains `name`.
     pub(in crate::storage) fn is_listed(&self, name: &str) -> Result<bool> {
-        self.client.is_listed(&self.url, name)
+        self.client.is_listed(&self.url.join(name))
     }
 
     pub(in crate::storage) fn read(&self, max_len: u64) -> Result<Vec<u8>> {
@@ -96,8 +101,10 @@ impl Remote {
 
     /// Reads the first byte of the object.
     pub(in crate::storage) fn check_readable(&self) -> Result<()> {
-        let read = self.client.start_read(&self.url, 0..1, None).wait();
-        read.map(drop).map_err(error_while("reading", &self.url))
+        self.client
+            .read_or_missing(&self.url, || self.client.read_range(&self.url, 0..1))
+            .map(drop)
+            .map_err(error_while("reading", &self.url))
     }
 
     pub(in crate::storage) fn has_labels(&self) -> bool {

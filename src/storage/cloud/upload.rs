@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::mem;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -107,8 +108,7 @@ impl ObjectUpload {
     /// Returns whether the store refuses to replace an object next to `url`. Some stores ignore the condition, and only
     /// an attempt shows that. The first attempt in a folder creates the object.
     fn honors_condition(client: &Arc<ObjectClient>, url: &ObjectUrl) -> Result<bool> {
-        let folder = url.key.rsplit_once('/').map_or("", |(folder, _)| folder);
-        let url = ObjectUrl { key: folder.to_owned(), ..url.clone() }.join(PROBE_NAME);
+        let url = url.folder().join(PROBE_NAME);
         for _ in 0..2 {
             let mut probe = match Self::begin(client, &url, Condition::Required) {
                 Err(error) if lacks_permission(&error) => break,
@@ -181,7 +181,9 @@ impl ObjectUpload {
         let completed = self.commit();
         let own_e_tag = completed.as_ref().ok().and_then(|object| object.e_tag.as_deref());
         let path = self.url.to_path();
-        match (self.compare(expected_suffix, own_e_tag), completed) {
+        let stored = self.compare(expected_suffix, own_e_tag);
+        self.client.is_write_only.store(stored.as_ref().is_err_and(lacks_permission), Ordering::Relaxed);
+        match (stored, completed) {
             // An error of `complete` is ignored, because the answer can be lost after the object was completed.
             (Ok(StoredObject::Correct), _) => {
                 self.multipart = None;
@@ -271,17 +273,9 @@ impl ObjectUpload {
 
 /// Fails if the object exists. Returns false if the credentials don't permit this check.
 fn check_absent(client: &ObjectClient, url: &ObjectUrl) -> Result<bool> {
-    let exists = match client.find_object(url) {
-        // Only the answer to a read distinguishes a wrong key from a missing permission.
-        Err(error) if lacks_permission(&error) => match client.read_range(url, 0..1) {
-            Err(object_store::Error::NotFound { .. }) => Ok(false),
-            read => read.map(|_| true).map_err(error_while("accessing", url)),
-        },
-        found => found.map(|object| object.is_some()),
-    };
-    match exists {
-        Ok(false) => Ok(true),
-        Ok(true) => Err(Error::ArchiveExists { path: url.to_path() }),
+    match client.find_object(url) {
+        Ok(None) => Ok(true),
+        Ok(Some(_)) => Err(Error::ArchiveExists { path: url.to_path() }),
         Err(error) if lacks_permission(&error) => Ok(false),
         Err(error) => Err(error),
     }

@@ -99,6 +99,11 @@ impl ObjectUrl {
         Self { key, ..self.clone() }
     }
 
+    /// Returns the folder that contains this URL. A bucket is its own folder.
+    pub(super) fn folder(&self) -> Self {
+        Self { key: self.key.rsplit_once('/').map_or("", |(folder, _)| folder).to_owned(), ..self.clone() }
+    }
+
     /// Returns the name of the object for the crate `object_store`.
     pub(super) fn object_name(&self) -> ObjectName {
         // Names that come from `ObjectUrl::parse` are valid. In other names, `ObjectName::from` replaces the invalid

@@ -241,7 +241,7 @@ class Upkeep:
                 try:
                     check = await run(task)
                 except PermissionError as error:
-                    # A backup into an empty repository reads nothing, so only the check meets the limits of its key.
+                    # A backup does not read all that the check needs, so its key can have further limits.
                     if report.backup is None or settings.must_read:
                         raise
                     reason = describe_failure("check", error).message
