@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from datetime import timedelta
+from email.utils import formatdate
+from urllib.parse import parse_qs, unquote, urlsplit
 from uuid import uuid4
 
 import pytest
@@ -11,6 +14,7 @@ import dcos_etcd
 from support.command_line import call_main
 from support.faults.faulty_servers import FaultyHttpProxy
 from support.stores.fake_backups import add_fake_backup, add_fake_changes
+from support.stores.http_server import raw_answer
 from support.stores.object_stores import BUCKET
 
 
@@ -71,12 +75,90 @@ def test_deletes_archives_then_manifests_then_changes(prune, allowed, left) -> N
 
 
 @pytest.mark.any_store
-def test_prunes_several_backups_in_any_store(object_store, etcd_state) -> None:
+@pytest.mark.parametrize("count", [2, 3], ids=["single", "bulk"])
+def test_prunes_backups_in_any_store(object_store, etcd_state, count) -> None:
     repository = dcos_etcd.Repository(f"{object_store.url}/{uuid4()}")
-    for _ in range(3):
+    for _ in range(count):
         repository.backup(**etcd_state.access)
     newest = repository.list().snapshots[-1]
 
     repository.prune(keep_last=1, keep_within=0)
 
     assert repository.list().snapshots == (newest,)
+
+
+class BusyContainer:
+    """Lets `store` serve the directory `root` as a container of Azure.
+
+    All deletions inside a batch fail, and so does the first single deletion of each archive.
+    """
+
+    def __init__(self, store, root, has_batches):
+        self.store, self.root, self.has_batches, self.date = store, root, has_batches, formatdate(usegmt=True)
+
+    def answer(self, path, headers):
+        method, _, body = self.store.requests[-1]
+        url = urlsplit(path)
+        query, file = parse_qs(url.query), self.root / unquote(url.path).partition(f"/{BUCKET}/")[2]
+        if query.get("comp") == ["list"]:
+            return self.list_blobs(query.get("prefix", [""])[0])
+        if method == "POST":
+            return self.refuse_batch(body) if self.has_batches else raw_answer(400)
+        if method == "PUT":
+            file.write_text(body)
+            return raw_answer(201, ETag="1")
+        if not file.exists():
+            return raw_answer(404)
+        return self.read(file, headers["Range"]) if method == "GET" else self.delete(file)
+
+    def list_blobs(self, prefix):
+        blobs = "".join(
+            f"<Blob><Name>{file.relative_to(self.root)}</Name><Properties><Last-Modified>{self.date}</Last-Modified>"
+            f"<Content-Type>x</Content-Type><Content-Length>{file.stat().st_size}</Content-Length></Properties></Blob>"
+            for file in sorted(self.root.glob(f"{prefix}*.*"))
+        )
+        return raw_answer(200, f"<EnumerationResults><Blobs>{blobs}</Blobs></EnumerationResults>")
+
+    def refuse_batch(self, body):
+        parts = "".join(
+            f"--b\r\nContent-ID: {number}\r\n\r\nHTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n\r\n"
+            for number in range(body.count("DELETE /"))
+        )
+        return raw_answer(202, f"{parts}--b--\r\n", Content_Type="multipart/mixed; boundary=b")
+
+    def read(self, file, span):
+        content, headers = file.read_bytes(), {"ETag": "1", "Last_Modified": self.date}
+        if not span:
+            return raw_answer(200, content, **headers)
+        first, last = (min(int(end), len(content) - 1) for end in re.findall(r"\d+", span))
+        headers["Content_Range"] = f"bytes {first}-{last}/{len(content)}"
+        return raw_answer(206, content[first : last + 1], **headers)
+
+    def delete(self, file):
+        if file.suffix == ".zst" and self.store.requests.count(self.store.requests[-1]) == 1:
+            return raw_answer(503, "<Error><Code>ServerBusy</Code></Error>")
+        file.unlink()
+        return raw_answer(202)
+
+
+@pytest.mark.parametrize("has_batches", [True, False], ids=["busy", "no batches"])
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"AZURE_STORAGE_ACCOUNT": "account", "AZURE_STORAGE_KEY": "a2V5"},
+        {"AZURE_STORAGE_ACCOUNT": "account", "AZURE_STORAGE_SAS_TOKEN": "sv=1&sig=x"},
+        {"AZURE_STORAGE_USE_EMULATOR": "true", "AZURITE_BLOB_STORAGE_URL": "$STORE"},
+    ],
+    ids=["key", "token", "emulator"],
+)
+def test_repeats_a_deletion_in_azure(machine, small_cluster, tmp_path, settings, has_batches) -> None:
+    local = dcos_etcd.Repository(tmp_path / "container" / "etcd")
+    for _ in range(3):
+        local.backup(**small_cluster.access)
+    newest = local.list().snapshots[-1]
+    machine.store.answer_with = BusyContainer(machine.store, tmp_path / "container", has_batches).answer
+    machine.set(**settings)
+
+    dcos_etcd.Repository(f"az://{BUCKET}/etcd/").prune(keep_last=1, keep_within=0)
+
+    assert {file.name for file in newest.path.parent.iterdir()} == {newest.path.name, f"{newest.name}.json"}

@@ -20,10 +20,11 @@ use tokio::task::AbortHandle;
 
 use super::access::{Bucket, connect};
 use super::answer::Answer;
+use super::blob::BlobRequest;
 use super::failure::{aborted, error_while, is_denial, listing_error, with_origin, wrong_length};
 use super::listing::is_usable;
-use super::tags::{Tags, WantsTags};
-use super::url::ObjectUrl;
+use super::tags::Tags;
+use super::url::{ObjectService, ObjectUrl};
 use super::variables::Variables;
 use crate::base::error::{Error, Result};
 use crate::base::per_process::PerProcess;
@@ -310,10 +311,8 @@ impl ObjectClient {
     /// Starts to read a label of an object, see [`Dir::read_labels`](crate::storage::Dir::read_labels).
     pub(super) fn start_label(&self, url: &ObjectUrl, key: &'static str) -> PendingRequest<Option<String>> {
         let name = url.object_name();
-        let mut options = GetOptions { head: true, ..GetOptions::default() };
-        options.extensions.insert(WantsTags);
         self.start_request(|store| async move {
-            let answer = match store.get_opts(&name, options).await {
+            let answer = match store.get_opts(&name, BlobRequest::Tags.into()).await {
                 // Another program has deleted it since the listing.
                 Err(object_store::Error::NotFound { .. }) => return Ok(None),
                 answer => answer?,
@@ -346,10 +345,15 @@ impl ObjectClient {
         found.map_err(listing_error(&dir))
     }
 
-    /// Starts to delete an object. S3 reports no error if it does not exist, but the other stores do.
+    /// Starts to delete an object with a plain `DELETE`. S3 reports no error if it does not exist, but the other stores do.
     pub(super) fn start_delete(&self, url: &ObjectUrl) -> PendingRequest<()> {
-        let name = url.object_name();
-        self.start_request(|store| async move { store.delete(&name).await })
+        let (name, service) = (url.object_name(), url.service);
+        self.start_request(|store| async move {
+            match service {
+                ObjectService::AzureBlobStorage => store.get_opts(&name, BlobRequest::Delete.into()).await.map(drop),
+                ObjectService::S3 | ObjectService::GoogleCloudStorage => store.delete(&name).await,
+            }
+        })
     }
 
     /// Deletes objects below `dir` in bulk, in any order. Returns the objects whose deletion the store has confirmed, which

@@ -3,11 +3,12 @@
 //! The crate `object_store` has this condition only for objects that are sent in one request. So it is added to the
 //! request that completes an upload in parts, on its way to the store.
 
-use http::header::{AUTHORIZATION, IF_NONE_MATCH};
+use http::header::IF_NONE_MATCH;
 use http::{HeaderValue, Method};
 use object_store::client::HttpRequest;
 
 use super::answer::Answer;
+use super::blob::has_shared_key;
 
 /// How much an upload depends on the condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,9 +33,7 @@ pub(super) fn add_to(request: &HttpRequest) -> Option<(HttpRequest, bool)> {
     let completes =
         (request.method() == Method::POST && query.contains("uploadId=")) || query.contains("comp=blocklist");
     // The signature of an account key of Azure covers this header. Such a key may always read.
-    let is_sealed =
-        request.headers().get(AUTHORIZATION).is_some_and(|value| value.as_bytes().starts_with(b"SharedKey"));
-    (completes && !is_sealed).then(|| {
+    (completes && !has_shared_key(request)).then(|| {
         let mut request = request.clone();
         request.headers_mut().insert(IF_NONE_MATCH, HeaderValue::from_static("*"));
         (request, condition == Condition::Preferred)

@@ -8,6 +8,7 @@
 
 mod access;
 mod answer;
+mod blob;
 mod client;
 mod condition;
 mod connection;

@@ -135,7 +135,8 @@ impl Remote {
     pub(in crate::storage) fn delete_all(&self, names: &[String]) -> Result<()> {
         for batch in names.chunks(BULK_LEN) {
             let deleted = if batch.len() > 1 { self.client.delete_bulk(&self.url, batch)? } else { HashSet::new() };
-            // Every store can delete a single object, and the error of this request names the object and the cause.
+            // Every store can delete a single object. This request is retried, unlike a failure inside a batch, and its
+            // error names the object and the cause.
             let mut remaining = batch.iter().filter(|name| !deleted.contains(&self.url.join(name).object_name()));
             remaining.try_for_each(|name| self.delete(name))?;
         }

@@ -77,4 +77,4 @@ class _RequestHandler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(answer)
 
-    do_POST = do_PUT = do_GET  # noqa: N815 - name of the base class
+    do_DELETE = do_POST = do_PUT = do_GET  # noqa: N815 - name of the base class

@@ -14,9 +14,9 @@ use super::provider::{Lease, Provider, explained, named, parse_end, renewing};
 use super::service::{Service, printable};
 use super::{Bucket, Options, Origin, RETRIES, incomplete, unsupported};
 use crate::base::error::{Error, Result};
+use crate::storage::cloud::blob::BlobClient;
 use crate::storage::cloud::http::HttpsClient;
 use crate::storage::cloud::setting::{Setting, home_path};
-use crate::storage::cloud::tags::TagReader;
 use crate::storage::cloud::variables;
 
 /// Variables of other tools that mean the same as an option.
@@ -38,6 +38,9 @@ const OTHER_LOGINS: [&str; 4] =
 const CLI_ADVICE: &str = "log in with 'az login' and set AZURE_USE_AZURE_CLI=true, or set AZURE_STORAGE_SAS_TOKEN";
 
 const MANAGED_IDENTITY: &str = "managed_identity";
+
+/// The default account of the emulator, which alone needs no name.
+const EMULATOR_ACCOUNT: &str = "devstoreaccount1";
 
 pub(super) fn connect(container: &str) -> Result<Bucket> {
     let mut options = Options::from_env("AZURE_")?;
@@ -68,18 +71,18 @@ pub(super) fn connect(container: &str) -> Result<Bucket> {
 
     let client = HttpsClient::new(None)?;
     let outage_wait = Some(client.outage_wait());
-    let mut builder = MicrosoftAzureBuilder::new().with_container_name(container).with_credential_type(kind.as_str());
-    if options.is_on(Key::UseEmulator)? {
-        builder = builder.with_http_connector(client);
+    let builder = MicrosoftAzureBuilder::new().with_container_name(container).with_credential_type(kind.as_str());
+    let provider = if options.is_on(Key::UseEmulator)? {
+        let builder = builder.clone().with_http_connector(client.clone());
+        let store = options.build(&builder, MicrosoftAzureBuilder::with_config, MicrosoftAzureBuilder::build)?;
+        Arc::clone(store.credentials())
     } else {
         let provider = credentials(&mut options, &builder, &kind, &client)?;
-        let provider =
-            if kind == MANAGED_IDENTITY { explained(provider, no_credentials) } else { named(provider, &origin) };
-        let account = options.get(Key::AccountName).map_or_default(|name| name.text.clone());
-        let reader = TagReader { client, credentials: Arc::clone(&provider), account };
-        builder = builder.with_credentials(provider).with_http_connector(reader);
-    }
-    let builder = builder.with_retry(RETRIES);
+        if kind == MANAGED_IDENTITY { explained(provider, no_credentials) } else { named(provider, &origin) }
+    };
+    let account = options.get(Key::AccountName).map_or(EMULATOR_ACCOUNT, |name| &name.text).to_owned();
+    let client = BlobClient { client, credentials: Arc::clone(&provider), account };
+    let builder = builder.with_credentials(provider).with_http_connector(client).with_retry(RETRIES);
     let store: Arc<dyn ObjectStore> =
         Arc::new(options.build(&builder, MicrosoftAzureBuilder::with_config, MicrosoftAzureBuilder::build)?);
     Ok(Bucket { bulk_store: Some(Arc::clone(&store)), store, origin, outage_wait })
