@@ -11,7 +11,7 @@ from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main, cluster_flags
 from support.faults.faulty_servers import FaultyHttpProxy
 from support.stores.cloud_machine import KEYS, SECRET
-from support.stores.http_server import raw_answer
+from support.stores.http_server import FixedAnswerServer, raw_answer
 from support.stores.object_stores import BUCKET
 
 TOKEN = f"{SECRET}/of+session=="
@@ -117,6 +117,20 @@ def test_a_listing_that_is_not_found_blames_the_endpoint(machine, body, advice):
         dcos_etcd.Repository("s3://bucket/etcd/").list()
 
     assert not isinstance(raised.value, FileNotFoundError)
+
+
+@pytest.mark.parametrize("is_write", [False, True], ids=["read", "write"])
+def test_a_redirect_that_fails_names_the_new_address(machine, archive, is_write):
+    machine.set(**KEYS)
+    command = ["export", archive, "--no-encryption"] if is_write else ["status"]
+    with FixedAnswerServer() as other:
+        machine.store.raw = raw_answer(307, Location=f"{other.url}/moved?sig={SECRET}")
+        other.raw = raw_answer(403, xml("AccessDenied", "No."))
+
+        done = call_main(*command, "s3://bucket/x.db")
+
+    assert re.search(f"redirected to {other.url}, .* set AWS_ENDPOINT_URL to its new address", done.stderr), done.stderr
+    assert (done.returncode, {method for method, _, _ in other.requests}) == (1, set() if is_write else {"GET"})
 
 
 def test_the_region_of_a_store_has_no_control_characters(machine):

@@ -10,6 +10,7 @@ use object_store::client::{HttpError, HttpErrorKind};
 use super::access::{NoCredentials, Origin};
 use super::answer::Answer;
 use super::http::Untrusted;
+use super::redirect::Moved;
 use super::region::OtherRegion;
 use super::url::ObjectUrl;
 use crate::base::error::{Error, root_cause};
@@ -150,6 +151,9 @@ fn explain(error: &object_store::Error, answer: &Answer, url: &ObjectUrl) -> (Ca
     }
     if let Some(cause) = find_cause::<Untrusted>(error) {
         return (OTHER, cause.to_string());
+    }
+    if let Some(cause) = find_cause::<Moved>(error) {
+        return (OTHER, format!("{cause}; if the bucket {bucket} has moved there, set {endpoint} to its new address"));
     }
     if let Some(OtherRegion(region)) = find_cause(error) {
         let advice = format!("set AWS_REGION to {region}, and {endpoint} to the address for this region if it is set");

@@ -27,7 +27,7 @@ use super::condition;
 use super::connection::{explain_distrust, trusting, with_proxies};
 use super::listing::{mask_odd_names, name_element};
 use super::outage::{OutageWait, is_transient};
-use super::redirect::{MAX_REDIRECTS, redirected};
+use super::redirect::{MAX_REDIRECTS, check_denial, redirected};
 use super::setting::Setting;
 use crate::base::error::{Error, Result, root_cause};
 
@@ -139,8 +139,10 @@ impl HttpsClient {
 
     /// Sends a request, and follows its redirects.
     async fn follow(&self, mut request: HttpRequest) -> std::result::Result<HttpResponse, HttpError> {
+        let first = request.uri().clone();
         for _ in 0..MAX_REDIRECTS {
             let answer = self.send(request.clone()).await?;
+            check_denial(&first, request.uri(), answer.status())?;
             let Some(next) = redirected(request, &answer) else { return Ok(answer) };
             request = next?;
         }
