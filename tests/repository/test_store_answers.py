@@ -133,6 +133,22 @@ def test_a_redirect_that_fails_names_the_new_address(machine, archive, is_write)
     assert (done.returncode, {method for method, _, _ in other.requests}) == (1, set() if is_write else {"GET"})
 
 
+@pytest.mark.parametrize(
+    "body",
+    [
+        xml("InvalidRequest", "Content-MD5 OR x-amz-checksum- HTTP header is required with Object Lock parameters"),
+        xml("MissingContentMD5", "Missing required header for this request: Content-Md5."),
+    ],
+    ids=["InvalidRequest", "MissingContentMD5"],
+)
+def test_a_missing_checksum_names_its_variable(machine, archive, body):
+    machine.store.raw = raw_answer(400, body)
+    machine.set(**KEYS)
+
+    with pytest.raises(OSError, match="set AWS_CHECKSUM_ALGORITHM=sha256"):
+        dcos_etcd.export(archive, "s3://bucket/x.db", no_encryption=True)
+
+
 def test_the_region_of_a_store_has_no_control_characters(machine):
     body = "<Error><Code>AuthorizationHeaderMalformed</Code><Region>eu\x1b[2J\nwest</Region></Error>"
     machine.store.raw = raw_answer(400, body)

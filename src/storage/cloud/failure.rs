@@ -275,6 +275,10 @@ fn explain_code(answer: &Answer, url: &ObjectUrl, credentials: &str) -> Option<(
             );
             (REJECTED, message)
         }
+        "InvalidRequest" | "MissingContentMD5" if answer.contains("Content-MD5") || answer.contains("Content-Md5") => (
+            OTHER,
+            format!("the bucket {bucket} needs a checksum, as with Object Lock; set AWS_CHECKSUM_ALGORITHM=sha256"),
+        ),
         "InvalidRange" => (OTHER, "the object is empty".to_owned()),
         "AuthorizationHeaderMalformed" => {
             let region =

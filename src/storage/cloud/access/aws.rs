@@ -142,7 +142,20 @@ impl Settings<'_> {
             let url = format!("https://{bucket}s3.{}.{}", self.region(), self.domain());
             self.options.fill(Key::S3Endpoint, Setting::new("the region", url));
         }
+        // Amazon refuses a write without a checksum if the bucket has Object Lock. The signature needs this hash anyway.
+        // Not every other server knows the header.
+        if self.is_amazon() {
+            self.options.fill(Key::Checksum, Setting::new("the default checksum", "sha256"));
+        }
         self.complete_encryption()
+    }
+
+    /// Returns whether the requests go to Amazon S3. Its domain also has the machines and load balancers of customers.
+    fn is_amazon(&self) -> bool {
+        let Some(endpoint) = self.options.get(Key::S3Endpoint) else { return true };
+        let url = reqwest::Url::parse(&endpoint.text).ok();
+        let service = url.as_ref().and_then(|url| url.domain()?.strip_suffix(self.domain())?.strip_suffix('.'));
+        service.is_some_and(|service| service.split('.').any(|label| label.starts_with("s3")))
     }
 
     /// Names the settings with which the AWS tools would use another host. The same bucket is reached without them.
@@ -422,5 +435,32 @@ fn check_keys(keys: Keys, [id_name, secret_name]: [&str; 2]) -> Result<Option<Aw
         (Some(id), None, _) => Err(incomplete(&id, secret_name)),
         (None, Some(secret), _) => Err(incomplete(&secret, id_name)),
         (None, None, _) => Ok(None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::cloud::Variables;
+
+    #[test]
+    fn sends_a_checksum_to_amazon() {
+        for (name, value, expected) in [
+            ("AWS_REGION", "eu-central-1", Some("sha256")),
+            ("AWS_REGION", "cn-north-1", Some("sha256")),
+            ("AWS_ENDPOINT_URL", "https://bucket.vpce-1.s3.us-east-1.vpce.amazonaws.com", Some("sha256")),
+            ("AWS_ENDPOINT_URL", "https://ceph-1.us-east-1.elb.amazonaws.com", None),
+            ("AWS_ENDPOINT_URL", "https://s3.example.com", None),
+            ("AWS_CHECKSUM_ALGORITHM", "crc64nvme", Some("crc64nvme")),
+        ] {
+            let checksum = Variables::from_iter([(name.into(), value.into())]).scope(|| {
+                let (options, paths) = (Options::from_env("AWS_").unwrap(), Default::default());
+                let mut settings = Settings { options, profiles: None, profile: None, paths: &paths };
+                settings.complete("bucket").unwrap();
+                settings.options.get(Key::Checksum).map(|checksum| checksum.text.clone())
+            });
+
+            assert_eq!(checksum.as_deref(), expected, "{name}={value}");
+        }
     }
 }
