@@ -7,7 +7,9 @@ use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::unused::{is_unused, is_v2_backup};
+use super::unused::is_unused;
+use crate::snapshot::file::is_v2_backup;
+use crate::storage::Location;
 use crate::storage::disk::side_dir::is_side_name;
 use crate::storage::disk::{is_in_temp_dir, is_old_dir_name};
 
@@ -33,7 +35,7 @@ pub fn find_nearby(path: &Path) -> Vec<PathBuf> {
     let above = || path.ancestors().skip(1).take(MAX_LEVELS);
     let beside = above().find(|parent| parent.exists()).map_or_default(list_candidates);
     let candidates = above().map(Path::to_owned).chain(list_candidates(path)).chain(beside);
-    let is_member = |dir: &Path| has_data(dir) && !is_v2_backup(&dir.join("member"));
+    let is_member = |dir: &Path| has_data(dir) && !is_v2_backup(&Location::local(dir.join("member")));
     candidates.filter(|candidate| candidate != path && is_member(candidate)).collect()
 }
 

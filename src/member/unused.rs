@@ -1,4 +1,4 @@
-//! Recognizes data directories without data: the remains of a failed first start, and the copies of `etcdctl backup`.
+//! Recognizes the remains of a first start that has failed.
 //!
 //! etcd creates its database before it checks its settings and asks its peers, and its WAL only afterwards. After a
 //! failure in between, the database of etcd 3.4 has no bucket, and that of 3.5 to 3.7 has an empty bucket `meta`.
@@ -9,10 +9,7 @@ use std::path::Path;
 use bbolt::{Database, FileSource, ReadError};
 
 use super::verify::try_open;
-use crate::snapshot::file::is_keyless;
-use crate::snapshot::raft::wal::read_wal_dir;
 use crate::snapshot::schema::{MetaBucketContents, buckets};
-use crate::storage::Location;
 use crate::storage::disk::PinnedDir;
 
 /// Returns true if the member has no raft files, and a database in which nothing was ever stored.
@@ -26,14 +23,6 @@ pub(super) fn is_unused(data_dir: &Path, wal_dir: Option<&Path>) -> bool {
     }
     let Ok(Some((file, len))) = try_open(&snap_dir.join("db")) else { return false };
     Database::open(FileSource::new(file, len)).and_then(|database| is_blank(&database)).unwrap_or(false)
-}
-
-/// Returns true if neither the database nor the WAL in the directory `member` has data of the v3 API.
-///
-/// A member that has lost its database also gets one without keys at its next start, but its WAL still has writes.
-pub(super) fn is_v2_backup(member: &Path) -> bool {
-    is_keyless(&Location::local(member.join("snap/db")))
-        && read_wal_dir(&member.join("wal")).is_ok_and(|wal| wal.defects.is_empty() && wal.writes_after(0) == 0)
 }
 
 /// Returns true if `dir` is missing, or has no other entries than `allowed`.

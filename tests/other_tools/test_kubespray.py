@@ -84,3 +84,16 @@ def test_a_whole_wal_is_salvaged_inexactly_beside_such_a_database(backups, tmp_p
         assert "--accept salvage-inexact" in call_main("restore", *flags, "--salvage").stderr
         assert call_main("restore", *flags, "--salvage", "--accept=salvage-inexact").returncode == 0
     assert read_keys(tmp_path / "new") == {"/in/the/wal": "value"}
+
+
+def test_a_snapshot_never_takes_the_place_of_a_member_whose_wal_has_writes(backups, tmp_path):
+    with Cluster(1, extra_args=QUICK_START) as cluster:
+        cluster.put("/in/the/wal", "value")
+        cluster.stop()
+        [member] = cluster.members
+        shutil.copy(backups / FOLDER / "member/snap/db", member.db)
+        shutil.copy(backups / FOLDER / "snapshot.db", member.data_dir)
+
+        done = call_main("restore", member.data_dir, "--data-dir", tmp_path / "new")
+
+    assert (done.returncode, "--salvage" in done.stderr) == (1, True)

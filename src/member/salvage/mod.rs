@@ -46,13 +46,14 @@ use self::pages::Pages;
 use self::rebuild::Rebuilt;
 use super::copy::read_blocks;
 use super::replay::{Link, Refusal, Replay};
-use super::unused::is_v2_backup;
 use super::verify::try_open;
 use crate::base::error::{Error, Result, read_error};
 use crate::base::hex::hex_id;
 use crate::base::option::SALVAGE;
 use crate::base::progress::{Progress, ProgressStage};
-use crate::snapshot::file::{MemberFiles, Salvage, SnapshotFile, Way, WriteDetector, data_dirs_in, is_keyless};
+use crate::snapshot::file::{
+    MemberFiles, Salvage, SnapshotFile, Way, WriteDetector, data_dirs_in, is_keyless, is_v2_backup,
+};
 use crate::snapshot::raft::wal::{WalSummary, read_wal_dir};
 use crate::snapshot::schema::buckets;
 use crate::snapshot::verify::{VerifiedSnapshot, extract_to_temp, with_temp_file};
@@ -86,17 +87,17 @@ pub fn salvage(
     let Some((path, member)) = location.as_local().and_then(|path| Some((path, find_member(path)?))) else {
         return salvage_file(location, options, identities, progress);
     };
-    if is_v2_backup(&member) {
+    let database = member.join("snap/db");
+    let detector = WriteDetector::new(&database).unwrap_or_default();
+    let source = try_open(&database)?.map(|(file, len)| FileSource::new(file, len));
+    let pages = Pages::scan(source, &database, progress)?;
+    if pages.entries.is_empty() && is_v2_backup(&Location::local(&member)) {
         return Err(Error::invalid_argument(format!(
             "nothing can be saved of {}: neither its database nor its WAL has keys of the v3 API, as after 'etcdctl \
              backup'. If a snapshot is in {location}, leave out {SALVAGE}",
             member.display()
         )));
     }
-    let database = member.join("snap/db");
-    let detector = WriteDetector::new(&database).unwrap_or_default();
-    let source = try_open(&database)?.map(|(file, len)| FileSource::new(file, len));
-    let pages = Pages::scan(source, &database, progress)?;
     let wal = match read_wal_dir(&member.join("wal")) {
         Ok(wal) => Some(wal).filter(|wal| wal.entries > 0 || !wal.snapshots.is_empty()),
         Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => None,
@@ -134,16 +135,13 @@ fn salvage_file(
 /// Adds the way on to an error about a data directory, if a salvage has something to work with.
 pub fn advise_salvage(error: Error, location: &Location) -> Error {
     let Some(member) = location.as_local().and_then(find_member) else { return error };
-    if is_v2_backup(&member) {
-        return error;
-    }
     let has_wal = || read_wal_dir(&member.join("wal")).is_ok_and(|wal| wal.entries > 0);
     let advice = format!("To save what is left, restore or read it with {SALVAGE}");
     let Ok(database) = try_open(&member.join("snap/db")) else { return error };
-    let database = database.filter(|_| !is_keyless(&Location::local(member.join("snap/db"))));
     let is_damage = database.is_none() || matches!(error, Error::Corrupt { .. } | Error::NotASnapshot { .. });
     let has_meta = || database.is_some_and(|(file, len)| bbolt::newest_meta(&FileSource::new(file, len)).is_ok());
-    if is_damage && (has_meta() || has_wal()) { error.with_advice(&advice) } else { error }
+    let has_data = || (has_meta() || has_wal()) && !is_v2_backup(&Location::local(&member));
+    if is_damage && has_data() { error.with_advice(&advice) } else { error }
 }
 
 /// Returns the directory `member`, which may lack the database.
@@ -454,7 +452,8 @@ impl Site<'_> {
         if !replay.is_certain {
             report.doubts.extend(replay.warnings.iter().cloned());
         }
-        if is_keyless(&Location::local(&self.pages.path)) {
+        // A database that has only lost its root page still has keys on other pages.
+        if self.pages.entries.is_empty() && is_keyless(&Location::local(&self.pages.path)) {
             report.doubts.push(KEYLESS.to_owned());
         }
         let mut report = self.find_missing(base, report);

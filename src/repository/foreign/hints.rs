@@ -12,7 +12,7 @@ use crate::base::error::Result;
 use crate::base::option::SKIP_HASH_CHECK;
 use crate::repository::catalog::parse_file_name;
 use crate::repository::{SNAPSHOT_DIR, StoredBackup};
-use crate::snapshot::file::{data_dirs_in, is_keyless, member_dir};
+use crate::snapshot::file::{data_dirs_in, is_v2_backup, member_dir};
 use crate::storage::{Dir, ListedFile, Location, Tree};
 
 /// Number of local directories that are searched for backups.
@@ -66,12 +66,11 @@ pub(super) fn name_subdirs(root: &Location, tree: &Tree) -> Result<Option<String
 /// Returns advice if `dir` is a data directory, or the `member` of one, that has lost its database.
 fn explain_missing_database(dir: &Path) -> Option<String> {
     let is_member = |dir: &Path| dir.join("wal").is_dir() || (dir.ends_with("member") && dir.join("snap").is_dir());
-    let database = [dir.join("member"), dir.to_owned()].into_iter().find(|dir| is_member(dir))?.join("snap/db");
+    let member = [dir.join("member"), dir.to_owned()].into_iter().find(|dir| is_member(dir))?;
+    let database = member.join("snap/db");
     let flaw = match database.try_exists() {
         Ok(false) => "is missing",
-        _ if is_keyless(&Location::local(&database)) => {
-            "has no keys of the v3 API, as after 'etcdctl backup' or a failed start"
-        }
+        _ if is_v2_backup(&Location::local(member)) => "has no keys of the v3 API, as after 'etcdctl backup'",
         _ => return None,
     };
     Some(format!(
@@ -116,7 +115,8 @@ pub(super) fn warn_about_data_dir(root: &Location) -> Option<String> {
 
 /// Does the same as [`repository_of`], but leaves out a database that belongs to no v3 member.
 fn find_repository<'a>(root: &Location, file: &'a ListedFile) -> Option<&'a str> {
-    repository_of(&file.name).filter(|dir| !(dir.ends_with(DATABASE) && is_keyless(&root.join(dir))))
+    let is_v2 = |path: &str| path.ends_with(DATABASE) && is_v2_backup(&root.join(path.trim_end_matches("/snap/db")));
+    repository_of(&file.name).filter(|dir| !is_v2(dir))
 }
 
 /// Returns the directory that lists a file, if its name looks like that of a backup. A member's database is not listed,

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use bbolt::{Database, ReadAt};
 
 use super::SnapshotFile;
+use crate::snapshot::raft::wal::read_wal_dir;
 use crate::snapshot::schema::buckets;
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
@@ -31,9 +32,7 @@ pub struct PackedMember {
     pub is_complete: bool,
 }
 
-/// Returns whether a file is an intact bbolt database without the bucket `key`, and so belongs to no v3 member.
-///
-/// `etcdctl backup` writes such a database, and the scripts of kubespray and KubeKey put it next to each snapshot.
+/// Returns whether a file is a bbolt database without the bucket `key`.
 pub(super) fn lacks_keys(source: impl ReadAt) -> bool {
     let is_key_bucket = |name: &[u8]| name == buckets::KEY || buckets::similar_bucket(name) == Some(buckets::KEY);
     let found = Database::open(source).and_then(|database| database.buckets());
@@ -45,9 +44,19 @@ pub fn is_keyless(database: &Location) -> bool {
     SnapshotFile::open_file(database, &Identities::default()).is_ok_and(|file| lacks_keys(&*file.source))
 }
 
+/// Returns whether the directory `member` has no data of the v3 API, and so belongs to no v3 member.
+///
+/// `etcdctl backup` writes such a directory, and the scripts of kubespray and KubeKey put it next to each snapshot.
+/// The database of a real member can lose its bucket `key` too, by a lost write or a deletion. But its WAL still has
+/// writes, and it must count as corrupt, so that no older snapshot takes its place. The WAL in a bucket is not read.
+pub fn is_v2_backup(member: &Location) -> bool {
+    let lacks_writes =
+        |dir: &Path| read_wal_dir(&dir.join("wal")).is_ok_and(|wal| wal.defects.is_empty() && wal.writes_after(0) == 0);
+    is_keyless(&member.join("snap/db")) && member.as_local().is_none_or(lacks_writes)
+}
+
 fn has_database(member: &Path) -> bool {
-    let database = member.join("snap/db");
-    database.exists() && !is_keyless(&Location::local(database))
+    member.join("snap/db").exists() && !is_v2_backup(&Location::local(member))
 }
 
 /// Returns the directory with `snap/db`, if `path` is a data directory or the directory `member` of one.

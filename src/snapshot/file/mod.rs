@@ -82,7 +82,7 @@ pub use key_revisions::{KeyRevisionCollector, hash_key};
 pub use layout::{BLOCK_LEN, HASH_LEN, MANIFEST_ENTRY, SNAPSHOT_ENTRY};
 pub use mangled::IgnoredText;
 pub use manifest::{DatabaseCheck, FORMAT_VERSION, Manifest, Verdict};
-pub use member_files::{MemberFiles, PackedMember, data_dirs_in, is_keyless, member_dir};
+pub use member_files::{MemberFiles, PackedMember, data_dirs_in, is_keyless, is_v2_backup, member_dir};
 pub use origin::Origin;
 pub use random_access::RandomAccessArchive;
 pub(crate) use salvage::MAX_LISTED;
