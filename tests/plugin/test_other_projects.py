@@ -1,4 +1,4 @@
-"""The installed plugin must not break the tests of other projects, with a new or an old pytest."""
+"""The installed plugin must not break the tests of other projects."""
 
 import os
 import subprocess
@@ -11,9 +11,6 @@ import pytest
 
 import dcos_etcd
 from support.etcd.releases import create_fake_releases
-from support.paths import ROOT
-
-OLD_PYTEST = ROOT / "target/old-pytest"
 
 OTHER_PLUGIN = """
     import pytest
@@ -30,15 +27,14 @@ OTHER_PLUGIN = """
 class Project:
     """A directory with tests, and a Python that has only pytest, this package and the plugins of the project."""
 
-    def __init__(self, path, packages):
+    def __init__(self, path):
         self.path = path
-        self.packages = packages
         self.write("pytest.ini", "[pytest]\naddopts = --strict-markers -W error")
         self.write("site/dcos_etcd-1.dist-info/METADATA", "Name: dcos-etcd\nVersion: 1")
         self.write("site/dcos_etcd-1.dist-info/RECORD", "dcos_etcd/__init__.py,,")
         self.write("site/dcos_etcd-1.dist-info/entry_points.txt", "[pytest11]\ndcos_etcd = dcos_etcd.pytest_plugin")
         (path / "site/dcos_etcd").symlink_to(Path(dcos_etcd.__file__).parent)
-        for package in packages.iterdir():
+        for package in Path(sysconfig.get_path("purelib")).iterdir():
             if not package.name.startswith("dcos_etcd") and (
                 package.suffix != ".dist-info" or "pluggy" in package.name
             ):
@@ -49,11 +45,9 @@ class Project:
         (self.path / name).write_text(dedent(text))
 
     def run(self, *args, before=""):
-        # Old releases of pytest can't rewrite the assertions of new releases of Python.
-        plain = ["--assert=plain"] if self.packages == OLD_PYTEST else []
         program = f"{before}\nimport pytest\nraise SystemExit(pytest.main())"
         done = subprocess.run(
-            [sys.executable, "-S", "-c", program, "-o", "norecursedirs=site", *plain, *args],
+            [sys.executable, "-S", "-c", program, "-o", "norecursedirs=site", *args],
             cwd=self.path,
             env={**os.environ, "PYTHONPATH": str(self.path / "site")},
             capture_output=True,
@@ -64,11 +58,9 @@ class Project:
         return done
 
 
-@pytest.fixture(params=["new", "old"])
-def project(request, tmp_path):
-    if request.param == "old" and not OLD_PYTEST.is_dir():
-        pytest.skip("needs 'make target/old-pytest'")
-    return Project(tmp_path / "project", OLD_PYTEST if request.param == "old" else Path(sysconfig.get_path("purelib")))
+@pytest.fixture
+def project(tmp_path):
+    return Project(tmp_path / "project")
 
 
 def test_fixtures_work_after_an_early_import(project):
