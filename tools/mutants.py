@@ -68,13 +68,26 @@ AREAS = {
         ("src/repository/plaintext.rs", "python/dcos_etcd/_calls/recipients.py"),
         ("safeguards/test_plaintext.py", "cli/test_settings.py", "backup/test_encryption.py"),
     ),
+    "copy": Area(
+        ("src/repository/mirror/*.rs", "src/commands/copy.rs", "python/dcos_etcd/_commands/copy.py"),
+        ("safeguards/test_copy.py", "repository/test_copy.py"),
+    ),
+    "newest": Area(
+        ("src/repository/choose.rs", "src/repository/timeline/refusals.rs", "src/repository/timeline/latest.rs"),
+        ("repository/test_newest.py", "repository/test_lost_files.py", "safeguards/test_choice.py"),
+        ("repository::",),
+    ),
+    "verdict": Area(
+        ("python/dcos_etcd/_commands/backup.py", "python/dcos_etcd/_commands/job/upkeep.py"),
+        ("safeguards/test_verdict.py", "safeguards/test_job.py", "repository/test_job.py"),
+    ),
     "plans": Area(
         ("python/dcos_etcd/_cluster/fleet/recheck.py", "python/dcos_etcd/_cluster/*/loss.py"),
         ("safeguards/test_re*_ways.py", "safeguards/test_recover_loss.py", "safeguards/test_replace_writes.py"),
     ),
     "rescue": Area(
         ("python/dcos_etcd/_commands/revert/rescue.py", "python/dcos_etcd/_commands/revert/volumes.py"),
-        ("safeguards/test_revert_fields.py", "kubernetes/check_revert_disks.py"),
+        ("safeguards/test_revert_fields.py", "kubernetes/test_revert_disks.py"),
     ),
     "reload": Area(("python/dcos_etcd/cli/_reload.py",), ("safeguards/test_service.py",)),
 }
@@ -166,7 +179,8 @@ def passes(*command: str | Path, timeout: float | None = None) -> bool:
 def passes_python(area: Area, timeout: float | None = None) -> bool:
     """Runs the Python tests of an area until the first failure."""
     tests = find(ROOT / "tests", area.python_tests)
-    return passes(sys.executable, "-m", "pytest", "--exitfirst", "--numprocesses=3", *tests, timeout=timeout)
+    flags = ("--exitfirst", "--numprocesses=3", "-m", "not slow")
+    return passes(sys.executable, "-m", "pytest", *flags, *tests, timeout=timeout)
 
 
 def passes_rust(area: Area, timeout: float | None = None) -> bool:
