@@ -35,14 +35,17 @@ TEST_IMAGE := $(if $(DCOS_ETCD_TEST_IMAGE),,trial-image)
 # Adds the commit to the packages, for `--version`.
 MATURIN_BUILD := $(BIN)/python tools/build_backend.py $(BIN)/maturin build
 MICROMAMBA := micromamba create --yes --quiet --channel conda-forge
-# Options for pytest, as in `make py-test ARGS='-k matrix -x'`, or for the measurements, as in
+# Options for pytest, as in `make test-all ARGS='-k matrix -x'`, or for the measurements, as in
 # `make bench ARGS='--directory /mnt/scratch'`.
 ARGS ?=
+# Markers that choose a part of `make test-all`, as in `MARK='stores and not slow'`. tests/README.md lists them.
+MARK ?=
 # Number of tests that run at the same time. Most tests wait for servers, so it can exceed the number of cores.
 WORKERS ?= 3
 # With NO_SKIPS=1, a test that would be skipped fails, and so does a release of etcd that can't be installed.
 STRICT := $(if $(NO_SKIPS),-p no_skips)
 PYTEST := $(BIN)/python -m pytest $(STRICT)
+RUN_TESTS := $(PYTEST) --numprocesses=$(WORKERS) --install
 # Seed of the property tests in Rust. It is fixed, so that each run of the tests has the same result.
 export PROPTEST_RNG_SEED ?= 1
 # Gives sets of strings the same order in each run.
@@ -68,8 +71,11 @@ demo: $(MODULE) ## Back up, destroy and restore a real etcd cluster
 	@echo "==> Running the demo: less than a minute"
 	@$(BIN)/python demo/demo.py
 
-test: $(TESTERS) $(MODULE) any-etcd ## Test every command against a real etcd. Needs no root
-	@$(BIN)/python tools/basic_tests.py $(WORKERS) $(STRICT) $(ARGS)
+# The other releases are hidden, so that a test which needs one can't pass only where it happens to be installed.
+test: $(TESTERS) $(MODULE) any-etcd rust-binaries ## Test every command against a real etcd. Needs no root
+	@etcd=$$($(BIN)/python -c 'from dcos_etcd.testing import EtcdBinaries; print(EtcdBinaries.find().etcd.parent)') && \
+		echo "==> Running the tests of Rust and Python with $$etcd/etcd" && \
+		DCOS_ETCD_BINARIES=$$etcd DCOS_ETCD_BIN=$$etcd $(RUN_TESTS) -m 'not extra and not slow' $(ARGS)
 
 check: $(TOOLS) $(MODULE) ## Check the formatting, lints, types and documentation
 	$(MAKE) --no-print-directory --jobs=2 --output-sync=target check-rust check-python check-shell docs
@@ -82,24 +88,18 @@ clean: ## Delete all build files, but not the downloaded etcd
 	find python -name '*.so' -delete
 
 # The goals of `make help`, which must fit one screen.
-MAIN_GOALS := demo|test|check|build|clean|py-test|rust-test|dist|bundle|image|bench
+MAIN_GOALS := demo|test|check|build|clean|test-ci|test-all|dist|bundle|image|bench
 LIST_GOALS = awk -F ':.*\#\# ' '/^\#\#@ / { title = gap substr($$0, 5) "\n" } \
 	/^($(1)):.*\#\# / { printf "%s  make %-$(2)s %s\n", title, $$1, $$2; title = ""; gap = "\n" }' $(MAKEFILE_LIST)
 
 help:
 	@$(call LIST_GOALS,$(MAIN_GOALS),10)
-	@printf '\nmake help-all lists all goals. CONTRIBUTING.md says which tests a change needs.\n'
+	@printf '\nmake help-all lists all goals. tests/README.md explains the tests.\n'
 
 help-all:
 	@$(call LIST_GOALS,[a-z-]+,21)
 
 ##@ While you work
-
-py-test: $(TOOLS) $(MODULE) any-etcd target/old-pytest ## Run some Python tests, as with ARGS='tests/log -x'
-	$(PYTEST) --numprocesses=$(WORKERS) $(ARGS)
-
-rust-test: any-etcd ## Run all Rust tests, or those whose names contain ARGS
-	cargo test --workspace -- --include-ignored --test-threads=$(WORKERS) $(ARGS)
 
 # Both workspaces use one profile and one directory, so that they share the dependencies that they have in common.
 # `fuzz` builds the crate without features.
@@ -136,38 +136,12 @@ build-release: $(RELEASE_MODULE) ## Install an optimized build in .venv, as each
 
 ##@ More tests
 
-SUITE = $(PYTEST) --numprocesses=$(WORKERS) --suite=$(@:test-%=%) $(ARGS)
+test-ci: $(TOOLS) $(MODULE) etcd-binaries rust-binaries ## Run what CI adds to `make test`. Needs root
+	$(RUN_TESTS) -m 'extra and not slow' $(ARGS)
 
-test-versions: $(TOOLS) $(MODULE) etcd-binaries ## Test with etcd 3.4 to 3.7
-	@$(BIN)/python tools/etcd_binaries.py --list --require-all > /dev/null || \
-		{ echo "these tests need each release of etcd: install those that are MISSING above" >&2; exit 1; }
-	cargo test --lib -- --quiet --test-threads=$(WORKERS) client_tests::live::
-	$(SUITE)
-
-test-safeguards: $(TOOLS) $(MODULE) etcd-binaries target/kubernetes ## Test the refusals and checks that protect data
-	cargo test --package=bbolt -- --quiet
-	cargo test --test=repository -- --quiet losses:: job:: prune_
-	$(PYTEST) --numprocesses=$(WORKERS) $(ARGS) \
-		tests/kubernetes/check_restore.py tests/kubernetes/check_revert_disks.py \
-		tests/kubernetes/check_revert_nightly.py tests/kubernetes/check_revert_safeguards.py tests/safeguards
-
-test-long: $(TOOLS) $(MODULE) etcd-binaries ## Run the sweeps of corrupt files and faults, and other slow tests
-	cargo test --lib -- --quiet --ignored
-	cargo test --test=repository -- --quiet
-	$(SUITE)
-
-test-integrations: $(TOOLS) $(MODULE) etcd-binaries target/old-pytest ## Test the manual's examples, notebooks, plots, and other programs
-	$(SUITE)
-
-# moto also stands in for Google Cloud Storage, whose XML API has the same requests and answers as S3.
-test-stores: $(TOOLS) $(MODULE) etcd-binaries target/stores ## Run the tests of object stores with MinIO, Azurite and rclone
-	DCOS_ETCD_TEST_STORES='minio azurite rclone moto_as_google_storage' \
-		$(PYTEST) -m any_store -k 'not directory' $(ARGS) tests/repository
-	$(PYTEST) tests/repository/check_object_stores.py tests/repository/check_protection.py tests/repository/check_lives.py
-
-# One process, because all tests share one control plane.
-test-kubernetes: $(TOOLS) $(MODULE) etcd-binaries target/kubernetes ## Run the tests that need a real Kubernetes control plane
-	$(PYTEST) $(ARGS) tests/kubernetes/check_*.py
+# ARGS choose the tests that an engineer works on, so those run each time.
+test-all: $(TOOLS) $(MODULE) etcd-binaries rust-binaries ## Run every test, or those of MARK or ARGS. Goes on after an interruption
+	$(RUN_TESTS) -m '$(MARK)' $(or $(ARGS),--resume)
 
 soak: $(TOOLS) $(MODULE) etcd-binaries ## Record and restore a failing cluster, and compare the results. ARGS='--help' lists the options
 	PYTHONPATH=tests $(BIN)/python -m record.soak $(ARGS)
@@ -178,44 +152,8 @@ fuzz: $(TOOLS) $(MODULE) ## Run each fuzz target for SECONDS. ARGS are names of 
 mutants: $(TOOLS) $(MODULE) etcd-binaries target/kubernetes target/cargo-mutants target/cosmic-ray ## Break safeguards at random for 30 minutes, and list what no test notices
 	$(BIN)/python tools/mutants.py $(ARGS)
 
-##@ Tests that need root
-
-test-ci: $(TOOLS) $(MODULE) etcd-binaries machines test-safeguards ## Run the part of the further tests that CI runs
-	$(SUITE) --not-suite=basic
-
-test-root: $(TOOLS) $(MODULE) etcd-binaries ## Test full disks, file owners, and restores on DC/OS
-	$(SUITE)
-
-test-machines: $(TOOLS) $(MODULE) etcd-binaries machines ## Test recover, replace-member and DC/OS on machines with systemd and SSH
-	$(SUITE)
-
-test-machines-sample: $(TOOLS) $(MODULE) etcd-binaries machines ## Run one of those tests for each command and each kind of installation
-	$(SUITE)
-
-test-client: $(TOOLS) $(MODULE) etcd-binaries machines trial-bundle target/python36 target/python314 ## Test the module for Python 3.6 to 3.14
-	$(PYTEST) $(ARGS) tests/client/check_*.py
-
-test-patroni: $(TOOLS) $(MODULE) etcd-binaries machines target/patroni ## Run Patroni and PostgreSQL through revert, recover and replace-member
-	$(PYTEST) $(ARGS) tests/recover/check_patroni.py
-
-test-kubeadm: $(TOOLS) $(MODULE) etcd-binaries nodes target/kubernetes $(TEST_IMAGE) ## Test on real clusters of kubeadm
-	$(PYTEST) --timeout=1800 $(ARGS) tests/kubeadm/check_*.py
-
-test-total-loss: $(TOOLS) $(MODULE) etcd-binaries nodes target/docker target/kubernetes target/stores $(TEST_IMAGE) ## Destroy all hosts, and rebuild them by the runbook
-	$(PYTEST) --timeout=1800 $(ARGS) tests/total_loss/check_*.py
-
-# One process, because the tests share one machine with Docker, and then one cluster.
-test-containers: $(TOOLS) $(MODULE) etcd-binaries nodes target/docker target/kubernetes $(TEST_IMAGE) ## Test etcd under Docker Compose and in StatefulSets
-	$(PYTEST) --timeout=1800 $(ARGS) tests/containers/check_*.py
-
-campaign: $(TOOLS) $(MODULE) etcd-binaries machines ## Run ROUNDS recoveries and ROUNDS repairs, with random faults
-	DCOS_ETCD_TEST_ROUNDS=$(ROUNDS) $(PYTEST) --numprocesses=$(WORKERS) -rP $(ARGS) tests/recover/test_campaign.py
-
-test-all: ## Run .ci/run, which installs Debian packages, and all other tests. Takes hours
-	.ci/run
-	.ci/run check-supply test-versions test-long test-integrations test-stores test-kubernetes \
-		test-root test-machines test-client test-patroni test-image test-kubeadm test-containers \
-		test-total-loss campaign test-wheels test-bundle test-arm64
+campaign: $(TOOLS) $(MODULE) etcd-binaries ## Run ROUNDS recoveries and ROUNDS repairs, with random faults. Needs root
+	DCOS_ETCD_TEST_ROUNDS=$(ROUNDS) $(PYTEST) --install -rP $(ARGS) tests/recover/test_campaign.py
 
 ##@ Packages
 
@@ -258,16 +196,8 @@ image-wheels: $(BUILDER) LICENSE-crates.txt
 	$(MATURIN_BUILD) --locked --profile $(WHEEL_PROFILE) --compatibility linux --out target/$@
 	$(BIN)/python -m pip download --quiet --constraint $(CONSTRAINTS) --dest target/$@ "$$(ls target/$@/*.whl)[completion]"
 
-test-wheels: $(TOOLS) dist etcd-binaries ## Install the wheels and the sdist in clean environments, and test them
-	$(BIN)/python tools/distributions.py test
-
-test-bundle: $(TOOLS) $(MODULE) bundle etcd-binaries machines target/centos7 target/python36 target/python314 ## Build the bundle, and run it as on CentOS 7 and on DC/OS
-	$(PYTEST) $(ARGS) tests/project/check_bundle.py
-	rm -rf target/bundle && mkdir target/bundle && tar -xf dist/*-linux-*.tar.xz -C target/bundle --strip-components=1
-	$(PYTEST) $(ARGS) tests/client/check_*.py
-
-# The Python of the tests is emulated, and the etcd that it starts is not. WHEEL_PROFILE=dev builds faster.
-test-arm64: $(BUILDER) LICENSE-crates.txt etcd-binaries target/arm64-rust target/arm64-python ## Build the wheel for ARM64, and test it under qemu
+# Installs the wheel for ARM64 into an emulated Python. WHEEL_PROFILE=dev builds faster.
+arm64-wheel: $(BUILDER) target/arm64-rust target/arm64-python LICENSE-crates.txt
 	@command -v qemu-aarch64 > /dev/null || { echo "qemu-aarch64 is missing: install the package qemu-user" >&2; exit 1; }
 	$(PIP_INSTALL) --group dist
 	rm -rf target/arm64/wheel
@@ -275,10 +205,6 @@ test-arm64: $(BUILDER) LICENSE-crates.txt etcd-binaries target/arm64-rust target
 		--target aarch64-unknown-linux-gnu --target-dir target/arm64 --out target/arm64/wheel
 	$(PIP_INSTALL) --upgrade --only-binary=:all: --platform manylinux2014_aarch64 --python-version 3.15 \
 		--target target/arm64-python/lib/python3.15/site-packages target/arm64/wheel/*.whl pytest pytest-timeout trustme
-	tools/arm64_python.sh -m pytest $(STRICT) $(ARGS) tests/project/check_arm64.py tests/project/test_release_files.py
-
-test-image: $(TOOLS) $(MODULE) etcd-binaries nodes target/docker $(TEST_IMAGE) ## Load the image into Docker and containerd, and run each command in it
-	$(PYTEST) $(ARGS) tests/project/check_image.py
 
 ##@ Dependencies and generated files
 
@@ -298,7 +224,7 @@ lock: ## Pin the Python tools in tools/constraints.txt. ARGS=--upgrade takes the
 
 # One process, because several tests write into the same page.
 examples: $(TOOLS) $(MODULE) etcd-binaries machines target/stores ## Write the output of real runs into the manual. Needs root
-	DCOS_ETCD_UPDATE_DOCS=1 $(PYTEST) $(ARGS) tests/docs/test_docs.py tests/repository/check_protection.py \
+	DCOS_ETCD_UPDATE_DOCS=1 $(PYTEST) $(ARGS) tests/docs/test_docs.py tests/repository/test_protection.py \
 		tests/docs/test_machine_examples.py
 
 kubernetes-fields: ## Generate the table of Kubernetes fields from k8s.io/api, and test it with that module's samples. Needs Go
@@ -394,6 +320,12 @@ machines: ## Build the Debian systems of the test machines in ~/.cache/dcos-etcd
 nodes: machines
 	tools/machine_images.sh node
 
+rust-binaries: $(BUILDER)
+	@echo "==> Compiling the Rust tests: some minutes the first time"
+	@cargo test --workspace --tests --no-run --quiet
+
+any-image: $(TEST_IMAGE)
+
 # A bundle in target/bundle, with the module that is installed in .venv.
 trial-bundle: $(BUILDER) $(CPYTHON)
 	$(BIN)/python tools/portable.py trial $(CPYTHON)
@@ -403,12 +335,6 @@ trial-image: WHEEL_PROFILE := $(if $(filter bench,$(MAKECMDGOALS)),release,dev)
 trial-image: $(TOOLS) image-wheels nodes target/docker $(CPYTHON)
 	tools/machine_images.sh slim
 	PYTHONPATH=tests $(BIN)/python -m support.machines.containers.trial_image $(CPYTHON)
-
-# The plugin must not break the tests of users who have an old pytest.
-target/old-pytest: | $(TOOLS)
-	rm -rf $@.new
-	$(BIN)/python -m pip install --quiet --no-warn-conflicts --target $@.new pytest==6.2.5 pluggy==0.13.1
-	mv $@.new $@
 
 # Without the variable, micromamba would choose packages for the glibc of this machine, and not for that of CentOS 7.
 target/cpython:

@@ -12,7 +12,6 @@ import re
 import shutil
 import signal
 import tempfile
-from collections import Counter
 from contextlib import closing
 from typing import TYPE_CHECKING
 
@@ -21,12 +20,10 @@ import pytest
 import dcos_etcd
 from dcos_etcd.models import _convert
 from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries
-from support import suites
 from support.etcd.flags import GO_VARIABLES
 from support.etcd.releases import SUFFIXES, find_etcd
 from support.etcd.sample_cluster import SampleSnapshot, make_sample_snapshot
 from support.faults.faulty_servers import SilentServer
-from support.paths import TESTS
 from support.shared_files import SharedFiles
 from support.stores.cloud_settings import isolate
 
@@ -38,16 +35,18 @@ if TYPE_CHECKING:
     from support.workers import WorkerScheduling
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--suite", choices=[*suites.SUITES, "ci"], help="run only this suite; see tests/suites")
-    parser.addoption("--not-suite", choices=suites.SUITES, help="leave out the tests that this suite has too")
+pytest_plugins = ["support.plugins.marking", "support.plugins.summary"]
+
+# The assertions of these helpers must show their values.
+pytest.register_assert_rewrite(
+    "containers.steps", "recover.sites", *(f"safeguards.{name}" for name in ("copies", "jobs", "restores", "sites"))
+)
 
 
 def pytest_configure(config: pytest.Config) -> None:
     # Background jobs of a shell ignore SIGINT. With a handler here, child processes do not inherit this.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     config.addinivalue_line("markers", "damages: the test leaves databases that it damaged on purpose")
-    config.addinivalue_line("markers", "any_store: the test runs with each server in $DCOS_ETCD_TEST_STORES")
     # With PYTHONDONTWRITEBYTECODE, every command that a test runs would compile the package again.
     compileall.compile_dir(dcos_etcd.__path__[0], quiet=2)
     refuse_unknown_keys()
@@ -81,28 +80,6 @@ def refuse_unknown_keys() -> None:
     _convert._converter = find_strict
 
 
-def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    stores = os.environ.get("DCOS_ETCD_TEST_STORES", "").split()
-    if stores and metafunc.definition.get_closest_marker("any_store"):
-        metafunc.parametrize("object_store_server", stores, indirect=True)
-
-
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    if (suite := config.getoption("suite")) and collection_path.match("test_*.py"):
-        return not suites.needs_file(suite, str(collection_path.relative_to(TESTS))) or None
-    return None
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if config.args_source == config.ArgsSource.TESTPATHS and not config.getoption("lf", default=False):
-        suites.check_entries(items)
-    if suite := config.getoption("suite"):
-        items[:] = [item for item in items if suites.has_test(suite, item)]
-    if suite := config.getoption("not_suite"):
-        items[:] = [item for item in items if not suites.has_test(suite, item)]
-
-
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
     """Nearly all objects of the collection live until the end, so the garbage collector need not search them."""
@@ -114,31 +91,18 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.enable()
 
 
-MISSING_ETCD = re.compile(r"(no etcd \S+) in .*", re.DOTALL)
-
-
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call() -> Generator[None]:
     """Skips a test that needs a release which is not installed. CI installs all of them first."""
     try:
         return (yield)
     except BinariesNotFoundError as error:
-        if MISSING_ETCD.match(str(error)):
+        if re.match(r"no etcd \S+ in ", str(error)):
             pytest.skip(str(error))
         raise
 
 
 pytest_runtest_setup = pytest_runtest_call
-
-
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Lists each reason for skipped tests once."""
-    skipped = terminalreporter.stats.get("skipped", [])
-    reasons = Counter(MISSING_ETCD.sub(r"\1: run make etcd-binaries", report.longrepr[2]) for report in skipped)
-    if reasons:
-        terminalreporter.section("skipped tests")
-    for reason, count in reasons.most_common():
-        terminalreporter.line(f"{count:5} {reason.removeprefix('Skipped: ')}")
 
 
 @pytest.hookimpl(optionalhook=True)

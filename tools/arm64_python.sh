@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs the CPython for ARM64 that `make test-arm64` installs, under qemu and with the glibc of CentOS 7.
+# Runs the CPython for ARM64 that `make arm64-wheel` installs, under qemu and with the glibc of CentOS 7.
 # The loader is named explicitly, because qemu's own way, -L, would also redirect an open of "/".
 set -eu
 

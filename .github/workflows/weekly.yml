@@ -1,4 +1,4 @@
-# The goals of `make test-all` that no push runs, and `audit`, because advisories appear without a commit.
+# All tests, the long campaign, and `audit`, because advisories appear without a commit.
 name: weekly
 
 on:
@@ -14,20 +14,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # A job has 6 hours and 14 GB of disk. Goals share one only if they are short, or need the same build.
         goals:
           - check-supply audit
-          - test-versions test-long
-          - test-integrations test-stores
-          - test-kubernetes
-          - test-root test-client test-patroni
-          - test-machines
-          - test-image test-containers
-          - test-kubeadm
-          - test-total-loss
+          - test-all
           - campaign
-          - test-wheels test-bundle
-          - test-arm64
     uses: ./.github/workflows/test.yml
     with:
       goals: ${{ matrix.goals }}

@@ -4,7 +4,7 @@ use std::io::Write;
 
 /// Reports that this machine can't run the current test, or a part of it. With `NO_SKIPS`, the test fails instead.
 ///
-/// `tools/basic_tests.py` counts these lines.
+/// `tests/rust/test_cargo.py` reads these lines.
 pub(crate) fn skip(reason: &str) {
     let may_skip = std::env::var_os("NO_SKIPS").is_none_or(|value| value.is_empty());
     assert!(may_skip, "this run may skip nothing: {reason}");

@@ -111,7 +111,7 @@ fn reports_missing_and_unexpected_files() {
 }
 
 #[test]
-#[ignore = "make test-long"]
+#[ignore = "slow"]
 fn finds_every_changed_byte_in_the_wal_and_the_snap_file() {
     let restored = RestoredDirectory::new();
     let [_, snap, segment] = restored.files();

@@ -15,6 +15,7 @@ from aio.tasks import SLOW_RATE, expect_cancelled, list_names, start_task
 from dcos_etcd import aio
 from dcos_etcd.testing import Cluster
 from support.etcd.diagnosing import LONG_TIMEOUTS
+from support.needs import needs
 
 
 def test_several_coroutines_can_run_at_once(member: Cluster, archive: Path, tmp_path: Path) -> None:
@@ -37,6 +38,7 @@ def test_several_coroutines_can_run_at_once(member: Cluster, archive: Path, tmp_
         assert dcos_etcd.verify(report.path).status.total_key == verified.status.total_key
 
 
+@needs("programs")
 def test_uvloop_calls_progress_and_cancels(member: Cluster, tmp_path: Path) -> None:
     uvloop = pytest.importorskip("uvloop")
 

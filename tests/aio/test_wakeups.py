@@ -16,6 +16,8 @@ from dcos_etcd.testing import Cluster
 from support.command_line import run_program
 from support.faults.faulty_servers import SilentServer
 
+pytestmark = pytest.mark.slow
+
 
 class TimerlessSelector(selectors.DefaultSelector):
     """Fails if the loop sleeps until a timer, or if nothing wakes it."""

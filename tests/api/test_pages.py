@@ -17,6 +17,7 @@ from dcos_etcd.models import KeyWithValueSize
 from dcos_etcd.testing import make_snapshot
 from support.docs import browser
 from support.fake_api import replace_api_function
+from support.needs import needs
 from support.sample_models import REPORTS, STATS
 
 FOOTER = "dcos-etcd 0.1.0, 2026-11-23 05:40:00 UTC"
@@ -189,6 +190,7 @@ def test_an_error_names_the_directory_that_does_not_exist(
     assert capsys.readouterr().err == (f"dcos-etcdctl: error: {tmp_path}/no: No such file or directory\n")
 
 
+@needs("programs")
 def test_a_browser_shows_html_in_names_as_text(tmp_path: Path) -> None:
     page = tmp_path / "report.html"
     page.write_text(html_page(STATS._printable(), generated_by=FOOTER), encoding="utf-8")

@@ -8,15 +8,18 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
-import matplotlib as mpl
-import matplotlib.pyplot as plt
 import pytest
-from matplotlib.axes import Axes
-from matplotlib.patches import Rectangle
+lazy import matplotlib as mpl
+lazy import matplotlib.pyplot as plt
+lazy from matplotlib.axes import Axes
+lazy from matplotlib.patches import Rectangle
 
 from dcos_etcd.exceptions import InvalidArgumentError, MissingDependencyError
 from support.command_line import run_program
+from support.needs import needs
 from support.sample_models import HOSTILE, REPORTS, STATS
+
+pytestmark = needs("programs")
 
 DIAGNOSIS = REPORTS["diagnosis"]
 

@@ -12,7 +12,10 @@ import pytest
 import dcos_etcd
 from dcos_etcd._commands import view
 from dcos_etcd.testing import Cluster, make_snapshot
+from support.needs import needs
 from support.paths import TESTS
+
+pytestmark = needs("root")
 
 
 def test_every_call_works_inside_every_other_call(etcd_state: Cluster, tmp_path: Path) -> None:

@@ -17,6 +17,7 @@ import dcos_etcd
 from dcos_etcd.testing import Cluster
 from support.command_line import cluster_flags, run_program
 from support.etcd.gateway import connect
+from support.needs import needs
 
 UNUSED_UID = (1 << 20) + os.getpid()
 """A user id without processes. Parallel test runs use different ids."""
@@ -50,14 +51,15 @@ def test_first_calls_can_run_in_many_threads() -> None:
 
 def run_with_limit(directory: Path, limit: int, *arguments: str) -> subprocess.CompletedProcess[str]:
     """Runs Python as another user with a thread limit (`ulimit -u`). The user may still access all files."""
-    if os.geteuid() != 0 or shutil.which("setpriv") is None:
-        pytest.skip("a thread limit needs root and setpriv")
+    if shutil.which("setpriv") is None:
+        pytest.skip("a thread limit needs setpriv")
     user = [f"--reuid={UNUSED_UID}", "--clear-groups", "--inh-caps=+dac_override", "--ambient-caps=+dac_override"]
     limited = f'ulimit -u {limit}; exec "$@"'
     command = ["setpriv", *user, "bash", "-c", limited, "bash", sys.executable, *arguments]
     return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False, cwd=directory)
 
 
+@needs("root")
 def test_backup_needs_four_threads(member: Cluster, tmp_path: Path) -> None:
     """The main thread, and one thread each for the network, the writer and the compression."""
     command = ["-m", "dcos_etcd", "backup", "a.tar.gz", *cluster_flags(member.access)]
@@ -77,6 +79,7 @@ def test_backup_needs_four_threads(member: Cluster, tmp_path: Path) -> None:
     assert dcos_etcd.verify(tmp_path / "a.tar.gz").database_size > 0
 
 
+@needs("root")
 def test_raises_an_os_error_and_works_after_the_limit_is_raised(member: Cluster, tmp_path: Path) -> None:
     code = f"""
         import asyncio, errno, resource

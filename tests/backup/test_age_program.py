@@ -9,7 +9,10 @@ import dcos_etcd
 from dcos_etcd.testing import Cluster, make_snapshot
 from support.command_line import call_main, cluster_flags
 from support.etcd.flags import QUICK_START
+from support.needs import needs
 from support.stores.age import KEYS, call, decrypt
+
+pytestmark = needs("programs")
 
 
 @pytest.fixture(scope="module")

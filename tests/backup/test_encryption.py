@@ -10,6 +10,7 @@ import dcos_etcd
 from dcos_etcd.testing import Cluster, make_snapshot
 from support.command_line import call_main, cluster_flags, run
 from support.etcd.flags import QUICK_START
+from support.needs import needs
 from support.stores.age import KEYS, decrypt
 
 if TYPE_CHECKING:
@@ -35,6 +36,7 @@ def cluster() -> Iterator[Cluster]:
         yield cluster
 
 
+@needs("programs")
 @pytest.mark.parametrize("extension", ["tar.zst", "tar.gz", "tar", "db"])
 def test_age_decrypts_backups(cluster: Cluster, tmp_path: Path, extension: str) -> None:
     keys = [KeyPair(tmp_path / name, number) for number, name in enumerate(("first", "second"))]
@@ -49,6 +51,7 @@ def test_age_decrypts_backups(cluster: Cluster, tmp_path: Path, extension: str) 
         assert dcos_etcd.verify(path, identity=pair.path).sha256 == report.manifest.sha256
 
 
+@needs("programs")
 @pytest.mark.filterwarnings("ignore:.*copied to a temporary file:dcos_etcd.SnapshotWarning")
 @pytest.mark.parametrize("extension", ["tar.zst", "db"])
 def test_every_reader_accepts_an_identity(cluster: Cluster, scratch: Path, extension: str) -> None:
@@ -182,6 +185,7 @@ def test_warns_if_every_user_can_read_the_identity(tmp_path: Path) -> None:
     assert f"run: chmod o-r {pair.path}\n" in call_main("status", snapshot, "--identity", pair.path).stderr
 
 
+@needs("programs")
 def test_key_files_add_up(cluster: Cluster, tmp_path: Path) -> None:
     first, second, other = (
         KeyPair(tmp_path / name, number) for number, name in enumerate(("first", "second", "other"))

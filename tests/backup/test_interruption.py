@@ -16,6 +16,7 @@ from dcos_etcd.testing import Cluster
 from support.command_line import cluster_flags
 from support.faults.kill_points import TracedCommand
 from support.faults.small_disk import mount_tmpfs
+from support.needs import needs
 
 
 @pytest.fixture(scope="module")
@@ -188,6 +189,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 class TestDiskFull:
     """Tests with a full disk. The error is an OSError with errno ENOSPC."""
 
+    @needs("root")
     def test_disk_full_during_a_backup(self, member: Cluster, small_disk: Path) -> None:
         with pytest.raises(OSError, match="No space left") as caught:
             dcos_etcd.backup(small_disk / "etcd.tar.zst", **member.access)
@@ -196,6 +198,7 @@ class TestDiskFull:
         assert str(small_disk) in str(caught.value.filename)
         assert [] == list(small_disk.iterdir())
 
+    @needs("root")
     def test_disk_full_during_a_restore(self, large_archive: Path, small_disk: Path) -> None:
         """A file of another program fills the disk after the restore has checked the free space."""
         subprocess.run(["mount", "-o", "remount,size=250m", str(small_disk)], check=True)
@@ -214,6 +217,7 @@ class TestDiskFull:
         assert caught.value.errno == 28
         assert [small_disk / "filler"] == list(small_disk.iterdir())
 
+    @needs("root")
     def test_verify_works_on_a_full_disk(self, large_archive: Path, small_disk: Path) -> None:
         """`verify` finds the truncated archive although there is no space for a temporary file next to it."""
         copy = small_disk / "etcd.tar.zst"

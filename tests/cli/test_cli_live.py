@@ -10,10 +10,12 @@ from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags, environment, run
 from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS
 from support.etcd.flags import QUICK_START
+from support.needs import needs
 
 AUTH_WARNING = "dcos-etcdctl: warning: authentication is enabled in the snapshot and stays enabled after a restore\n"
 
 
+@needs("releases")
 def test_backup_verify_restore_and_diagnose(tmp_path: Path) -> None:
     archive = tmp_path / "etcd.tar.zst"
     with Cluster(1, "3.6", auth=("root", "p:w"), directory=tmp_path / "old", extra_args=QUICK_START) as cluster:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from support.command_line import call_main, run_program
+from support.needs import needs
 
 COMPLETE = """
 source "$1"; shift
@@ -74,6 +75,7 @@ def test_bash_completes_file_and_directory_arguments(script: Path, tmp_path: Pat
     assert get_bash_completions(script, "backup", "--cacert", "etcd.t", cwd=tmp_path) == {"etcd.tar.gz"}
 
 
+@needs("programs")
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
 def test_shells_accept_the_syntax_of_their_scripts(shell: str, tmp_path: Path) -> None:
     script = call_main("completion", shell)

@@ -80,6 +80,7 @@ def test_a_record_removes_the_progress_line(snapshot):
     assert all(re.match(TIME, line) for line in shown), shown
 
 
+@pytest.mark.slow
 def test_debug_shows_the_work_but_no_keys_values_or_secrets(etcd_cluster, object_store, scratch):
     cluster = etcd_cluster(members=1, tls=True, auth=("root", f"{MARK}-password"))
     cluster.start()

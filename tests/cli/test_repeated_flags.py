@@ -32,6 +32,7 @@ def build_arguments(command):
     return [command, *(word for action in required for word in (*action.option_strings, "bash"))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", COMMANDS)
 def test_each_flag_is_added_up_or_overridden(command):
     for action in list_flags_with_value(command):

@@ -1,1 +1,1 @@
-"""Tests of the module for Python 3.6 in `client/`. `make test-client` runs them."""
+"""Tests of the module for Python 3.6 in `client/`."""

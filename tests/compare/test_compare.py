@@ -371,6 +371,7 @@ def test_role_with_access_to_a_prefix_can_compare_it(etcd_cluster: ClusterFactor
         assert (shown.returncode, "/a/2" in shown.stdout) == (1, True)
 
 
+@pytest.mark.slow
 def test_reads_large_values_in_pages(restored_etcd: RestoredFactory, etcd_snapshot: SnapshotFactory) -> None:
     large = {f"/b/{number:03}": bytes([number]) * 1_000_000 for number in range(70)}
     archive = etcd_snapshot({f"/a/{number:05}": b"" for number in range(9000)} | large)

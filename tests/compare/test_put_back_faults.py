@@ -44,6 +44,7 @@ def list_versions(cluster: Cluster) -> list[int]:
     return [row["version"] for row in cluster.etcdctl_json("get", "--prefix", "/a/").get("kvs", [])]
 
 
+@pytest.mark.slow
 @pytest.mark.etcd(version=[AT_LEAST["3.5"], "3.7"])
 def test_reports_keys_whose_lease_needs_more_permissions(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
     archive = tmp_path / "etcd.tar.zst"
@@ -79,6 +80,7 @@ def test_reports_keys_whose_lease_needs_more_permissions(etcd_cluster: ClusterFa
         assert (report.updated, report.planned.unchanged) == (3, 197)
 
 
+@pytest.mark.slow
 def test_stops_early_without_write_permission(etcd_cluster: ClusterFactory, snapshot: Path) -> None:
     with etcd_cluster(1, auth=True, extra_args=QUICK_START) as cluster:
         add_user_carol(cluster, "read")
@@ -97,6 +99,7 @@ def test_stops_early_without_write_permission(etcd_cluster: ClusterFactory, snap
         assert list_versions(cluster) == []
 
 
+@pytest.mark.slow
 def test_warns_about_unanswered_requests_that_create_keys(etcd_state: Cluster, tmp_path: Path) -> None:
     cluster, snapshot = etcd_state, tmp_path / "etcd.tar.zst"
     make_snapshot(snapshot, {"/a/1": b"mark-a", "/b/1": b"mark-b", "/b/2": b"v"})
@@ -125,6 +128,7 @@ def test_warns_about_unanswered_requests_that_create_keys(etcd_state: Cluster, t
         assert cluster.etcdctl("get", "/b/2") == ""
 
 
+@pytest.mark.slow
 def test_does_not_warn_if_an_unanswered_request_was_executed(etcd_state: Cluster, snapshot: Path) -> None:
     gateway = connect(etcd_state)
 
@@ -138,6 +142,7 @@ def test_does_not_warn_if_an_unanswered_request_was_executed(etcd_state: Cluster
     assert list_versions(etcd_state) == [1] * 10
 
 
+@pytest.mark.slow
 def test_repeats_a_request_after_its_timeout(etcd_state: Cluster, snapshot: Path) -> None:
     """Only the lost request may reach the timeout. If another one does, a longer timeout is tried with another key."""
 
@@ -154,6 +159,7 @@ def test_repeats_a_request_after_its_timeout(etcd_state: Cluster, snapshot: Path
     assert any(is_repeated_once(f"/a/{number:04}", timeout) for number, timeout in enumerate((0.5, 5, TIMEOUT)))
 
 
+@pytest.mark.slow
 def test_continues_with_another_member_after_leader_loss(etcd_cluster: ClusterFactory, snapshot: Path) -> None:
     # The test needs an election of normal length.
     with etcd_cluster(3, tls=True, auth=True, extra_args=["--bcrypt-cost=4"]) as cluster:
@@ -173,6 +179,7 @@ def test_continues_with_another_member_after_leader_loss(etcd_cluster: ClusterFa
         assert list_versions(cluster) == [1] * 2000
 
 
+@pytest.mark.slow
 def test_next_run_finishes_after_the_endpoint_was_lost(etcd_state: Cluster, snapshot: Path) -> None:
     def disconnect(number: int) -> None:
         if number >= MIDDLE:
@@ -214,6 +221,7 @@ def run_command_and_send_signal(cluster: Cluster, archive: Path, number: signal.
     return process.returncode, errors
 
 
+@pytest.mark.slow
 def test_command_line_reports_confirmed_changes_when_interrupted(etcd_state: Cluster, snapshot: Path) -> None:
     status, errors = run_command_and_send_signal(etcd_state, snapshot, signal.SIGINT)
 
@@ -235,6 +243,7 @@ def test_next_run_finishes_a_killed_run(etcd_state: Cluster, snapshot: Path) -> 
     ).equal
 
 
+@pytest.mark.slow
 def test_interrupted_run_reports_confirmed_changes(etcd_state: Cluster, snapshot: Path) -> None:
     gateway = connect(etcd_state)
     gateway.put(b"/a/0000", b"old")
@@ -257,6 +266,7 @@ def test_interrupted_run_reports_confirmed_changes(etcd_state: Cluster, snapshot
     assert 0 < report.created == written < 1999
 
 
+@pytest.mark.slow
 @pytest.mark.etcd(version=["3.4", "3.7"])
 def test_renews_signed_tokens_after_role_changes(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:
     archive, secret = tmp_path / "etcd.tar.zst", tmp_path / "secret"

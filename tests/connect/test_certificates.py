@@ -334,11 +334,13 @@ def compare(server, case):
         compare(server, pinned(case.server[0]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", CASES)
 def test_connects_where_etcdctl_does(server, kind):
     compare(server, CASES[kind]())
 
 
+@pytest.mark.slow
 def test_an_ipv4_address_in_the_form_of_ipv6_counts_as_ipv4(tmp_path):
     """An etcd that is built with Go 1.27 can't load such a certificate."""
     with serve_tls(tmp_path, release="3.4") as old:

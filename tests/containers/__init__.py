@@ -1,1 +1,1 @@
-"""Tests under real Docker Compose and in real StatefulSets. `make test-containers` runs them."""
+"""Tests under real Docker Compose and in real StatefulSets."""

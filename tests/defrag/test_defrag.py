@@ -28,6 +28,7 @@ from support.etcd.recording import record
 from support.etcd.releases import LINES, prefer
 from support.faults.faulty_servers import LoadBalancer
 from support.faults.small_disk import mount_tmpfs
+from support.needs import needs
 from support.processes import pause_process
 from support.stores.backups import save
 from support.waiting import wait_until
@@ -202,6 +203,7 @@ def test_a_release_that_can_lose_data_is_refused(etcd):
     assert (done.returncode, "3.5.1; upgrade" in done.stderr) == (1, True)
 
 
+@needs("root")
 @pytest.mark.parametrize("flags", [[], ["--compact"]])
 def test_a_disk_without_room_is_refused_before_any_change(flags, start, tmp_path):
     with mount_tmpfs(tmp_path / "small", "170m") as disk:
@@ -311,6 +313,7 @@ def no_metrics(monkeypatch):
     monkeypatch.setattr(Cluster, "read_space", lambda *args: replace(read(*args), quota=None, sends_snapshot=None))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("no_metrics")
 def test_a_member_that_dies_is_not_taken_for_a_wrong_port(start):
     cluster = start()

@@ -39,6 +39,8 @@ if TYPE_CHECKING:
 
     from dcos_etcd.testing import Cluster, ClusterFactory, Member
 
+pytestmark = pytest.mark.slow
+
 
 SCENARIOS = Scenarios[AdviceTester]()
 follows_advice_of = SCENARIOS.follows_advice_of

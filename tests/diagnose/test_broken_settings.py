@@ -16,8 +16,11 @@ import pytest
 from support.etcd.deployment import POD_LOGS, Deployment, diagnose, list_pod_logs, read_log
 from support.etcd.releases import NEWEST, find_etcd
 from support.etcd.setups import SETUPS
+from support.needs import needs
 from support.sandboxes import Network
 from support.waiting import wait_until
+
+pytestmark = needs("root")
 
 ETCD = find_etcd(NEWEST)
 SAMPLE = os.environ.get("DCOS_ETCD_TEST_SETTINGS", "4")

@@ -15,7 +15,10 @@ from support.command_line import call_main, environment
 from support.etcd.diagnosing import ALLOW_EARLY_RECONFIG, list_commands, run_until_accepted
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
+from support.needs import needs
 from support.waiting import repeat_until
+
+pytestmark = needs("releases")
 
 
 @pytest.fixture

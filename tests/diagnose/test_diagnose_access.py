@@ -23,6 +23,7 @@ from support.etcd.diagnosing import (
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import wait_until_writes_are_applied
 from support.etcd.releases import LINES, each_line, find_etcd
+from support.needs import needs
 
 PASSWORD = "open-sesame-4711"
 ROOT = ("root", PASSWORD)
@@ -139,6 +140,7 @@ def test_reports_why_access_was_denied(secured_cluster: Cluster, tmp_path: Path,
         assert caught.value.endpoint == secured_cluster.endpoints[0]
 
 
+@needs("releases")
 def test_warns_of_a_private_key_that_other_users_can_read(secured_cluster: Cluster, tmp_path: Path) -> None:
     assert secured_cluster.certificates
     key = tmp_path / "my key.pem"
@@ -157,6 +159,7 @@ def test_warns_of_a_private_key_that_other_users_can_read(secured_cluster: Clust
     assert warnings == {0o600: "", 0o640: "", 0o644: warning}
 
 
+@needs("releases")
 def test_output_contains_no_secrets(
     secured_cluster: Cluster, tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:

@@ -24,6 +24,7 @@ from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect, wait_until_writes_are_applied
 from support.etcd.releases import each_line, find_etcd, oldest_and_newest
 from support.etcd.restoring import restore_with_old_ids
+from support.needs import needs
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -130,6 +131,7 @@ def test_a_user_who_may_not_compare_the_keys_fails(etcd_cluster: ClusterFactory,
         assert "a defragmentation needs a user with the role root" in refusal
 
 
+@needs("releases")
 def test_finds_an_alarm_without_the_right_to_list_alarms(etcd_cluster: ClusterFactory) -> None:
     """etcd 3.5 also names the alarms in the status, which every user may read."""
     cluster = etcd_cluster(1, binaries=find_etcd("3.5"), auth=("root", "password"), extra_args=QUICK_START)

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 
     from dcos_etcd.testing import ClusterFactory
 
+pytestmark = pytest.mark.slow
+
 
 @oldest_and_newest
 def test_diagnoses_the_cluster_behind_a_proxy(etcd_cluster: ClusterFactory, tmp_path: Path) -> None:

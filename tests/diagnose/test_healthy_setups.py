@@ -9,7 +9,10 @@ from support.etcd.deployment import Deployment, Report, diagnose
 from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS, LONG_TIMEOUTS
 from support.etcd.releases import NEWEST, find_etcd
 from support.etcd.setups import SETUPS
+from support.needs import needs
 from support.sandboxes import Network
+
+pytestmark = needs("root")
 
 CALL = """
 import dataclasses, json, operator, sys, dcos_etcd.dcos

@@ -10,8 +10,11 @@ from support.etcd.deployment import Deployment, diagnose
 from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS
 from support.etcd.releases import NEWEST, find_etcd
 from support.etcd.setups import ANY, ON_VOLUME, Setup, clients, peers
+from support.needs import needs
 from support.sandboxes import Network
 from support.waiting import repeat_until
+
+pytestmark = needs("root")
 
 FLAGS = ON_VOLUME | clients("http", ANY, "{ip}") | peers("http", "{ip}", "{ip}")
 STABLE_LEADER = {"heartbeat-interval": "200", "election-timeout": "2000"}

@@ -6,8 +6,11 @@ from support.etcd.deployment import Deployment, diagnose
 from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS
 from support.etcd.releases import NEWEST, find_etcd
 from support.etcd.setups import KUBERNETES, SETUPS, Setup
+from support.needs import needs
 from support.sandboxes import Network
 from support.waiting import repeat_until, wait_until
+
+pytestmark = needs("root")
 
 
 def test_a_private_member_that_hangs_is_not_healthy(tmp_path):

@@ -8,7 +8,10 @@ from support.etcd.deployment import Deployment, Report, diagnose
 from support.etcd.diagnosing import LONG_TIMEOUT_FLAGS
 from support.etcd.releases import NEWEST, find_etcd
 from support.etcd.setups import SETUPS, VOLUME
+from support.needs import needs
 from support.sandboxes import Network
+
+pytestmark = needs("root")
 
 
 @pytest.fixture

@@ -10,7 +10,10 @@ import pytest
 
 from support.machines.etcd_machines import PKI, ManagedMachines
 from support.machines.hosts import OWNER, as_operator
+from support.needs import needs
 from support.waiting import repeat_until, wait_until
+
+pytestmark = [needs("machines"), pytest.mark.slow]
 
 DISCOVER = """
 import dcos_etcd

@@ -12,6 +12,7 @@ from dcos_etcd import DiscoveryError, InvalidArgumentError, MemberSetup
 from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd.models._convert import build_model
 from discovery.trees import DEBIAN_UNIT, UNIT
+from support.needs import needs
 
 ETCD = "ExecStart=/usr/bin/etcd"
 
@@ -294,7 +295,7 @@ def test_a_masked_unit_keeps_its_settings(tree):
     assert tree.discover().data_dir == tree / "/var/lib/etcd/default"
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can change owners")
+@needs("root")
 @pytest.mark.parametrize(
     ("user", "present", "expected"),
     [("root", (120, 6), (120, 6)), ("etcd", (120, 6), (120, 6)), ("etcd", (0, 0), (120, 125))],

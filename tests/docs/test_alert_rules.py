@@ -10,9 +10,13 @@ import pytest
 import yaml
 
 from support.command_line import run
+from support.needs import needs
 from support.paths import ROOT
 
-pytestmark = pytest.mark.skipif(not shutil.which("promtool"), reason="promtool of Prometheus is not installed")
+pytestmark = [
+    needs("programs"),
+    pytest.mark.skipif(not shutil.which("promtool"), reason="promtool of Prometheus is not installed"),
+]
 
 HOURS = 40 * 24
 PROBLEM, NOT_CHECKED, MISSING = "EtcdBackupProblem", "EtcdBackupNotChecked", "EtcdBackupMetricsMissing"

@@ -20,9 +20,12 @@ from support.bare_machine import find_obstacle
 from support.command_line import call_main, environment
 from support.docs.documents import PAGES, group_code_blocks, read_code_blocks
 from support.etcd.diagnosing import LONG_TIMEOUT_VARIABLES
+from support.needs import needs
 from support.paths import ROOT
 from support.stores.age import KEYS
 from support.waiting import wait_until
+
+pytestmark = needs("programs")
 
 DEPLOY = ROOT / "deploy"
 

@@ -33,11 +33,14 @@ from support.docs.generated_docs import DOCS, INTERNAL_RECORDS, generate_pages
 from support.docs.page_runner import PageRunner
 from support.etcd.diagnosing import list_core_finding_ids
 from support.etcd.releases import find_etcd
+from support.needs import needs
 from support.paths import ROOT
 from support.problems import ALERTS, CLASSES, FAILURES
 
 if TYPE_CHECKING:
     from support.docs.page_runner import PageRunner
+
+pytestmark = needs("programs")
 
 
 @pytest.fixture

@@ -19,7 +19,10 @@ from support.docs.page_runner import SINGLE, PageRunner, use_long_timeouts
 from support.docs.stable_leaders import use_stable_leaders
 from support.etcd.releases import find_etcd
 from support.local_docker import local_docker
+from support.needs import needs
 from support.stores.http_server import FixedAnswerServer
+
+pytestmark = needs("programs")
 
 PACKAGE = Path(dcos_etcd.__file__).parent
 

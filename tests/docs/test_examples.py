@@ -4,6 +4,9 @@ import pytest
 
 from support.docs import examples
 from support.docs.documents import read_code_blocks
+from support.needs import needs
+
+pytestmark = needs("programs")
 
 SHOWN = "20261217T060000Z-r5-4f2a9c  3 seconds  2.1 kB\ncluster: cdf818194e3a8c32\nkeys: 4\nverdict: valid\n"
 

@@ -7,6 +7,9 @@ import pytest
 
 from dcos_etcd.cli._parsing.help import COMMANDS
 from support.docs.generated_docs import DOCS, NEVER_SHARED, format_flags, generate_pages, list_rows
+from support.needs import needs
+
+pytestmark = needs("programs")
 
 
 @pytest.fixture(scope="module")

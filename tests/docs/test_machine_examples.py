@@ -3,10 +3,15 @@
 import re
 from pathlib import Path
 
+import pytest
+
 from support.docs.documents import group_code_blocks
 from support.docs.examples import check_outputs
 from support.machines.etcd_machines import PKI, ManagedMachine, ManagedMachines
+from support.needs import needs
 from support.paths import ROOT
+
+pytestmark = [needs("machines", "programs"), pytest.mark.slow]
 
 ETCDCTL = (
     "etcdctl --endpoints https://127.0.0.1:2379 --dial-timeout 60s --command-timeout 60s "

@@ -11,16 +11,19 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import nbformat.v4
 import pytest
-from jupyter_client.manager import KernelManager
-from nbclient import NotebookClient
-from traitlets.config import Config
+lazy import nbformat.v4
+lazy from jupyter_client.manager import KernelManager
+lazy from nbclient import NotebookClient
+lazy from traitlets.config import Config
 
 from dcos_etcd.testing import Cluster
 from support.command_line import cluster_flags
 from support.etcd.releases import NEWEST, find_etcd
+from support.needs import needs
 from support.paths import ROOT
+
+pytestmark = needs("programs")
 
 NOTEBOOKS = sorted((ROOT / "docs" / "notebooks").glob("*.ipynb"))
 STORED_CLUSTER = "tests/kubernetes/stored"

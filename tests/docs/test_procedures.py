@@ -12,8 +12,11 @@ import pytest
 
 from support.docs.documents import CodeBlock, group_code_blocks
 from support.machines.etcd_machines import ManagedMachine, ManagedMachines
+from support.needs import needs
 from support.paths import ROOT
 from support.waiting import wait_until
+
+pytestmark = [needs("machines", "programs"), pytest.mark.slow]
 
 GUIDE = ROOT / "docs" / "guide"
 EMERGENCY = group_code_blocks(GUIDE / "emergency.md")

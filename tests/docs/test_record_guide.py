@@ -16,9 +16,12 @@ from support.command_line import call_main
 from support.docs.documents import group_code_blocks
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect, delete_op, hash_members
+from support.needs import needs
 from support.paths import ROOT
 from support.stores.object_stores import ObjectStore
 from support.waiting import wait_for_time_between_changes, wait_until
+
+pytestmark = needs("programs")
 
 GUIDE = ROOT / "docs" / "guide"
 

@@ -2,7 +2,10 @@
 
 import runpy
 
+from support.needs import needs
 from support.paths import ROOT
+
+pytestmark = needs("programs")
 
 
 def test_flags_are_marked_only_in_text():

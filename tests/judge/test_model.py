@@ -107,6 +107,7 @@ def check_case(states, version):
     return steps
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [1, 3, 5])
 def test_each_state_ends_healthy_without_a_loss_that_is_not_named(size):
     failures = []

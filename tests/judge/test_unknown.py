@@ -36,6 +36,7 @@ def hide(members, fact):
         yield [replace(member, **{fact: Unknown("hidden")}) if member in hidden else member for member in members]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [1, 3])
 def test_an_unknown_fact_never_costs_more_writes(size):
     failures = []

@@ -1,1 +1,1 @@
-"""Tests on real clusters of kubeadm. `make test-kubeadm` runs them."""
+"""Tests on real clusters of kubeadm."""

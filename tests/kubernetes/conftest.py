@@ -1,4 +1,4 @@
-"""Kubernetes data for tests. `test_*.py` may use only `stored`, and `make test-kubernetes` runs `check_*.py`."""
+"""Kubernetes data for tests: stored files, and a real control plane."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ def stored(tmp_path_factory: pytest.TempPathFactory) -> StoredCluster:
     return StoredCluster.read(shutil.copytree(DIRECTORY, tmp_path_factory.mktemp("kubernetes") / "stored"))
 
 
-@pytest.fixture(scope="session")
-def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
+@pytest.fixture(scope="package")
+def plane(needs_kubernetes, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
     """The control plane of all tests. They only read the namespace `shop`, and create others for their changes."""
     with ControlPlane(tmp_path_factory.mktemp("plane")) as started:
         fill(started)

@@ -1,4 +1,4 @@
-"""Tests columns and selectors with odd input. `check_serve.py` compares them with those of a real API server."""
+"""Tests columns and selectors with odd input. `test_serve_live.py` compares them with those of a real API server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tests that values of KMS v2 are read through their plugin. `check_kms.py` has those of a real API server."""
+"""Tests that values of KMS v2 are read through their plugin. `test_kms_live.py` has those of a real API server."""
 
 from __future__ import annotations
 

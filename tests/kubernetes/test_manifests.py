@@ -1,4 +1,4 @@
-"""Tests `objects --manifests` without a control plane. `check_manifests.py` gives its output to a real one."""
+"""Tests `objects --manifests` without a control plane. `test_manifests_live.py` gives its output to a real one."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from dcos_etcd.kubernetes import KubernetesWarning
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main
 from support.kubernetes.values import config_map, definition, json_value, protobuf_field, protobuf_value
+from support.needs import needs
 
 SHOP = {"/registry/namespaces/shop": json_value("v1", "Namespace", "shop")}
 
@@ -163,6 +164,7 @@ def test_claim_of_a_stateful_set_and_settings_of_the_default_account_are_kept(tm
     assert """--namespace=shop --type=merge --patch '{"imagePullSecrets":[{"name":"pull"}]}'""" in done.stderr
 
 
+@needs("programs")
 def test_a_notebook_saves_no_value_of_a_secret(stored) -> None:
     password = base64.b64encode(b"second-password").decode()
     with dcos_etcd.open(stored.repository, at="now") as snapshot:

@@ -1,4 +1,4 @@
-"""Tests the answers of `Cluster.serve`. `check_serve.py` compares them with those of a real API server."""
+"""Tests the answers of `Cluster.serve`. `test_serve_live.py` compares them with those of a real API server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tests of objects that are stored in a version that is no longer served. `check_versions.py` asks an API server."""
+"""Tests of objects whose stored version is no longer served. `test_versions_live.py` asks an API server."""
 
 from __future__ import annotations
 

@@ -15,6 +15,7 @@ from dcos_etcd.testing import Cluster, make_snapshot
 from support.command_line import call_main, environment
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect, delete_op
+from support.needs import needs
 from support.stores.age import KEYS
 from support.stores.gardener import History, time_of
 from support.waiting import wait_for_next_second
@@ -130,6 +131,7 @@ def test_reads_only_the_files_of_the_span_and_reports_lost_ones(cluster, tmp_pat
     assert "the revisions 21-30 between" in dcos_etcd.log(store).gaps[0]
 
 
+@needs("programs")
 def test_single_keys_json_table_and_plot(tmp_path):
     make_snapshot(path := tmp_path / "a.db", {"/a/<b>": ["1", "22", None]})
 
@@ -174,6 +176,7 @@ def test_put_back_explains_a_bad_deletion(cluster, tmp_path):
         assert (done.returncode, part in done.stderr) == (2, True), done.stderr
 
 
+@pytest.mark.slow
 def test_undoes_a_deletion_from_before_a_restore_in_a_bucket(cluster, object_store):
     repository = dcos_etcd.Repository(f"{object_store.url}/log-restored/")
     with repository.record_in_background(**cluster.access):

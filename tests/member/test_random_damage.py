@@ -13,7 +13,7 @@ from support.etcd.member_history import History, all_requests, damage_wal, kuber
 from support.etcd.releases import LINES, find_etcd
 from support.etcd.wal_segment import find_frames
 
-pytestmark = [pytest.mark.damages, pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")]
+pytestmark = [pytest.mark.slow, pytest.mark.damages, pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")]
 
 WORKLOADS = (plain_writes, kubernetes_writes, all_requests)
 DIRECTORIES = int(os.environ.get("DCOS_ETCD_TEST_DIRECTORIES", "120"))

@@ -36,6 +36,7 @@ def lose_last_commit(history, at):
     return new[: 2 * PAGE_SIZE] + old[2 * PAGE_SIZE :].ljust(len(new) - 2 * PAGE_SIZE, b"\0")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", LINES)
 def test_a_lost_last_commit_is_saved_exactly(line, tmp_path):
     history = record(line)
@@ -64,6 +65,7 @@ def test_a_wal_from_the_first_entry_needs_no_database(database, line, tmp_path):
         assert "--salvage" in call_main(command[0], tmp_path, *command[1:]).stderr
 
 
+@pytest.mark.slow
 def test_a_new_wal_does_not_replace_the_keys_from_before_it(etcd_cluster):
     cluster = etcd_cluster(1, extra_args=QUICK_START)
     [member] = cluster.members
@@ -83,6 +85,7 @@ def test_a_new_wal_does_not_replace_the_keys_from_before_it(etcd_cluster):
     assert not report.is_exact
 
 
+@pytest.mark.slow
 def test_the_database_of_another_member_does_not_replace_the_wal(tmp_path):
     history = record("3.6", kubernetes_writes)
 
@@ -91,6 +94,7 @@ def test_the_database_of_another_member_does_not_replace_the_wal(tmp_path):
     assert (found, report.way, report.is_exact) == (served(history.moments[149]), "wal", True)
 
 
+@pytest.mark.slow
 def test_an_old_root_page_is_not_trusted(tmp_path):
     history = record("3.4", kubernetes_writes)
     for at in range(30, 150):
@@ -105,6 +109,7 @@ def test_an_old_root_page_is_not_trusted(tmp_path):
         assert found == served(history.moments[at]) or not report.is_exact, at
 
 
+@pytest.mark.slow
 def test_the_wal_corrects_a_changed_value(tmp_path):
     history = record("3.4", all_requests)
     moment = history.moments[146]
@@ -141,6 +146,7 @@ def damage(history, seed, data_dir):
     return "whole records erased" if is_erased else "wrongly exact"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", LINES)
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_only_the_right_data_is_called_exact(workload, line, tmp_path):
@@ -153,6 +159,7 @@ def test_only_the_right_data_is_called_exact(workload, line, tmp_path):
     assert [seed for seed, outcome in outcomes.items() if outcome == "wrongly exact"] == []
 
 
+@pytest.mark.slow
 def test_a_directory_of_zeros_gets_one_error(tmp_path):
     data_dir = record().write(tmp_path / "etcd", bytes(8 * PAGE_SIZE), bytes(PAGE_SIZE))
 
@@ -164,11 +171,13 @@ def test_a_directory_of_zeros_gets_one_error(tmp_path):
     assert not (tmp_path / "new").exists()
 
 
+@pytest.mark.slow
 def test_a_directory_without_a_member_is_refused(tmp_path):
     with pytest.raises(dcos_etcd.InvalidArgumentError, match="needs the data directory of a member"):
         salvage(tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", LINES)
 def test_verify_remarks_on_a_database_that_is_older_than_its_snap_file(line):
     with Cluster(1, binaries=find_etcd(line), extra_args=(*QUICK_START, "--snapshot-count=10")) as cluster:

@@ -18,7 +18,7 @@ from support.etcd.member_history import History
 from support.etcd.releases import find_etcd
 from support.exports import pack
 
-pytestmark = [pytest.mark.damages, pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")]
+pytestmark = [pytest.mark.slow, pytest.mark.damages, pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")]
 
 AGED_DIRECTORIES = int(os.environ.get("DCOS_ETCD_TEST_DIRECTORIES", "36"))
 

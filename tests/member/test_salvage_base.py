@@ -18,7 +18,7 @@ from support.etcd.releases import oldest_and_newest
 from support.exports import pack
 from support.waiting import wait_until
 
-pytestmark = [pytest.mark.damages, pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")]
+pytestmark = [pytest.mark.slow, pytest.mark.damages, pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")]
 
 
 def restored_member(directory, value):

@@ -12,7 +12,7 @@ from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 from support.etcd.member_history import kubernetes_writes, plain_writes
 
-pytestmark = [pytest.mark.damages, pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")]
+pytestmark = [pytest.mark.slow, pytest.mark.damages, pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")]
 
 
 def read_files(directory):

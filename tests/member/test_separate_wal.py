@@ -107,6 +107,7 @@ def stage(setup):
 each_loss = pytest.mark.parametrize("lost", ["nothing", "data", "wal", "data and wal"])
 
 
+@pytest.mark.slow
 @each_loss
 @pytest.mark.usefixtures("stopped")
 @pytest.mark.parametrize("way", ["resume", "undo", "repeat the undo"])
@@ -135,6 +136,7 @@ def test_a_crash_never_mixes_the_timelines(tmp_path, lost, way):
     assert count > 10
 
 
+@pytest.mark.slow
 @each_loss
 @pytest.mark.usefixtures("stopped")
 def test_a_replacement_goes_on_after_a_crash(tmp_path, monkeypatch, lost):
@@ -157,6 +159,7 @@ def test_a_replacement_goes_on_after_a_crash(tmp_path, monkeypatch, lost):
             break
 
 
+@pytest.mark.slow
 def test_a_wal_that_etcd_does_not_use_is_kept(tmp_path):
     setup = create_member(tmp_path, "wal")
     write_files(setup.data_dir / "member/wal", OLD)
@@ -183,6 +186,7 @@ def test_the_journal_keeps_the_directory_of_the_wal(tmp_path, monkeypatch):
     assert journal.read_journal().setup.wal_dir == written.setup.wal_dir
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release_line", LINES)
 def test_etcd_does_not_start_while_the_wal_is_packed(etcd_cluster, release_line, tmp_path):
     cluster = etcd_cluster(1, release_line, extra_args=[*QUICK_START, f"--wal-dir={tmp_path / 'wal'}"])

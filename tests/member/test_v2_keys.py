@@ -13,9 +13,10 @@ from dcos_etcd._cluster.recover.risks import warn_about_v2_keys
 from dcos_etcd._machine.data_dir import read_data
 from support.etcd.flags import QUICK_START
 from support.etcd.releases import AT_LEAST
+from support.needs import needs
 from support.waiting import wait_until
 
-pytestmark = pytest.mark.etcd(version=["3.4", AT_LEAST["3.5"]])
+pytestmark = [needs("releases"), pytest.mark.etcd(version=["3.4", AT_LEAST["3.5"]])]
 
 STEPS = [
     ("PUT", "empty?dir=true", False),

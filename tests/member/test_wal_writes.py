@@ -111,6 +111,7 @@ def is_strict(cluster):
     return str(cluster.binaries.version).startswith("3.7")
 
 
+@pytest.mark.slow
 @each_line
 @pytest.mark.parametrize("has_users", [False, True])
 @pytest.mark.parametrize("seed", SEEDS)
@@ -175,6 +176,7 @@ def test_a_killed_member_loses_no_acknowledged_write(etcd_cluster, tmp_path):
         assert hash_members(restored, expected.revision) == {expected.hash_kv}
 
 
+@pytest.mark.slow
 def test_writes_that_a_new_leader_has_replaced_are_left_out(etcd_cluster, tmp_path):
     cluster = etcd_cluster(3, extra_args=STABLE_LEADER)
     cluster.start()
@@ -213,6 +215,7 @@ def test_writes_that_a_new_leader_has_replaced_are_left_out(etcd_cluster, tmp_pa
     assert any("a later leader has discarded them" in warning for warning in result.warnings)
 
 
+@pytest.mark.slow
 @each_line
 def test_a_write_with_a_failed_read_stays_rejected(etcd_cluster):
     cluster = etcd_cluster(1, extra_args=QUICK_START)
@@ -227,6 +230,7 @@ def test_a_write_with_a_failed_read_stays_rejected(etcd_cluster):
     assert export(crash(cluster, database))[1] == expected
 
 
+@pytest.mark.slow
 @pytest.mark.etcd(version="3.4")
 def test_etcd_34_stores_alarms_and_leases_without_its_index(etcd_cluster):
     cluster = etcd_cluster(1, extra_args=QUICK_START)
@@ -253,6 +257,7 @@ def test_etcd_34_stores_alarms_and_leases_without_its_index(etcd_cluster):
         export(member)
 
 
+@pytest.mark.slow
 @each_line
 def test_a_change_of_users_is_refused_with_advice_that_works(etcd_cluster):
     cluster = etcd_cluster(1, extra_args=QUICK_START)
@@ -276,6 +281,7 @@ def test_a_change_of_users_is_refused_with_advice_that_works(etcd_cluster):
     assert (data, result.auth_enabled) == (expected, False)
 
 
+@pytest.mark.slow
 @pytest.mark.etcd(version="3.6")
 def test_a_write_that_releases_judge_differently_is_refused(etcd_cluster):
     cluster = etcd_cluster(1, extra_args=QUICK_START)
@@ -289,6 +295,7 @@ def test_a_write_that_releases_judge_differently_is_refused(etcd_cluster):
         export(crash(cluster, database))
 
 
+@pytest.mark.slow
 @oldest_and_newest
 def test_a_range_without_keys_is_not_permitted_on_a_guess(etcd_cluster):
     cluster = etcd_cluster(1, extra_args=QUICK_START)
@@ -313,6 +320,7 @@ def crashed(etcd_cluster):
     return crash(cluster, database)
 
 
+@pytest.mark.slow
 @pytest.mark.damages
 def test_damage_that_etcd_repairs_is_accepted(crashed):
     WalSegment(crashed.data_dir).append_torn_record()
@@ -326,6 +334,7 @@ def test_damage_that_etcd_repairs_is_accepted(crashed):
     assert any("ends with an incomplete write" in warning for warning in result.warnings)
 
 
+@pytest.mark.slow
 @pytest.mark.damages
 def test_a_damaged_record_costs_the_writes_from_it_on(crashed):
     segment = WalSegment(crashed.data_dir)
@@ -337,6 +346,7 @@ def test_a_damaged_record_costs_the_writes_from_it_on(crashed):
     assert re.search(r"Unreadable entries: at least 1\. Whole writes .*: 1\.", "\n".join(result.warnings))
 
 
+@pytest.mark.slow
 @pytest.mark.damages
 def test_other_damage_is_refused(crashed):
     def check(cause):
@@ -363,6 +373,7 @@ def test_other_damage_is_refused(crashed):
     check("has no database of etcd")
 
 
+@pytest.mark.slow
 def test_a_gap_between_the_database_and_the_wal_is_refused(etcd_cluster):
     cluster = etcd_cluster(1, extra_args=(*QUICK_START, "--snapshot-count=5"))
     cluster.start()
@@ -380,6 +391,7 @@ def test_a_gap_between_the_database_and_the_wal_is_refused(etcd_cluster):
         export(member)
 
 
+@pytest.mark.slow
 def test_a_database_that_changes_is_copied_again(etcd_cluster):
     cluster = etcd_cluster(1, extra_args=QUICK_START)
     cluster.start()

@@ -166,6 +166,7 @@ REVERSIBLE = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", REVERSIBLE)
 @pytest.mark.parametrize(("kind", "pack"), [("db", bytes), ("tar", bytes), ("tar.zst", bytes), ("db", gzip.compress)])
 def test_the_advised_command_undoes_a_change(files, path, change, kind, pack):

@@ -24,6 +24,7 @@ from support.command_line import call_main, run
 from support.exports import pack
 from support.faults.faulty_servers import FaultyHttpProxy
 from support.file_trees import read_tree
+from support.needs import needs
 from support.stores import age
 from support.stores.backup_directories import LAYOUTS, cron, k3s, kops, openshift, talos, write_files
 from support.waiting import wait_until
@@ -90,6 +91,7 @@ def fail(*arguments):
     return " ".join((done.stdout + done.stderr).split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", ["local", "s3"])
 @pytest.mark.parametrize("name", LAYOUTS)
 def test_reads_the_directory_of_each_tool(name, place, sample, tmp_path, request):
@@ -119,6 +121,7 @@ def test_reads_the_directory_of_each_tool(name, place, sample, tmp_path, request
     assert read_tree(directory) == before
 
 
+@pytest.mark.slow
 def test_a_drill_writes_nothing_and_check_says_so(sample, tmp_path):
     directory = tmp_path / "db" / "snapshots"
     *_, newest = fill(directory, k3s, sample)
@@ -133,6 +136,7 @@ def test_a_drill_writes_nothing_and_check_says_so(sample, tmp_path):
     assert read_tree(tmp_path) == before
 
 
+@pytest.mark.slow
 def test_finds_a_revision_without_inventing_one(sample, tmp_path):
     fill(tmp_path, cron, sample)
 
@@ -144,6 +148,7 @@ def test_finds_a_revision_without_inventing_one(sample, tmp_path):
     assert (restored.returncode, "up to 7, so raising the revision from 3 to 4" in restored.stderr) == (2, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", [lambda data: data[:8192], lambda _: b"Error: context deadline exceeded\n"])
 @pytest.mark.parametrize("layout", [k3s, cron])
 def test_never_skips_a_damaged_newest_backup(layout, damage, sample, tmp_path):
@@ -158,6 +163,7 @@ def test_never_skips_a_damaged_newest_backup(layout, damage, sample, tmp_path):
     assert Repository(tmp_path).drill(members=1).failure
 
 
+@pytest.mark.slow
 def test_a_recovery_refuses_to_skip_a_damaged_backup(sample, tmp_path):
     *_, older, newest = fill(tmp_path, k3s, sample)
     newest.write_bytes(newest.read_bytes()[:-40])
@@ -167,9 +173,8 @@ def test_a_recovery_refuses_to_skip_a_damaged_backup(sample, tmp_path):
         pack(export_snapshot(tmp_path, target))
 
 
+@needs("root")
 def test_never_skips_a_newest_backup_that_it_can_not_read(sample, tmp_path):
-    if os.geteuid() != 0:
-        pytest.skip("only root refuses the symbolic links of other users")
     *_, newest = fill(tmp_path / "cron", cron, sample)
     newest.symlink_to(newest.rename(tmp_path / "elsewhere.db"))
     os.lchown(newest, 65534, -1)
@@ -178,6 +183,7 @@ def test_never_skips_a_newest_backup_that_it_can_not_read(sample, tmp_path):
     assert [alarm.id for alarm in Repository(newest.parent).check(max_age=10**10).alarms] == ["backup-unreadable"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("layout", "spoil", "reason"),
     [
@@ -198,6 +204,7 @@ def test_names_an_unfinished_newest_backup(layout, spoil, reason, sample, tmp_pa
     assert "healthy" not in checked.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("start", ["etcd-2026010{}", "2026-01-0{}/etcd"])
 @pytest.mark.parametrize(
     ("ending", "change"),
@@ -216,6 +223,7 @@ def test_names_a_newer_file_of_the_same_job_with_another_ending(start, ending, c
     assert f"the newer file {new}{ending} does not count as a backup" in get(tmp_path)[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["latest/etcd.db", "2026-01-03/node/etcd.db", "2026-01-03/var/etcd/member/snap/db"])
 def test_names_a_newer_backup_further_down(name, sample, tmp_path):
     write_files(tmp_path, {"etcd-20260101.db": sample.snapshots[0], name: sample.snapshots[1]})
@@ -224,6 +232,7 @@ def test_names_a_newer_backup_further_down(name, sample, tmp_path):
     assert get(path)[0] == "5"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("other", ["etcd-20260101-old.db", "etcd-20260101-0800.db"])
 def test_warns_if_a_copy_has_lost_its_place_in_a_day(other, sample, tmp_path):
     copy = write_files(tmp_path, {"etcd-20260101.db": sample.snapshots[1]})
@@ -235,6 +244,7 @@ def test_warns_if_a_copy_has_lost_its_place_in_a_day(other, sample, tmp_path):
     assert get(tmp_path) == ("7", "")
 
 
+@pytest.mark.slow
 def test_names_without_a_time_are_found_by_content(sample, tmp_path):
     files = dict(zip(["tuesday.db", "monday", "sunday.bin"], sample.snapshots, strict=True))
     write_files(tmp_path, {**files, "README": b"text", "backup.sh": b"#!/bin/sh"})
@@ -260,6 +270,7 @@ def write_in_order(directory, files):
     return paths
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["etcd.db.{}", "etcd-{}.db.gz"])
 def test_refuses_modification_times_that_contradict_the_revisions(form, sample, tmp_path):
     # The newest data is further back than the files whose members are compared.
@@ -286,6 +297,7 @@ def test_refuses_modification_times_that_contradict_the_revisions(form, sample, 
     assert get(directory) == ("7", "")
 
 
+@pytest.mark.slow
 def test_a_copy_of_an_old_backup_does_not_replace_dated_ones(sample, tmp_path):
     *_, newest = fill(tmp_path, cron, sample)
     copy = write_files(tmp_path, {"copy.db": sample.snapshots[1]})
@@ -295,6 +307,7 @@ def test_a_copy_of_an_old_backup_does_not_replace_dated_ones(sample, tmp_path):
     assert get(tmp_path) == ("7", "")
 
 
+@pytest.mark.slow
 def test_a_time_needs_modification_times_in_the_order_of_the_revisions(sample, tmp_path):
     first, second, _ = write_in_order(tmp_path, dict(zip(["a.db", "b.db", "c.db"], sample.snapshots, strict=True)))
     at = (TIMES[2] + 1.5 * HOUR).isoformat()
@@ -305,6 +318,7 @@ def test_a_time_needs_modification_times_in_the_order_of_the_revisions(sample, t
     assert f"pass {second} for the higher revision, or {first}" in fail("get", tmp_path, "/key", "--at", at)
 
 
+@pytest.mark.slow
 def test_equal_modification_times_are_no_sign_of_a_restore(sample, tmp_path):
     for path in write_in_order(tmp_path, dict(zip(["mon.db", "tue.db", "wed.db"], sample.snapshots, strict=True))):
         os.utime(path, (TIMES[2].timestamp(),) * 2)
@@ -312,6 +326,7 @@ def test_equal_modification_times_are_no_sign_of_a_restore(sample, tmp_path):
     assert get(tmp_path, "--revision", "7") == ("7", "")
 
 
+@pytest.mark.slow
 def test_an_undated_backup_that_can_not_be_read_may_be_the_newest(sample, tmp_path):
     directory, identity = tmp_path / "copy", age.KEYS[0].write(tmp_path / "key.txt")
     locked, plain = write_in_order(directory, {"etcd.db.1": sample.encrypted[0], "etcd.db.2": sample.snapshots[1]})
@@ -324,6 +339,7 @@ def test_an_undated_backup_that_can_not_be_read_may_be_the_newest(sample, tmp_pa
     assert (value, f"{locked.name} is corrupt, and may be newer" in warning) == ("5", True)
 
 
+@pytest.mark.slow
 def test_advises_the_highest_revision_instead_of_a_corrupt_undated_backup(sample, tmp_path):
     files = {"etcd.db.1": sample.snapshots[1], "etcd.db.2": sample.snapshots[0], "etcd.db.3": b"Error: timeout"}
     best, *_ = write_in_order(tmp_path, files)
@@ -331,6 +347,7 @@ def test_advises_the_highest_revision_instead_of_a_corrupt_undated_backup(sample
     assert f"For the backup before it, pass {best}" in fail("verify", tmp_path)
 
 
+@pytest.mark.slow
 def test_dated_names_from_a_zone_further_east_are_not_compared(sample, tmp_path):
     ahead = datetime.now().astimezone() + 10 * HOUR
     for number, content in enumerate([b"Error: timeout", *sample.snapshots]):
@@ -340,12 +357,14 @@ def test_dated_names_from_a_zone_further_east_are_not_compared(sample, tmp_path)
     assert get(tmp_path) == ("7", "")
 
 
+@pytest.mark.slow
 def test_opens_a_limited_number_of_unknown_files(tmp_path):
     write_files(tmp_path, {"x" * length: b"text" for length in range(1, 71)})
 
     assert "6 older files are not listed" in Repository(tmp_path).list().warnings[-1]
 
 
+@pytest.mark.slow
 def test_reads_local_times_in_the_zone_of_the_machine(sample, tmp_path):
     write_files(tmp_path, {"snapshot_2026-01-02_120400.db": sample.snapshots[0]})
     ahead = datetime.now(UTC) + 20 * HOUR
@@ -358,6 +377,7 @@ def test_reads_local_times_in_the_zone_of_the_machine(sample, tmp_path):
     assert (second["problem"], second["time_source"]) == (None, "modified")
 
 
+@pytest.mark.slow
 def test_the_nodes_of_one_cluster_share_a_folder(sample, tmp_path):
     for number, snapshot in enumerate(sample.snapshots):
         write_files(tmp_path, k3s(TIMES[0] + number * HOUR, snapshot, f"node-{3 - number}"))
@@ -366,6 +386,7 @@ def test_the_nodes_of_one_cluster_share_a_folder(sample, tmp_path):
     assert Repository(tmp_path).check(max_age=10**10).healthy
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("layout", [k3s, talos])
 def test_never_chooses_between_clusters(layout, sample, tmp_path):
     *_, newest = fill(tmp_path, layout, sample)
@@ -376,6 +397,7 @@ def test_never_chooses_between_clusters(layout, sample, tmp_path):
     assert [alarm.id for alarm in Repository(tmp_path).check(max_age=10**10).alarms] == ["second-cluster"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("node", "time"), [("old", TIMES[0] - 100 * HOUR), ("node-1", TIMES[2] - HOUR)])
 def test_warns_about_a_cluster_that_may_have_been_replaced(node, time, sample, tmp_path):
     fill(tmp_path, k3s, sample)
@@ -387,6 +409,7 @@ def test_warns_about_a_cluster_that_may_have_been_replaced(node, time, sample, t
     assert str(old) in warning
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", ["local", "s3"])
 def test_names_the_directories_below_a_path(place, sample, tmp_path, request):
     directory = tmp_path / "state"
@@ -402,6 +425,7 @@ def test_names_the_directories_below_a_path(place, sample, tmp_path, request):
     assert f"pass {path}own/" in fail("verify", f"{path}own/snapshots/")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("above", ["", "etcd/"])
 def test_names_the_database_of_a_data_directory_in_a_bucket(above, sample, tmp_path, object_store):
     write_files(tmp_path, {"etcd/member/snap/db": sample.snapshots[1][:-32]})
@@ -409,6 +433,7 @@ def test_names_the_database_of_a_data_directory_in_a_bucket(above, sample, tmp_p
     assert get(path)[0] == "5"
 
 
+@pytest.mark.slow
 def test_a_stray_file_does_not_hide_the_directories_below(sample, tmp_path):
     fill(tmp_path / "k3s", k3s, sample)
     write_files(tmp_path, {"test.db": sample.stranger})
@@ -416,6 +441,7 @@ def test_a_stray_file_does_not_hide_the_directories_below(sample, tmp_path):
     assert f"pass {tmp_path}/k3s/" in call_main("verify", tmp_path).stderr
 
 
+@pytest.mark.slow
 def test_encrypted_backups_are_listed_without_the_key(sample, tmp_path):
     directory, identity = tmp_path / "talos", age.KEYS[0].write(tmp_path / "key.txt")
     for time, snapshot in zip(TIMES, sample.encrypted, strict=True):
@@ -428,6 +454,7 @@ def test_encrypted_backups_are_listed_without_the_key(sample, tmp_path):
     assert get(directory, "--revision", "5", "--identity", identity)[0] == "5"
 
 
+@pytest.mark.slow
 def test_backup_without_a_hash_is_not_called_healthy(sample, tmp_path):
     newest = fill(tmp_path, openshift, sample)[-1]
     assert "backup-file" not in Repository(tmp_path).check().not_checked
@@ -461,6 +488,7 @@ def test_our_own_backups_come_first(sample, tmp_path):
     assert read_tree(directory) == before
 
 
+@pytest.mark.slow
 def test_a_stray_file_does_not_replace_changes_from_before_the_oldest_backup(sample, tmp_path):
     def newest():
         return call_main("get", tmp_path, "/key", "--at", "now").stdout
@@ -482,6 +510,7 @@ def test_a_stray_file_does_not_replace_changes_from_before_the_oldest_backup(sam
     assert get(tmp_path, "--at", at.isoformat())[0] == "recorded"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["%d-%m-%Y-%H%M", "%m-%d-%Y_%H-%M-%S", "%d.%m.%Y.%H.%M", "%d-%b-%Y-%H-%M"])
 def test_the_clock_after_a_year_is_not_read_as_its_day(sample, tmp_path, form):
     for time, snapshot in ((TIMES[0] + 6 * HOUR, sample.snapshots[0]), (TIMES[1], sample.snapshots[1])):
@@ -491,6 +520,7 @@ def test_the_clock_after_a_year_is_not_read_as_its_day(sample, tmp_path, form):
     assert get(tmp_path) == ("5", "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "form",
     [
@@ -517,6 +547,7 @@ def test_a_date_in_the_name_of_a_node_is_not_the_time(form, sample, tmp_path):
     assert get(tmp_path, "--at", (TIMES[1] + 6 * HOUR).isoformat())[0] == "5"
 
 
+@pytest.mark.slow
 def test_copies_of_a_folder_keep_the_times_in_their_names(sample, tmp_path):
     for day, count in (("2026-01-03", 2), ("2026-01-09", 3)):
         for time, snapshot in zip(TIMES[:count], sample.snapshots, strict=False):
@@ -525,6 +556,7 @@ def test_copies_of_a_folder_keep_the_times_in_their_names(sample, tmp_path):
     assert {backup.created_at for backup in Repository(tmp_path).list().snapshots} == set(TIMES)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["prod-{}-{:%FT%TZ}.snap", "etcd-{}-{:%FT%TZ}.db"])
 def test_a_date_in_the_name_tells_clusters_apart(form, sample, tmp_path):
     files = {"2024-01-15": sample.snapshots[0], "2025-01-15": sample.stranger}
@@ -533,6 +565,7 @@ def test_a_date_in_the_name_tells_clusters_apart(form, sample, tmp_path):
     assert "more than one cluster" in fail("keys", tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [".", "etcd", "etcd/member"])
 def test_names_the_missing_database_of_a_data_directory(path, tmp_path):
     write_files(tmp_path, {"etcd/member/wal/0.wal": b"log", "etcd/member/snap/2-2.snap": b"raft"})
@@ -543,6 +576,7 @@ def test_names_the_missing_database_of_a_data_directory(path, tmp_path):
         assert "the data directory of another member, or a backup" in error
 
 
+@pytest.mark.slow
 def test_finds_the_backups_of_a_job_that_has_written_only_errors_since(sample, tmp_path):
     good, *_ = fill(tmp_path, cron, sample)
     write_files(tmp_path, {f"etcd-202602{day:02}-0304.db": b"Error: context deadline exceeded" for day in range(1, 6)})
@@ -551,11 +585,13 @@ def test_finds_the_backups_of_a_job_that_has_written_only_errors_since(sample, t
     assert "etcd-20260205-0304.db" in fail("verify", tmp_path)
 
 
+@pytest.mark.slow
 def test_a_single_file_is_not_listed(sample, tmp_path):
     with pytest.raises(NotADirectoryError, match="pass its directory"):
         Repository(write_files(tmp_path, {"one.db": sample.stranger})).list()
 
 
+@pytest.mark.slow
 def test_names_a_data_directory_next_to_the_backups(sample, tmp_path):
     write_files(tmp_path, {"old.db": sample.snapshots[0], "etcd/member/snap/db": sample.snapshots[2]})
 
@@ -575,6 +611,7 @@ def test_prune_deletes_nothing_of_another_tool(sample, tmp_path):
     assert read_tree(tmp_path) == before
 
 
+@pytest.mark.slow
 def test_our_own_bucket_is_not_searched(sample, object_store, monkeypatch):
     path, requests = upload(object_store, sample.repository), []
 
@@ -591,6 +628,7 @@ def test_our_own_bucket_is_not_searched(sample, object_store, monkeypatch):
         assert count_searches("list", path) == [True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("fault", "name"), [("403 AccessDenied", "own"), (501, "own"), ("403 AccessDenied", "new")])
 def test_our_own_bucket_needs_only_its_own_directories(sample, object_store, monkeypatch, fault, name):
     upload(object_store, sample.repository)

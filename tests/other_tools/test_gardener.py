@@ -21,7 +21,7 @@ from support.etcd.recording import write_randomly
 from support.faults.faulty_servers import FaultyHttpProxy
 from support.stores.gardener import History, time_of
 
-pytestmark = pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")]
 
 BIG_LEASE = 2**63 - 25
 

@@ -22,6 +22,7 @@ from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags, run_program
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
+from support.needs import needs
 from support.stores import age
 from support.stores.other_tools import FILES, pack_tar, pack_zip
 
@@ -76,6 +77,7 @@ def run_shell(script, programs, sample, directory):
     return directory / "out"
 
 
+@needs("programs")
 @pytest.mark.parametrize("tool", FILES)
 def test_etcd_starts_with_the_keys_of_each_tool(tool, sample, tmp_path):
     name, pack = FILES[tool]
@@ -86,6 +88,7 @@ def test_etcd_starts_with_the_keys_of_each_tool(tool, sample, tmp_path):
         assert connect(cluster).read_keys() == sample.keys
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_remote", [False, True])
 def test_every_reading_command_takes_a_zip_file(is_remote, sample, tmp_path, request):
     path = write(tmp_path, pack_zip({"a/old": sample.older, "a/new": sample.content}), "two.zip")
@@ -126,6 +129,7 @@ def test_discard_old_keeps_a_source_that_is_named_by_its_parent(sample, tmp_path
     assert "which --discard-old would delete" in failed.stderr
 
 
+@needs("programs")
 @pytest.mark.parametrize(
     ("script", "kind"),
     [
@@ -294,6 +298,7 @@ def make_zip_bomb(start):
     return pack_raw(first + zeros * 128 + deflate.flush(), zipfile.ZIP_DEFLATED, len(start) + (2 << 30))
 
 
+@pytest.mark.slow
 def test_bombs_are_refused_with_little_memory_and_disk_space(sample, tmp_path):
     entry = pack_tar({"s": sample.older})[: 512 + len(sample.older) + 480]
     bombs = {

@@ -17,6 +17,7 @@ import dcos_etcd._core  # noqa: F401
 from dcos_etcd._servers.binaries import release_dirs
 from dcos_etcd.testing import EtcdBinaries
 from support.etcd.releases import create_fake_releases
+from support.needs import needs
 from support.processes import is_running, wait_until_ended
 from support.waiting import wait_until
 
@@ -147,6 +148,7 @@ def test_shared_server_rejects_tls(pytester: Suite) -> None:
 # Marks and options.
 
 
+@needs("releases")
 def test_mark_on_a_function_overrides_mark_on_the_module(pytester: Suite) -> None:
     pytester.makepyfile("""
         import pytest
@@ -280,6 +282,7 @@ def test_parameters_of_the_test_override_the_mark(pytester: Suite, tmp_path: Pat
 # Reports.
 
 
+@needs("releases")
 def test_report_of_a_failed_test_contains_server_logs(pytester: Suite) -> None:
     pytester.makepyfile("""
         import time
@@ -319,6 +322,7 @@ def test_report_of_a_failed_test_contains_server_logs(pytester: Suite) -> None:
 # Parallel and interrupted runs.
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("options", "number"), [(("-n", "2"), signal.SIGKILL), ((), signal.SIGINT)])
 def test_servers_end_when_the_test_run_is_killed_or_interrupted(
     pytester: Suite, options: tuple[str, ...], number: signal.Signals

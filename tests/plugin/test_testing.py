@@ -29,6 +29,7 @@ from dcos_etcd.testing import (
 )
 from support.etcd.flags import QUICK_START, STABLE_LEADER
 from support.etcd.releases import create_fake_releases, find_etcd, oldest_and_newest
+from support.needs import needs
 from support.processes import is_running, wait_until_ended, wait_until_stopped
 from support.waiting import wait_until
 
@@ -185,6 +186,7 @@ def test_searches_only_the_given_directories_in_order(tmp_path: Path) -> None:
     assert str(caught.value) == f"no etcd 99.3 in {one}, {other} (found: 99.2.0, 99.1.0)"
 
 
+@needs("releases")
 def test_prefers_the_path_to_the_python_package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     oldest = find_etcd("3.4")
     monkeypatch.setenv("DCOS_ETCD_BINARIES", str(tmp_path))
@@ -194,6 +196,7 @@ def test_prefers_the_path_to_the_python_package(tmp_path: Path, monkeypatch: pyt
     assert EtcdBinaries.find("3.5").etcd.parent.name == "etcdbin"
 
 
+@needs("releases")
 def test_the_default_is_the_newest_release_in_the_cache_or_on_the_path(tmp_path, monkeypatch):
     on_path = find_etcd("3.6")
     cache = create_fake_releases(tmp_path / "dcos-etcd" / "etcd", "3.5.30")

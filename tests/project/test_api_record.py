@@ -23,7 +23,7 @@ def test_the_package_offers_what_is_recorded(tmp_path, monkeypatch):
         RECORD.write_text("".join(f"{line}\n" for line in sorted(offered)), encoding="utf-8")
     recorded = set(RECORD.read_text(encoding="utf-8").splitlines())
 
-    update = "make py-test DCOS_ETCD_UPDATE_API=1 ARGS='-k recorded'"
+    update = "make test-all DCOS_ETCD_UPDATE_API=1 ARGS='-k recorded'"
     # A parameter that gets a default breaks no program.
     gone = sorted(line for line in recorded - offered if f"{line} optional" not in offered)
     assert gone == [], f"these are gone. If the manual shows one, add an upgrade step to the changelog. Then: {update}"

@@ -8,7 +8,10 @@ import pytest
 
 from dcos_etcd.testing import EtcdBinaries
 from support.etcd.releases import create_fake_releases, find_etcd
+from support.needs import needs
 from support.paths import ROOT
+
+pytestmark = needs("releases")
 
 
 @pytest.fixture

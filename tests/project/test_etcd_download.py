@@ -9,7 +9,10 @@ import pytest
 
 from dcos_etcd._servers import install
 from support.etcd.mirror import serve_mirror
+from support.needs import needs
 from support.paths import ROOT
+
+pytestmark = needs("programs")
 
 
 @pytest.fixture

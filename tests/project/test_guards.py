@@ -1,9 +1,10 @@
-"""Tests that CI does not count a skipped test as passed."""
+"""Tests that no run counts a test as passed that has not run, and that an interrupted run goes on."""
 
 import os
-import runpy
+import re
 import subprocess
 import sys
+from functools import partial
 
 import pytest
 
@@ -19,10 +20,47 @@ def test_is_marked(): pass
 """
 
 
+INTERRUPTED = """
+import pathlib, pytest
+def note(name):
+    with open("runs.mark", "a") as file:
+        file.write(name)
+@pytest.fixture
+def broken():
+    yield
+    raise OSError
+def test_first(): note("1")
+def test_ends_badly(broken): note("2")
+def test_is_interrupted():
+    if not pathlib.Path("once.mark").exists():
+        pathlib.Path("once.mark").touch()
+        raise KeyboardInterrupt
+def test_last(): note("4")
+"""
+
+NEEDING = """
+import pytest
+from support.needs import check_declared, needs
+@pytest.fixture
+def plane(needs_kubernetes): check_declared("kubernetes")
+@pytest.fixture
+def scene(plane): pass
+def test_through_fixtures(scene): pass
+@needs("stores")
+def test_directly(): check_declared("stores")
+def test_undeclared(): check_declared("stores")
+"""
+
+
 @pytest.fixture
 def run_pytest(tmp_path):
     (tmp_path / "test_a.py").write_text(TESTS)
-    variables = os.environ | {"PYTHONPATH": str(ROOT / "tools/pytest_plugins"), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    (tmp_path / ".gitignore").write_text("*.mark\n__pycache__\n")
+    subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True)
+    variables = os.environ | {
+        "PYTHONPATH": f"{ROOT}/tools/pytest_plugins:{ROOT}/tests",
+        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+    }
 
     def run(*arguments):
         command = [sys.executable, "-m", "pytest", *arguments]
@@ -40,9 +78,38 @@ def test_each_kind_of_skip_fails(run_pytest, tmp_path):
     assert "1 failed, 1 passed, 1 deselected, 2 errors" in done.stdout
 
 
-def test_a_skipped_rust_test_does_not_count_as_passed():
-    output = "skipped a::b: no gzip\nskipped a::b: no zstd\ntest result: ok. 3 passed; 0 failed"
+def read_summary(done):
+    return re.findall(r"^(?:passed|failed|not run): +(\d+)", done.stdout, re.MULTILINE)
 
-    result = runpy.run_path(ROOT / "tools/basic_tests.py")["run"]("echo", output)
 
-    assert str(result) == "2 passed, 0 failed, 1 skipped"
+@pytest.mark.parametrize("workers", [[], ["-p", "xdist", "-n", "1"]], ids=["alone", "xdist"])
+def test_an_interrupted_run_goes_on_until_a_file_changes(run_pytest, tmp_path, workers):
+    (tmp_path / "test_a.py").write_text(INTERRUPTED)
+    run = partial(run_pytest, "-p", "support.plugins.summary", "--resume", *workers)
+
+    first, second = run(), run()
+    ran = (tmp_path / "runs.mark").read_text()
+    (tmp_path / "new.txt").touch()
+    run()
+
+    # xdist counts the interrupted test as failed.
+    assert read_summary(first) == (["1", "2", "1"] if workers else ["1", "1", "2"])
+    assert "the run has ended before" in first.stdout
+    assert (read_summary(second), second.returncode) == (["3", "1", "0"], 1)
+    assert (ran, (tmp_path / "runs.mark").read_text()) == ("1224", "1224124")
+
+
+def test_a_skipped_test_is_not_run_in_each_summary(run_pytest):
+    for _ in range(2):
+        done = run_pytest("-p", "support.plugins.summary", "--resume")
+
+        assert (read_summary(done), "2 the program is missing" in done.stdout) == (["1", "1", "2"], True)
+
+
+def test_fixtures_give_a_test_its_markers(run_pytest, tmp_path):
+    (tmp_path / "test_a.py").write_text(NEEDING)
+    run = partial(run_pytest, "-p", "support.plugins.marking", "-rA", "-m")
+
+    assert "PASSED test_a.py::test_through_fixtures" in run("kubernetes and releases and extra").stdout
+    assert "1 passed, 2 deselected" in run("stores").stdout
+    assert "lacks the fixture needs_stores" in run("not extra").stdout

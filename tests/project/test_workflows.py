@@ -1,7 +1,6 @@
 """Runs those steps of the workflows that need neither GitHub nor a registry."""
 
 import os
-import re
 import subprocess
 
 import pytest
@@ -66,7 +65,7 @@ def test_each_kind_of_package_gets_a_checksum(tmp_path):
     assert sorted(line.rpartition(": ")[0] for line in checked.splitlines()) == names
 
 
-@pytest.mark.parametrize("goals", [[], ["test-long", "campaign"]])
+@pytest.mark.parametrize("goals", [[], ["test-all", "campaign"]])
 def test_the_test_workflow_runs_the_script_of_ci(goals, tmp_path):
     script = tmp_path / ".ci/run"
     script.parent.mkdir()
@@ -76,12 +75,3 @@ def test_the_test_workflow_runs_the_script_of_ci(goals, tmp_path):
     done = run_step("Run .ci/run", tmp_path, GOALS=" ".join(goals))
 
     assert (done.returncode, done.stdout.split()) == (3, [str(len(goals)), *goals])
-
-
-def test_the_weekly_workflow_runs_each_further_goal_once():
-    makefile = (ROOT / "Makefile").read_text().replace("\\\n", "")
-    [further] = re.findall(r"^\t\.ci/run (.+)", makefile, re.MULTILINE)
-
-    weekly = " ".join(read_jobs("weekly")["goals"]["strategy"]["matrix"]["goals"])
-
-    assert sorted(weekly.split()) == sorted(["audit", *further.split()])

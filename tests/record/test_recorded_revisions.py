@@ -31,6 +31,7 @@ from support.etcd.recording import (
 from support.etcd.releases import LINES, find_etcd
 from support.faults.faulty_servers import TcpProxy
 from support.faults.small_disk import mount_tmpfs
+from support.needs import needs
 from support.waiting import TIMEOUT, wait_for_next_second, wait_until
 
 
@@ -146,6 +147,7 @@ def test_changes_after_a_restore_are_separate(scratch: Path) -> None:
         dcos_etcd.restore(repository, revision=old_end, data_dir=repository, existing="discard")
 
 
+@needs("root")
 def test_restore_options_work_with_recorded_changes(scratch: Path) -> None:
     repository = scratch / "backups"
     with Cluster(1, extra_args=QUICK_START) as cluster, record(repository, cluster.endpoints) as recorder:
@@ -206,6 +208,7 @@ def test_restores_after_prune_has_deleted_changes(scratch: Path) -> None:
         repository.restore(revision=pruned, data_dir=scratch / "refused")
 
 
+@needs("releases")
 def test_restore_with_changes_has_the_warnings_of_its_backup(scratch: Path) -> None:
     repository = dcos_etcd.Repository(scratch / "backups")
     with (

@@ -178,6 +178,7 @@ def test_loses_no_deletions_before_compaction(version: str, scratch: Path) -> No
     assert list_start_reasons(repository) == ["recorder-started", "compacted"]
 
 
+@pytest.mark.slow
 def test_records_deletion_of_50000_keys(scratch: Path) -> None:
     """If the recorder requested fragments, the server would need minutes to send this revision."""
     repository = scratch / "backups"
@@ -311,6 +312,7 @@ def test_watches_while_repository_fails(scratch: Path) -> None:
     assert count_backups(repository) == 1
 
 
+@pytest.mark.slow
 def test_pauses_if_the_repository_is_slower_than_the_cluster(scratch: Path) -> None:
     """Otherwise the changes that wait for the repository would fill the memory."""
     repository = scratch / "backups"

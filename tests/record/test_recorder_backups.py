@@ -95,6 +95,7 @@ def test_does_not_continue_after_a_damaged_file(scratch: Path) -> None:
     assert read_value(repository, end) == b"new"
 
 
+@pytest.mark.slow
 def test_each_change_of_the_key_begins_a_recording(scratch: Path) -> None:
     repository = scratch / "backups"
     keys = [None, KEYS[0], KEYS[1], None]
@@ -158,6 +159,7 @@ def test_backs_up_after_a_restart_with_a_user(scratch: Path) -> None:
     assert "authentication is enabled" in str(dcos_etcd.verify(repository).warnings)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", ["3.5.1", None], ids=["status needs a token", "default"])
 def test_backs_up_after_a_user_was_deleted(version: str | None, scratch: Path) -> None:
     repository = scratch / "backups"
@@ -197,6 +199,7 @@ def empty_first_file(archive: Path) -> None:
     min(archive.parents[1].glob("changes/*.zst"), key=lambda file: file.stat().st_mtime_ns).write_bytes(b"")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_running", [False, True], ids=["at start", "while running"])
 @pytest.mark.parametrize("spoil", [truncate, delete, fail_drill, empty_first_file])
 def test_takes_a_new_backup_if_its_changes_have_no_good_one(
@@ -222,6 +225,7 @@ def test_takes_a_new_backup_if_its_changes_have_no_good_one(
     assert read_value(repository, end) == b"last"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first_writer", ["recorder", "idle recorder", "encrypting recorder", "timer"])
 def test_stops_if_an_earlier_cluster_still_uses_the_repository(first_writer: str, scratch: Path) -> None:
     """Both clusters have the same member name and client URL, so the second one looks like a restored one."""
@@ -263,6 +267,7 @@ def test_stops_if_an_earlier_cluster_still_uses_the_repository(first_writer: str
             first.stop()
 
 
+@pytest.mark.slow
 def test_a_restored_cluster_continues_without_a_setting(scratch: Path) -> None:
     repository, status = scratch / "backups", scratch / "backups" / "changes" / "recording-status.json"
     with Cluster(1, extra_args=QUICK_START) as cluster:

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 import dcos_etcd
 from dcos_etcd.testing import Cluster
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect, put_op
 from support.etcd.recording import count_backups, hash_kv_of_archive, read_hashes, record
+
+pytestmark = pytest.mark.slow
 
 
 def test_continues_after_more_than_256_mib_of_missed_changes(scratch: Path) -> None:

@@ -46,6 +46,7 @@ def test_command_fails_after_a_lost_login(scratch: Path) -> None:
     assert "start 'record' again" in hint
 
 
+@pytest.mark.slow
 def test_saves_its_changes_and_ends_if_its_login_keeps_being_denied(scratch: Path) -> None:
     repository = scratch / "backups"
     with Cluster(1, auth=True, extra_args=QUICK_START) as cluster:

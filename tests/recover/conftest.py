@@ -6,10 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-pytest.register_assert_rewrite("recover.sites")
-
-from recover.sites import Site  # noqa: E402 - its assertions must show their values
-from support.machines.namespaces import SUITE  # noqa: E402
+from recover.sites import Site
+from support.machines.namespaces import SUITE
 
 
 @pytest.fixture
@@ -18,7 +16,7 @@ def site_name() -> str:
 
 
 @pytest.fixture(scope="package")
-def spare_sites() -> Iterator[list[Site]]:
+def spare_sites(needs_machines) -> Iterator[list[Site]]:
     """The site of the last test, if the next one may use it."""
     sites: list[Site] = []
     yield sites

@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
     from recover.sites import Member, Site
 
+pytestmark = pytest.mark.slow
+
 
 SET_BACK = "rm -r member; cp -a /var/old member"
 

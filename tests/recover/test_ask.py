@@ -65,6 +65,7 @@ def test_yes_recovers_after_the_sessions_have_ended(site):
     site.check_new()
 
 
+@pytest.mark.slow
 def test_yes_recovers_from_a_member_whose_agent_has_ended(site):
     with ask(site, "recover", "--from-member=m1", site.hosts) as dialog:
         end_sessions(site)
@@ -73,6 +74,7 @@ def test_yes_recovers_from_a_member_whose_agent_has_ended(site):
     site.check_new(site.old.keys)
 
 
+@pytest.mark.slow
 def test_yes_recovers_although_the_sessions_are_silent(site):
     """As behind a firewall that has forgotten the connections."""
     with ask(site, "recover", BACKUP) as dialog:
@@ -88,6 +90,7 @@ def test_yes_recovers_although_the_sessions_are_silent(site):
     wait_for_agents_to_end(site)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("text", "status"), [("no\n", 1), (CTRL_C, 130)], ids=["no", "ctrl-c"])
 def test_no_and_ctrl_c_leave_nothing_behind(site, text, status):
     *others, stopped = site.members
@@ -107,6 +110,7 @@ def test_no_and_ctrl_c_leave_nothing_behind(site, text, status):
     site.check_old()
 
 
+@pytest.mark.slow
 def test_yes_replaces_a_member_after_the_sessions_have_ended(site):
     break_database(site, site.members[2])
 

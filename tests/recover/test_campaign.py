@@ -11,6 +11,8 @@ from recover.campaign import Round
 from recover.sites import Site
 from support.etcd.releases import LINES
 
+pytestmark = pytest.mark.slow
+
 ROUNDS = int(os.environ.get("DCOS_ETCD_TEST_ROUNDS", "2"))
 
 each_seed = pytest.mark.parametrize(

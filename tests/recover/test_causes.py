@@ -75,6 +75,7 @@ DAMAGE = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("code", DAMAGE)
 def test_a_damaged_member_of_three_is_replaced(site, code):
     member = site.members[2]
@@ -86,6 +87,7 @@ def test_a_damaged_member_of_three_is_replaced(site, code):
     check_whole(site)
 
 
+@pytest.mark.slow
 def test_python_examines_its_machine_as_the_command_does(site):
     member = site.members[2]
     stop(member)
@@ -101,6 +103,7 @@ def test_python_examines_its_machine_as_the_command_does(site):
     check_whole(site)
 
 
+@pytest.mark.slow
 def test_the_others_lead_to_the_machine_of_a_member_without_data(site):
     first, _, member = site.members
     lose_data(member)
@@ -112,6 +115,7 @@ def test_the_others_lead_to_the_machine_of_a_member_without_data(site):
     check_whole(site)
 
 
+@pytest.mark.slow
 def test_a_member_that_was_removed_while_it_was_down_joins_again(site):
     first, second, member = site.members
     member_id = member.connect().call("kv/range", {"key": "AA=="})["header"]["member_id"]
@@ -124,6 +128,7 @@ def test_a_member_that_was_removed_while_it_was_down_joins_again(site):
     check_whole(site)
 
 
+@pytest.mark.slow
 def test_a_wrong_owner_is_repaired_in_place(site):
     member = site.members[2]
     stop(member)
@@ -137,6 +142,7 @@ def test_a_wrong_owner_is_repaired_in_place(site):
     check_whole(site)
 
 
+@pytest.mark.slow
 def test_a_failed_unit_shows_the_fatal_line_of_its_log(own_site):
     site = own_site
     member = site.members[2]
@@ -158,6 +164,7 @@ def test_a_failed_unit_shows_the_fatal_line_of_its_log(own_site):
     check_whole(site)
 
 
+@pytest.mark.slow
 def test_a_failure_before_the_start_of_etcd_shows_the_line_of_systemd(own_site):
     member = own_site.members[2]
     member.write(f"/etc/systemd/system/{member.unit}.service.d/fail.conf", "[Service]\nExecStartPre=/bin/false\n")
@@ -168,6 +175,7 @@ def test_a_failure_before_the_start_of_etcd_shows_the_line_of_systemd(own_site):
     repeat_until(lambda: find(member, "local-etcd-silent")["evidence"], lambda text: "Control process exited" in text)
 
 
+@pytest.mark.slow
 def test_an_empty_mount_point_is_never_started_and_gets_its_owner(site):
     member = site.members[2]
     lose_data(member)
@@ -179,6 +187,7 @@ def test_an_empty_mount_point_is_never_started_and_gets_its_owner(site):
     check_whole(site)
 
 
+@pytest.mark.slow
 def test_the_only_member_that_has_started_empty_says_so(new_site):
     member = make_single(new_site)
     assert "started-empty" not in [one["id"] for one in diagnose(member)]
@@ -190,6 +199,7 @@ def test_the_only_member_that_has_started_empty_says_so(new_site):
     assert [one["id"] for one in diagnose(member)] == ["started-empty"]
 
 
+@pytest.mark.slow
 def test_a_corrected_data_dir_is_no_empty_start(new_site):
     member = make_single(new_site)
 
@@ -203,6 +213,7 @@ def test_a_corrected_data_dir_is_no_empty_start(new_site):
     assert restart_in(member.data_dir) == []
 
 
+@pytest.mark.slow
 @on_sites("systemd-3.5")
 def test_a_database_at_the_quota_in_the_settings_is_not_healthy(own_site):
     member = own_site.members[2]
@@ -212,6 +223,7 @@ def test_a_database_at_the_quota_in_the_settings_is_not_healthy(own_site):
     assert find(member, "database-near-quota")["severity"] == "critical"
 
 
+@pytest.mark.slow
 def test_a_full_disk_is_named_before_and_after_the_stop(own_site):
     member = own_site.members[2]
     stop(member)
@@ -229,6 +241,7 @@ def test_a_full_disk_is_named_before_and_after_the_stop(own_site):
     check_whole(own_site)
 
 
+@pytest.mark.slow
 def test_data_of_a_newer_etcd_is_named(own_site):
     member = own_site.members[2]
     stop(member)
@@ -244,6 +257,7 @@ def test_data_of_a_newer_etcd_is_named(own_site):
     check_whole(own_site)
 
 
+@pytest.mark.slow
 def test_the_panic_of_etcd_3_7_at_an_old_wal_is_named_and_repaired(own_site):
     member = make_single(own_site)
     lose_data(member)
@@ -269,6 +283,7 @@ def test_the_panic_of_etcd_3_7_at_an_old_wal_is_named_and_repaired(own_site):
     assert {"3.5", "3.6"} <= set(member.run("dcos-etcdctl keys /root/b.db").split())
 
 
+@pytest.mark.slow
 def test_a_changed_address_is_written_into_the_list(own_site):
     member = own_site.members[2]
     url = f"https://{member.ip}:2390"
@@ -281,6 +296,7 @@ def test_a_changed_address_is_written_into_the_list(own_site):
     assert repeat_until(lambda: diagnose(member), lambda findings: not findings) == []
 
 
+@pytest.mark.slow
 def test_an_address_of_another_machine_is_named(own_site):
     member = own_site.members[2]
     stop(member)
@@ -289,6 +305,7 @@ def test_an_address_of_another_machine_is_named(own_site):
     assert "10.0.0.9" in find(member, "address-not-here")["evidence"]
 
 
+@pytest.mark.slow
 def test_a_cluster_of_its_own_is_named_and_its_writes_are_not_dropped_unasked(own_site):
     member = own_site.members[2]
     member.configure({"force-new-cluster": "true"})
@@ -309,6 +326,7 @@ def test_a_cluster_of_its_own_is_named_and_its_writes_are_not_dropped_unasked(ow
     assert check_whole(own_site).keys == own_site.old.keys | {b"only here": b""}
 
 
+@pytest.mark.slow
 def test_a_deleted_database_is_named_while_etcd_serves(site):
     member = site.members[2]
     member.run(f"rm {member.data_dir}/member/snap/db")
@@ -318,6 +336,7 @@ def test_a_deleted_database_is_named_while_etcd_serves(site):
     check_whole(site)
 
 
+@pytest.mark.slow
 def test_two_damaged_members_use_the_survivor(site):
     survivor, *broken = site.members
     break_database(site, broken[0])
@@ -331,6 +350,7 @@ def test_two_damaged_members_use_the_survivor(site):
     site.check_new(site.old.keys)
 
 
+@pytest.mark.slow
 def test_the_only_member_is_salvaged(new_site):
     member = make_single(new_site)
     stop(member)
@@ -341,6 +361,7 @@ def test_the_only_member_is_salvaged(new_site):
     new_site.check_new(new_site.old.keys, [member])
 
 
+@pytest.mark.slow
 def test_a_member_that_misses_the_time_limit_is_slow_and_not_silent(new_site):
     member = make_single(new_site)
 
@@ -353,6 +374,7 @@ def test_a_member_that_misses_the_time_limit_is_slow_and_not_silent(new_site):
     assert [one["id"] for one in findings if one["severity"] == "critical"] == ["member-slow"]
 
 
+@pytest.mark.slow
 def test_a_paused_member_goes_on_and_is_not_replaced(site):
     member = site.members[2]
     member.run("pkill -STOP -x etcd")
@@ -363,6 +385,7 @@ def test_a_paused_member_goes_on_and_is_not_replaced(site):
     assert ("kill -CONT" in finding["advice"], "replace-member" in finding["advice"]) == (True, False)
 
 
+@pytest.mark.slow
 def test_certificates_that_break_the_next_restart_are_named(own_site):
     member, now = own_site.members[2], datetime.now(UTC)
 
@@ -379,6 +402,7 @@ def test_certificates_that_break_the_next_restart_are_named(own_site):
     assert member.ip in find(member, "peers-would-fail")["evidence"]
 
 
+@pytest.mark.slow
 def test_a_crash_loop_is_a_warning(new_site):
     member = make_single(new_site)
     for count in (1, 2, 3):
@@ -390,6 +414,7 @@ def test_a_crash_loop_is_a_warning(new_site):
     assert Operator(new_site).diagnose(member, f"dcos-etcdctl diagnostic --unit {member.unit}") is None
 
 
+@pytest.mark.slow
 def test_an_unused_unit_is_ignored(new_site):
     member = new_site.members[0]
     member.run("printf '[Service]\\nExecStart=/usr/bin/etcd\\n' >/etc/systemd/system/a-etcd.service")
@@ -398,6 +423,7 @@ def test_an_unused_unit_is_ignored(new_site):
     new_site.plan("--from-member=m1", new_site.hosts)
 
 
+@pytest.mark.slow
 def test_a_changed_data_dir_is_a_warning_before_the_restart(new_site):
     member = new_site.members[0]
 
@@ -434,6 +460,7 @@ def test_an_added_member_only_needs_its_first_start(new_site):
     new_site.check_old([first, second])
 
 
+@pytest.mark.slow
 def test_settings_that_were_written_after_the_start_need_a_restart(own_site):
     member = own_site.members[2]
     listening = member.settings["listen-peer-urls"]
@@ -445,6 +472,7 @@ def test_settings_that_were_written_after_the_start_need_a_restart(own_site):
     assert "this diagnosis on" not in find(member, "peer-url-unused", "restart etcd")["advice"]
 
 
+@pytest.mark.slow
 def test_data_that_was_copied_back_is_not_called_lost(new_site):
     member = make_single(new_site)
     data = f"{member.data_dir}/member"

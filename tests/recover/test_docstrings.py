@@ -8,6 +8,8 @@ from support.docs.docstrings import ON_MASTER, ON_MEMBER, RECOVERIES, REPLACEMEN
 from support.machines.hosts import TEMPORARY, Host
 from support.waiting import repeat_until
 
+pytestmark = pytest.mark.slow
+
 
 def run_example(host: Host, name: str) -> None:
     host.machine.run_checked(*example_command(name, TEMPORARY))

@@ -22,6 +22,8 @@ from recover.sites import (
 from support.etcd.gateway import GatewayError, encode_base64
 from support.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 
 def test_equal_names_make_neither_a_host_nor_a_backup_ours(new_site: Site) -> None:
     site = new_site

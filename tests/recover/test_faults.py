@@ -11,6 +11,8 @@ from recover.sites import BACKUP, SAVED, Member, Site, check_error, list_sides
 from support.command_line import has_crashed
 from support.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 
 def find_member(site: Site, host: str) -> Member:
     return next(member for member in site.members if member.ip == host)

@@ -8,6 +8,8 @@ import pytest
 from recover.following import DIAGNOSTIC
 from recover.sites import stop_all
 
+pytestmark = pytest.mark.slow
+
 START_SCRIPT = """set -e; pid=$(systemctl show etcd -p MainPID --value); mkdir -p /etc/systemd/system/etcd.service.d
 tr '\\0' '\\n' </proc/$pid/environ | grep ^ETCD_ >/etc/etcd.vars || true
 printf '#!/bin/sh\\nset -a\\n. /etc/etcd.vars\\nexec %s\\n' "$(tr '\\0' ' ' </proc/$pid/cmdline)" \\

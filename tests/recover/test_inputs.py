@@ -18,6 +18,8 @@ from support.machines.hosts import BUNDLE, LINK, OPERATOR_HOME, TEMPORARY
 from support.stores.age import KEYS
 from support.waiting import wait_for_next_second, wait_until
 
+pytestmark = pytest.mark.slow
+
 
 @contextmanager
 def hide(path: Path) -> Iterator[None]:

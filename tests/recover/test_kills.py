@@ -18,13 +18,21 @@ SWITCHING = [Point(call, done) for call in ("begin", "stop", "exchange", "start"
 READING = {"hello", "survey", "chains", "check_peers", "probe", "prove", "past", "count_written"}
 """The calls that change nothing, so a kill at them is the same as before the next call."""
 
+HALFWAY = Point("exchange", 1)
+
 CASES = [
-    *(("systemd", point) for point in (*SWITCHING, Point("stop", 2))),
+    ("systemd", HALFWAY),
+    *(
+        pytest.param("systemd", point, marks=pytest.mark.slow)
+        for point in (*SWITCHING, Point("stop", 2))
+        if point != HALFWAY
+    ),
     # The points at which the start files of the masters differ.
-    *(("dcos", point) for point in (Point("exchange", 1), Point("start", 1))),
+    *(pytest.param("dcos", point, marks=pytest.mark.slow) for point in (HALFWAY, Point("start", 1))),
 ]
 
 
+@pytest.mark.slow
 def test_every_call_has_its_points(site: Site) -> None:
     with Coordinator(site, Point("finish"), BACKUP) as coordinator:
         assert coordinator.finish().returncode == 0
@@ -32,6 +40,7 @@ def test_every_call_has_its_points(site: Site) -> None:
     assert {step.call for step in coordinator.steps} - READING == {one.call for one in (*UNSEEN, *STAGING, *SWITCHING)}
 
 
+@pytest.mark.slow
 def test_kill_before_the_first_journal_leaves_nothing_to_do(site: Site) -> None:
     with site.untouched():
         for point in UNSEEN:
@@ -42,6 +51,7 @@ def test_kill_before_the_first_journal_leaves_nothing_to_do(site: Site) -> None:
     site.check_old()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("point", STAGING, ids=str)
 def test_kill_during_the_transfer_is_cleaned_up_while_etcd_runs(site: Site, point: Point) -> None:
     with site.untouched():
@@ -70,6 +80,7 @@ def test_another_machine_ends_a_killed_recovery(site: Site, point: Point, flag: 
         site.check_old()
 
 
+@pytest.mark.slow
 @on_sites("dcos")
 def test_resume_ends_an_undo_that_is_killed_at_every_step(site: Site) -> None:
     site.succeed(BACKUP, "--yes")
@@ -81,6 +92,7 @@ def test_resume_ends_an_undo_that_is_killed_at_every_step(site: Site) -> None:
     site.check_raised()
 
 
+@pytest.mark.slow
 def test_undo_of_a_killed_recovery_keeps_the_one_before(site: Site) -> None:
     """Two members still have the journal of the earlier recovery, which is complete."""
     site.succeed(BACKUP, "--yes")
@@ -93,6 +105,7 @@ def test_undo_of_a_killed_recovery_keeps_the_one_before(site: Site) -> None:
     site.check_old()
 
 
+@pytest.mark.slow
 def test_new_recovery_waits_for_the_end_of_a_killed_one(site: Site) -> None:
     kill_at(site, Point("exchange", 1), BACKUP)
 
@@ -103,6 +116,7 @@ def test_new_recovery_waits_for_the_end_of_a_killed_one(site: Site) -> None:
     site.check_new()
 
 
+@pytest.mark.slow
 def test_resume_and_undo_can_be_repeated_without_an_outage(site: Site) -> None:
     site.succeed(BACKUP, "--yes")
     site.members[0].connect().put(b"new", b"life")

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from recover.coordinators import Coordinator, Point, kill_at
 from recover.sites import BACKUP, BUMP, JOURNAL, Site, age_journals, check_error, lose_data, wait_for_view
+
+pytestmark = pytest.mark.slow
 
 
 def test_failed_recovery_leaves_the_undo_of_the_one_before(site: Site) -> None:

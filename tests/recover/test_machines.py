@@ -4,9 +4,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from support.machines.etcd_machines import ManagedMachines
 from support.machines.hosts import as_operator
+from support.needs import needs
 from support.waiting import wait_until
+
+pytestmark = [needs("machines"), pytest.mark.slow]
 
 
 def test_machines_behave_like_servers_with_systemd(tmp_path: Path) -> None:

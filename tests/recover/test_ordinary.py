@@ -3,10 +3,14 @@
 import re
 from functools import partial
 
+import pytest
+
 from recover.following import DIAGNOSTIC, Operator
 from recover.sites import lose_data, stop_all
 from support.machines.hosts import OPERATOR_HOME
 from support.waiting import repeat_until
+
+pytestmark = pytest.mark.slow
 
 ALL_MEMBERS = f"{DIAGNOSTIC} --all-members"
 

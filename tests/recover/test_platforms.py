@@ -7,7 +7,10 @@ import pytest
 
 from support.machines.etcd_layouts import format_yaml
 from support.machines.etcd_machines import ManagedMachines
+from support.needs import needs
 from support.waiting import repeat_until
+
+pytestmark = [needs("machines"), pytest.mark.slow]
 
 UNITS = {"k3s": "k3s", "rke2": "rke2-server"}
 

@@ -6,8 +6,12 @@ import json
 import sys
 from typing import Any
 
+import pytest
+
 from recover.coordinators import Point, kill_at
 from recover.sites import BACKUP, Site
+
+pytestmark = pytest.mark.slow
 
 BLOCKING = """
 import os, shutil, sys, dcos_etcd

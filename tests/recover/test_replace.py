@@ -20,6 +20,7 @@ from support.machines.hosts import TEMPORARY, as_operator
 from support.waiting import repeat_until, wait_until
 
 
+@pytest.mark.slow
 @each_release
 def test_replaces_a_damaged_member_whose_settings_say_new(site):
     first, second, broken = site.members
@@ -40,6 +41,7 @@ def test_replaces_a_damaged_member_whose_settings_say_new(site):
     check_whole(site)
 
 
+@pytest.mark.slow
 @on_sites("dcos", "debian")
 def test_replaces_a_reinstalled_member_from_its_own_machine(site):
     *others, lost = site.members
@@ -52,6 +54,7 @@ def test_replaces_a_reinstalled_member_from_its_own_machine(site):
     assert (report["kept"], list_sides(lost)) == (None, [])
 
 
+@pytest.mark.slow
 @on_sites("debian-3.5-trixie")
 def test_a_snapshot_of_etcdctl_recovers_the_members_that_were_replaced(own_site):
     """Debian 13 has etcd 3.5.16, whose database lists each promoted member as a learner."""
@@ -82,6 +85,7 @@ def list_replacements(site):
     return [shlex.split(step)[2:] for step in steps if step.startswith("dcos-etcdctl replace-member")]
 
 
+@pytest.mark.slow
 def test_the_advised_replacements_work_in_their_order(own_site):
     site = own_site
     first, *lost = site.members
@@ -97,6 +101,7 @@ def test_the_advised_replacements_work_in_their_order(own_site):
     assert len(list_members(first)) == 3
 
 
+@pytest.mark.slow
 def test_the_advised_replacement_has_a_user_if_the_certificates_lack_the_role_root(own_site):
     site = own_site
     first, second, lost = site.members
@@ -121,6 +126,7 @@ def test_the_advised_replacement_has_a_user_if_the_certificates_lack_the_role_ro
     assert re.search("dcos-etcdctl recover --from-member .* --user=root", done.stdout), done.stdout
 
 
+@pytest.mark.slow
 def test_a_new_address_needs_no_new_list_in_the_settings(own_site):
     site = own_site
     first, second, moved = site.members
@@ -153,6 +159,7 @@ def run_clone(site):
     site.wait([first, source])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("port", [2380, 2390], ids=["same address", "new address"])
 def test_keeps_the_member_whose_entry_has_the_name_of_its_clone(own_site, port):
     first, source, clone = own_site.members
@@ -185,6 +192,7 @@ def test_a_repeated_replacement_keeps_the_source_of_the_clone(own_site):
     assert ids[source.name] in [entry["ID"] for entry in list_members(first)]
 
 
+@pytest.mark.slow
 def test_brings_back_a_member_that_a_recovery_has_left_out(site):
     first, second, absent = site.members
     absent.crash(absent.unit)
@@ -197,6 +205,7 @@ def test_brings_back_a_member_that_a_recovery_has_left_out(site):
     assert len(list_members(second)) == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("step", ["begin", "note", "halt", "remove", "add", "join", "start", "promote", "finish"])
 def test_can_be_repeated_after_a_kill_at_each_step(site, step):
     first, second, broken = site.members
@@ -213,6 +222,7 @@ def test_can_be_repeated_after_a_kill_at_each_step(site, step):
     assert broken.machine.path(f"{report['kept']}/member/snap/db").stat().st_size == 1000
 
 
+@pytest.mark.slow
 def test_names_the_way_on_if_the_others_lose_their_quorum_meanwhile(own_site):
     site = own_site
     first, second, broken = site.members
@@ -229,6 +239,7 @@ def test_names_the_way_on_if_the_others_lose_their_quorum_meanwhile(own_site):
     check_whole(site)
 
 
+@pytest.mark.slow
 def test_a_learner_does_not_hide_that_the_others_have_lost_their_quorum(own_site):
     site = own_site
     first, second, broken = site.members
@@ -263,6 +274,7 @@ def outvote(site, *keys):
     return ahead
 
 
+@pytest.mark.slow
 def test_refuses_a_member_that_has_the_only_new_writes(new_site):
     site = new_site
     ahead = outvote(site, b"only here")
@@ -275,6 +287,7 @@ def test_refuses_a_member_that_has_the_only_new_writes(new_site):
     assert b"only here" not in check_whole(site).keys
 
 
+@pytest.mark.slow
 def test_refuses_a_member_that_gets_the_only_new_writes_after_the_plan(new_site):
     site, last = new_site, new_site.members[-1]
     last.systemctl("stop", last.unit)
@@ -288,6 +301,7 @@ def test_refuses_a_member_that_gets_the_only_new_writes_after_the_plan(new_site)
     assert "repeat" not in error
 
 
+@pytest.mark.slow
 def test_an_unfinished_replacement_that_would_be_refused_does_not_hide_the_way_on(new_site):
     site, operator = new_site, Operator(new_site)
     ahead = outvote(site, b"only here", b"saves the commit of the first")
@@ -304,6 +318,7 @@ def test_an_unfinished_replacement_that_would_be_refused_does_not_hide_the_way_o
     assert b"only here" in check_whole(site).keys
 
 
+@pytest.mark.slow
 def test_says_how_to_find_writes_that_could_not_be_compared(site):
     first, second, broken = site.members
     key = b"written later"
@@ -327,6 +342,7 @@ def test_says_how_to_find_writes_that_could_not_be_compared(site):
     assert check_whole(site).keys[key] == site.old.keys[key]
 
 
+@pytest.mark.slow
 def test_bad_input_gets_one_answer_and_changes_nothing(own_site):
     site = own_site
     first, second, third = site.members
@@ -340,6 +356,7 @@ def test_bad_input_gets_one_answer_and_changes_nothing(own_site):
         check_error(replace(site, "m3", "--yes", on=first), "can't be replaced", "nothing was changed")
 
 
+@pytest.mark.slow
 def test_a_member_that_follows_but_answers_no_client_has_no_writes_of_its_own(own_site):
     """Its log grows while it is examined, as that of a slow learner does."""
     first, second, slow = own_site.members
@@ -352,6 +369,7 @@ def test_a_member_that_follows_but_answers_no_client_has_no_writes_of_its_own(ow
     assert (plan.returncode, "writes that" in plan.stdout + plan.stderr) == (0, False), plan
 
 
+@pytest.mark.slow
 def test_removes_a_learner_that_has_never_started(site):
     first, second, broken = site.members
     break_database(site, broken)
@@ -363,6 +381,7 @@ def test_removes_a_learner_that_has_never_started(site):
     assert f"{int(learner['member']['ID']):x}" in plan["removed"]
 
 
+@pytest.mark.slow
 @on_sites("systemd-3.4", "systemd-3.7")
 def test_works_if_the_others_have_outdated_peer_urls_in_their_settings(own_site):
     site = own_site
@@ -379,6 +398,7 @@ def test_works_if_the_others_have_outdated_peer_urls_in_their_settings(own_site)
     check_whole(site)
 
 
+@pytest.mark.slow
 @on_sites("systemd-3.5", "systemd-3.6")
 def test_works_with_a_password(own_site):
     first, _, broken = own_site.members
@@ -397,6 +417,7 @@ def test_works_with_a_password(own_site):
     assert first.machine.run_checked(*etcdctl, "--user=root:secret", "member", "list").count(", false") == 3
 
 
+@pytest.mark.slow
 def test_refuses_an_older_etcd_before_any_change(own_site):
     site, member = own_site, own_site.members[2]
     lose_data(member)
@@ -409,6 +430,7 @@ def test_refuses_an_older_etcd_before_any_change(own_site):
     assert len(list_members(site.members[0])) == 3
 
 
+@pytest.mark.slow
 def test_strict_checks_and_python_with_asyncio(own_site):
     site = own_site
     for member in site.members:

@@ -13,6 +13,8 @@ from support.machines.etcd_layouts import KUBESPRAY_UNIT, format_variables
 from support.machines.etcd_machines import PKI
 from support.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 UNITS = "/etc/systemd/system"
 
 

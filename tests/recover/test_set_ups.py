@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import shutil
 
+import pytest
+
 from dcos.machines.procedures import check_members, wait_until_healthy
 from recover.coordinators import Point, kill_at
 from recover.sites import BACKUP, SAVED, Site, check_error, each_release, is_stopped, list_sides, lose_data, on_sites
 from support.machines.bed import CLUSTER_STATE, NODES
 from support.waiting import wait_until
+
+pytestmark = pytest.mark.slow
 
 
 def test_plan_says_what_is_lost_and_changes_nothing(new_site: Site) -> None:

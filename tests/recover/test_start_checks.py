@@ -11,6 +11,8 @@ from recover.coordinators import Coordinator, Point
 from recover.sites import BACKUP, Site, check_error, lose_data, on_sites
 from support.machines.etcd_machines import PKI
 
+pytestmark = pytest.mark.slow
+
 PEER_KEY = f"{PKI}/peer.key"
 
 

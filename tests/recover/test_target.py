@@ -24,6 +24,7 @@ def test_only_addresses_that_prove_another_cluster_are_refused_before_a_login():
             refuse_hosts(STAGING, [host], are_peer_addresses=is_peer_address)
 
 
+@pytest.mark.slow
 def test_a_named_cluster_stops_the_plan_and_an_inherited_one_is_a_risk(new_site):
     *ours, other = new_site.members
     other.configure({"listen-client-urls": "https://0.0.0.0:2379,http://0.0.0.0:2479"})
@@ -41,6 +42,7 @@ def test_a_named_cluster_stops_the_plan_and_an_inherited_one_is_a_risk(new_site)
         assert "other-target" in machine.run("env", f"ETCDCTL_ENDPOINTS={url}", *command, "--dry-run").stdout
 
 
+@pytest.mark.slow
 def test_a_plan_lists_its_changes_and_counts_the_dropped_keys(new_site):
     with dcos_etcd.open(new_site.workstation.host_path(BACKUP)) as snapshot:
         last, total = max(snapshot).decode(), len(snapshot)

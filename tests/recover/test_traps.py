@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from operator import methodcaller
 
+import pytest
+
 from recover.coordinators import Coordinator, Point, kill_at
 from recover.sites import (
     BACKUP,
@@ -19,6 +21,8 @@ from recover.sites import (
 from support.etcd.gateway import delete_op, put_op
 from support.machines.hosts import TEMPORARY
 from support.waiting import wait_until
+
+pytestmark = pytest.mark.slow
 
 
 def test_survivor_wins_over_an_empty_cluster_with_the_old_id(new_site: Site) -> None:

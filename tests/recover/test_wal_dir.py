@@ -1,7 +1,11 @@
 """Repairs members whose WAL is in a separate `wal-dir`."""
 
+import pytest
+
 from recover import replacing
 from recover.sites import BACKUP, lose_data
+
+pytestmark = pytest.mark.slow
 
 WAL_DIR = "/var/lib/etcd-wal"
 

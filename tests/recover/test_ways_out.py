@@ -5,8 +5,12 @@ from __future__ import annotations
 import json
 import re
 
+import pytest
+
 from recover.coordinators import Coordinator, Point, kill_at
 from recover.sites import BACKUP, JOURNAL, SAVED, Site, age_journals, check_error, lose_data, wait_for_view
+
+pytestmark = pytest.mark.slow
 
 
 def read_advice(member) -> list[str]:

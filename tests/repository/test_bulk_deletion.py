@@ -15,7 +15,7 @@ from support.command_line import call_main
 from support.faults.faulty_servers import FaultyHttpProxy
 from support.stores.fake_backups import add_fake_backup, add_fake_changes
 from support.stores.http_server import raw_answer
-from support.stores.object_stores import BUCKET
+from support.stores.object_stores import BUCKET, each_store
 
 
 @pytest.fixture
@@ -74,7 +74,7 @@ def test_deletes_archives_then_manifests_then_changes(prune, allowed, left) -> N
     assert outcome == (1, [*["POST"] * (allowed + 1), "DELETE"], left)
 
 
-@pytest.mark.any_store
+@each_store(in_ci=["minio", "moto_as_google_storage"])
 @pytest.mark.parametrize("count", [2, 3], ids=["single", "bulk"])
 def test_prunes_backups_in_any_store(object_store, etcd_state, count) -> None:
     repository = dcos_etcd.Repository(f"{object_store.url}/{uuid4()}")

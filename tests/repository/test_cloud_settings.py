@@ -18,6 +18,8 @@ from support.command_line import call_main, run
 from support.stores.cloud_machine import CONFIG, CREDENTIALS, KEY, KEYS, ROLE, ROLE_XML, SECRET, TOKEN_JSON, keys
 from support.stores.http_server import raw_answer
 
+pytestmark = pytest.mark.slow
+
 STS_ANSWER = "<Response>{}</Response>".format(
     "".join(
         f"<{action}Result><Credentials>{ROLE_XML}<SessionToken>t</SessionToken></Credentials></{action}Result>"

@@ -22,6 +22,7 @@ from support.etcd.gateway import connect
 from support.faults.faulty_servers import FaultyHttpProxy
 from support.paths import ROOT, TESTS
 from support.stores.age import KEYS
+from support.stores.object_stores import each_store
 from support.waiting import wait_for_next_second
 
 STORED = sorted(path.parent for path in TESTS.glob("project/releases/*/*/snapshots"))
@@ -49,7 +50,7 @@ def write_settings(path, variables):
     return path
 
 
-@pytest.mark.any_store
+@each_store(in_ci=["minio"])
 def test_a_repository_passes_through_two_buckets_unchanged(object_store, tmp_path):
     first, second = (f"{object_store.url}/{uuid4()}/" for _ in range(2))
     repository = dcos_etcd.Repository(tmp_path / "original")
@@ -261,6 +262,7 @@ def test_the_repositories_of_all_releases_are_copied(stored, tmp_path):
     assert [(one.name, one.pinned, one.holds) for one in after] == [(one.name, one.pinned, one.holds) for one in intact]
 
 
+@pytest.mark.slow
 def test_the_run_after_a_kill_at_any_time_completes_the_copy(tmp_path):
     original, dice = dcos_etcd.Repository(tmp_path / "original"), random.Random(1)
     with Cluster(1, extra_args=QUICK_START) as cluster, original.record_in_background(**cluster.access):

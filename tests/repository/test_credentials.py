@@ -39,6 +39,8 @@ from support.stores.cloud_machine import (
 from support.stores.http_server import FixedAnswerServer, raw_answer
 from support.waiting import wait_until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("settings", "key_id"),

@@ -29,6 +29,7 @@ from support.command_line import call_main, run
 from support.etcd.gateway import connect
 from support.etcd.releases import LINES, create_fake_releases, find_etcd
 from support.faults.small_disk import mount_tmpfs
+from support.needs import needs
 from support.waiting import wait_for_next_second, wait_until
 
 Damage = Callable[[Member], object]
@@ -96,6 +97,7 @@ DAMAGES: dict[str, Damage] = {
 """Changes of a restored member. `restore` would notice each of them, but not if they happen after its last check."""
 
 
+@needs("releases")
 def test_finds_damage_only_servers_show(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     find_etcd("3.7")  # a test restore uses the newest release, and older ones ignore some of the entries
     snapshot = tmp_path / "snapshot.db"
@@ -345,6 +347,7 @@ def test_a_random_drill_refuses_a_revision():
         dcos_etcd.drill("repository", at="random", revision=7)
 
 
+@needs("root")
 @pytest.mark.parametrize("is_good", [True, False])
 def test_a_read_only_repository_gets_a_verdict(etcd_cluster, tmp_path: Path, *, is_good: bool) -> None:
     with mount_tmpfs(tmp_path / "repo", "64m") as repository:
@@ -371,6 +374,7 @@ def test_another_failure_to_store_the_result_names_the_verdict(etcd_cluster, tmp
     assert (drilled.returncode, "can be restored" in drilled.stderr) == (1, True), drilled.stderr
 
 
+@needs("releases")
 def test_the_report_names_the_chosen_etcd(tmp_path: Path) -> None:
     make_snapshot(path := tmp_path / "a.db", {"/a": "1"})
     release = find_etcd("3.5")
@@ -380,6 +384,7 @@ def test_the_report_names_the_chosen_etcd(tmp_path: Path) -> None:
     assert f"etcd:     {release.version}" in drilled.stdout.splitlines()
 
 
+@needs("releases")
 @pytest.mark.parametrize(("release_line", "warns"), [("3.5.1", True), ("3.6", False), ("3.7", False)])
 def test_warns_if_its_etcd_is_older_than_the_backup(release_line, warns, tmp_path, monkeypatch):
     repository, release = dcos_etcd.Repository(tmp_path), find_etcd(release_line)

@@ -130,6 +130,7 @@ def set_clock_back(files, seconds):
         file.unlink()
 
 
+@pytest.mark.slow
 def test_adds_no_changes_to_a_backup_of_the_restored_cluster(site):
     site.put(b"password", b"/secrets/db")
     with site.record():
@@ -145,6 +146,7 @@ def test_adds_no_changes_to_a_backup_of_the_restored_cluster(site):
     assert {key: entry.value for key, entry in keys.items()} == {b"/secrets/db": b"password", b"k": b"after the backup"}
 
 
+@pytest.mark.slow
 def test_revision_of_two_histories_has_a_warning_that_leads_to_the_other(site):
     with site.record():
         last = site.save(b"lost")
@@ -161,6 +163,7 @@ def test_revision_of_two_histories_has_a_warning_that_leads_to_the_other(site):
     assert b"lost" in follow(selection, site.plan(*selection.arguments()).stderr)
 
 
+@pytest.mark.slow
 def test_time_in_a_missing_first_file_is_not_answered_with_the_backup(site):
     site.put(b"backup")
     with site.record():
@@ -196,6 +199,7 @@ DAMAGES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_prune_keeps_the_small_files_of_a_damaged_merged_file(merged_repository, damage, tmp_path):
     original, last = merged_repository
@@ -212,6 +216,7 @@ def test_prune_keeps_the_small_files_of_a_damaged_merged_file(merged_repository,
     assert site.list_restorable()[-1]["last_revision"] == last
 
 
+@pytest.mark.slow
 def test_empty_file_without_a_copy_ends_what_is_restorable(merged_repository, tmp_path):
     original, last = merged_repository
     site = Site(None, shutil.copytree(original, tmp_path / "copy"))
@@ -230,6 +235,7 @@ def test_empty_file_without_a_copy_ends_what_is_restorable(merged_repository, tm
     assert follow(site.select(revision=last), error) == {b"value"}
 
 
+@pytest.mark.slow
 def test_advises_no_revision_of_a_truncated_backup(merged_repository, tmp_path):
     original, last = merged_repository
     site = Site(None, shutil.copytree(original, tmp_path / "copy"))
@@ -245,6 +251,7 @@ def test_advises_no_revision_of_a_truncated_backup(merged_repository, tmp_path):
     assert site.list_restorable() == []
 
 
+@pytest.mark.slow
 def test_second_cluster_with_the_same_member_names_is_reported(site):
     with Cluster(1, extra_args=QUICK_START) as cluster:
         # The second recorder would stop if it saw the first one. A copy, or an older release, mixes the files anyway.
@@ -265,6 +272,7 @@ def test_second_cluster_with_the_same_member_names_is_reported(site):
     assert value != b"later"
 
 
+@pytest.mark.slow
 def test_time_while_the_clock_was_behind_gives_no_later_data_silently(site):
     site.put(b"first")
     with site.record():
@@ -300,6 +308,7 @@ def test_prune_keeps_the_newest_data_of_a_recorder_whose_clock_is_behind(site):
     assert read(site.select())[0] == b"last"
 
 
+@pytest.mark.slow
 def test_lists_only_seconds_that_can_be_restored(site):
     with site.record():
         pass
@@ -318,6 +327,7 @@ def test_lists_only_seconds_that_can_be_restored(site):
         site.select(second).open().close()
 
 
+@pytest.mark.slow
 def test_uses_the_second_recorder_for_the_time_that_the_first_has_missed(site):
     with site.record():
         # The recorder of this copy is stopped here, and receives the next changes late.
@@ -336,6 +346,7 @@ def test_uses_the_second_recorder_for_the_time_that_the_first_has_missed(site):
     assert any(moment in list_seconds(one) for one in site.list_restorable())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flag", ["--drop-leases", "--exclude-prefix=/events/"])
 def test_late_member_gets_the_same_cluster_id(site, flag):
     gateway = connect(site.cluster)
@@ -351,6 +362,7 @@ def test_late_member_gets_the_same_cluster_id(site, flag):
     assert late["cluster_id"] == early["cluster_id"]
 
 
+@pytest.mark.slow
 def test_time_after_a_quick_restore_gives_the_restored_data(site):
     with site.record():
         good = site.save(b"good")
@@ -363,6 +375,7 @@ def test_time_after_a_quick_restore_gives_the_restored_data(site):
         assert read(site.select(moment))[0] == b"good"
 
 
+@pytest.mark.slow
 def test_age_for_several_members_has_a_warning_with_the_fixed_time(site):
     with site.record():
         moment = wait_for_time_between_changes(site.cluster)
@@ -379,6 +392,7 @@ def test_age_for_several_members_has_a_warning_with_the_fixed_time(site):
     assert not fixed.find_advice(by_time.stderr)
 
 
+@pytest.mark.slow
 def test_records_a_cluster_that_was_restored_without_a_part_of_a_transaction(site):
     connect(site.cluster).transact([put_op(b"/events/1", b""), put_op(b"k", b"old")])
     site.back_up()

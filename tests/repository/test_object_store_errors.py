@@ -29,6 +29,8 @@ from support.stores.age import KEYS
 from support.stores.object_stores import BUCKET, S3Server
 from support.waiting import wait_for_time_between_changes, wait_until
 
+pytestmark = pytest.mark.slow
+
 FALSE_CLAIMS = re.compile(
     "Traceback|this is a bug|"
     "is corrupt|incomplete|not an etcd snapshot|can't be restored|exists already|another cluster:.*and not"

@@ -50,6 +50,7 @@ def back_up_and_check_list(repository: dcos_etcd.Repository, cluster: Cluster) -
     assert {backup.path for backup in repository.list().snapshots} == {*before, path}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [500, 503, "400 RequestTimeout", "409 OperationAborted", "lose answer"])
 def test_repeats_failed_requests(
     object_store: S3Server,
@@ -73,6 +74,7 @@ def test_repeats_failed_requests(
     assert all(any(re.match(change, request) for request in requests) for change in (START, PART, COMPLETE, MANIFEST))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("failed_request", "fault"),
     [
@@ -107,6 +109,7 @@ def test_a_failed_backup_is_not_listed(
     back_up_and_check_list(repository, cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("late_request", "fault"), [(COMPLETE, "lose answer"), (MANIFEST, "lose request")])
 def test_a_late_cancellation_leaves_a_complete_backup(
     object_store: S3Server,
@@ -170,6 +173,7 @@ def test_a_killed_backup_is_not_listed(
         back_up_and_check_list(repository, cluster)
 
 
+@pytest.mark.slow
 def test_a_restore_creates_one_client(
     object_store: S3Server,
     repository: dcos_etcd.Repository,

@@ -12,14 +12,16 @@ from dcos_etcd.testing import Cluster
 from support.command_line import call_main, run_and_get_error_line
 from support.etcd.sample_cluster import SampleSnapshot
 from support.faults.faulty_servers import CountingProxy
+from support.needs import needs
 from support.stores.age import KEYS
 from support.stores.http_server import FixedAnswerServer, raw_answer
-from support.stores.object_stores import BUCKET, ObjectStore, S3Server, run_moto_with_read_only_user
+from support.stores.object_stores import BUCKET, ObjectStore, S3Server, each_store, run_moto_with_read_only_user
 
 
+@needs("releases")
 @pytest.mark.filterwarnings("ignore:.*copied to a temporary file:dcos_etcd.SnapshotWarning")
 @pytest.mark.parametrize("name", ["archive", "db"])
-@pytest.mark.any_store
+@each_store()
 def test_reads_snapshots(
     object_store: ObjectStore, source: Callable[[str], SampleSnapshot], scratch: Path, name: str
 ) -> None:
@@ -35,7 +37,7 @@ def test_reads_snapshots(
     assert report.sha256 == dcos_etcd.verify(path).sha256
 
 
-@pytest.mark.any_store
+@each_store()
 def test_backs_up(object_store: ObjectStore, member: Cluster, etcd_state: Cluster) -> None:
     """The backup of `member` is uploaded in several parts."""
     for extension, cluster in (("tar.zst", member), ("tar.gz", etcd_state), ("tar", etcd_state), ("db", etcd_state)):
@@ -49,6 +51,7 @@ def test_backs_up(object_store: ObjectStore, member: Cluster, etcd_state: Cluste
             dcos_etcd.backup(url, **cluster.access)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("suffix", "recipients"), [("", ()), (".age", [KEYS[0].public])], ids=["plain", "encrypted"])
 def test_reads_a_single_key_without_the_rest_of_the_backup(
     object_store, member, monkeypatch, tmp_path, suffix, recipients
@@ -79,7 +82,7 @@ def test_encrypts_with_a_kms_key(object_store: S3Server, etcd_state: Cluster, mo
     ] * 2
 
 
-@pytest.mark.any_store
+@each_store()
 def test_explains_errors(object_store: ObjectStore, tmp_path: Path) -> None:
     (tmp_path / "empty").touch()
     for url, message in (
@@ -153,6 +156,7 @@ def test_explains_wrong_settings(object_store_server: S3Server) -> None:
     assert "the bucket absent does not exist" in without_bucket
 
 
+@pytest.mark.slow
 def test_explains_missing_rights(tmp_path: Path) -> None:
     with run_moto_with_read_only_user(tmp_path) as server:
         for secret, message in ((server.secret_access_key, "access denied"), ("wr0ng", "rejects the credentials")):

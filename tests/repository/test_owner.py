@@ -5,8 +5,9 @@ import os
 import pytest
 
 import dcos_etcd
+from support.needs import needs
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = needs("root")
 
 
 @pytest.mark.parametrize(("name", "owner"), [(".", (65532, 65533)), ("new", (0, 0))])

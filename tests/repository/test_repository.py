@@ -17,8 +17,9 @@ import dcos_etcd
 from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries, Member, make_snapshot
 from support.command_line import call_main, cluster_flags
 from support.faults.small_disk import mount_tmpfs
+from support.needs import needs
 from support.stores.fake_backups import add_drill_result, add_fake_backup, add_fake_changes
-from support.stores.object_stores import ObjectStore
+from support.stores.object_stores import ObjectStore, each_store
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +35,7 @@ def repository(request: pytest.FixtureRequest, object_store: ObjectStore, tmp_pa
     return dcos_etcd.Repository(tmp_path / "backups" if in_directory else f"{object_store.url}/{tmp_path.name}")
 
 
-@pytest.mark.any_store
+@each_store(in_ci=["minio"])
 def test_backs_up_lists_and_restores(cluster: Cluster, repository: dcos_etcd.Repository, scratch: Path) -> None:
     cluster.etcdctl("put", "key", "old")
     old = repository.backup(**cluster.access)
@@ -55,7 +56,7 @@ def test_backs_up_lists_and_restores(cluster: Cluster, repository: dcos_etcd.Rep
     assert repository.restore(data_dir=scratch / "old.etcd", revision=revision).path == old.path
 
 
-@pytest.mark.any_store
+@each_store()
 def test_an_empty_repository_has_no_backup(object_store: ObjectStore) -> None:
     repository = dcos_etcd.Repository(f"{object_store.url}/empty")
 
@@ -72,7 +73,7 @@ def test_quick_backups_of_an_idle_cluster_are_listed_in_their_order(cluster, tmp
     assert [backup.path for backup in repository.list()] == paths
 
 
-@pytest.mark.any_store
+@each_store(in_ci=["minio"])
 def test_prunes(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
     cluster.etcdctl("put", "key", "value")
     reports = [repository.backup(**cluster.access) for _ in range(2)]
@@ -359,7 +360,7 @@ def test_check_writes_metrics_and_returns_the_status(tmp_path: Path) -> None:
     assert (list(values), values["alarms"]) == (["check_timestamp_seconds", "alarms", "problem"], "1")
 
 
-@pytest.mark.any_store
+@each_store()
 def test_drill_starts_servers_and_stores_the_result(cluster: Cluster, repository: dcos_etcd.Repository) -> None:
     repository.backup(**cluster.access)
 
@@ -407,6 +408,7 @@ def test_drill_stores_no_result_if_the_test_is_not_possible(
     assert repository.list().drills == ()
 
 
+@needs("root")
 def test_drill_on_a_full_disk_stores_no_result(
     cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

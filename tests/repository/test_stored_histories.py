@@ -97,6 +97,7 @@ def forked(story):
     return story
 
 
+@pytest.mark.slow
 def test_backups_without_a_restore_have_one_history(story):
     """2 B -- 3 B -- compaction -- 5 B, with a restart"""
     for _ in range(2):
@@ -112,6 +113,7 @@ def test_backups_without_a_restore_have_one_history(story):
     assert "TIMELINE" not in call_main("list", story.path).stdout
 
 
+@pytest.mark.slow
 def test_a_restore_that_overtakes_the_old_revision_begins_a_history(forked):
     old, new = forked.list()
 
@@ -126,6 +128,7 @@ def test_a_restore_that_overtakes_the_old_revision_begins_a_history(forked):
     assert re.search(rf"{new.name} .* 23 to 23 +{old.name} after revision 21", call_main("list", forked.path).stdout)
 
 
+@pytest.mark.slow
 def test_the_name_of_a_history_works_in_each_command(forked, scratch):
     old, new = (one.name for one in forked.list())
 
@@ -140,6 +143,7 @@ def test_the_name_of_a_history_works_in_each_command(forked, scratch):
         assert problem in call_main("get", path, "key", "--at=history-00000000").stderr
 
 
+@pytest.mark.slow
 def test_a_second_restore_of_the_same_file_is_seen_by_its_changes(story):
     """one: 2 -- 3 B
     two: `-- 3 .. 12 B     The raft index and the revision have both grown.
@@ -155,6 +159,7 @@ def test_a_second_restore_of_the_same_file_is_seen_by_its_changes(story):
     assert story.read(revision=3)[0] == "two"
 
 
+@pytest.mark.slow
 def test_a_restore_is_seen_by_its_raft_index_if_the_changes_are_encrypted(story):
     """old: 2 .. 21 -- 22 B
     new:        `-- 22 -- 23 B
@@ -171,6 +176,7 @@ def test_a_restore_is_seen_by_its_raft_index_if_the_changes_are_encrypted(story)
     assert [(one["number"], one["parent"], one["changes"]) for one in entries] == [(1, None, {}), (2, None, {})]
 
 
+@pytest.mark.slow
 def test_an_emptied_cluster_is_seen_by_its_version_numbers_if_the_changes_are_encrypted(story):
     """old: 2 .. 6 B
     new: 2 ....... 22 B
@@ -185,6 +191,7 @@ def test_an_emptied_cluster_is_seen_by_its_version_numbers_if_the_changes_are_en
     assert [one.last_revision for one in story.list()] == [6, 22]
 
 
+@pytest.mark.slow
 def test_a_backup_compares_the_cluster_with_the_recorded_end(story):
     """old: 1 B == 2 == 3
     new: 1 ---- 2 -- 3 -- 4 B     It has started empty, and no recorder runs.
@@ -199,6 +206,7 @@ def test_a_backup_compares_the_cluster_with_the_recorded_end(story):
     assert (story.read(revision=3)[0], story.read(revision=3, at=old.name)[0]) == ("new", "old")
 
 
+@pytest.mark.slow
 def test_a_running_recorder_begins_a_history_and_backups_continue_it(story):
     """old: 1 B == 2 .. 6 == 7 == 8
     new:             `== B == 7 B
@@ -216,6 +224,7 @@ def test_a_running_recorder_begins_a_history_and_backups_continue_it(story):
     assert (old.last_revision, new.first_revision, new.parent, new.parent_revision) == (8, 6, old.name, 6)
 
 
+@pytest.mark.slow
 def test_a_new_recorder_follows_a_restore_that_only_a_backup_has_noticed(story):
     """old: 1 B == 21
     new:        `-- B -- 61 B
@@ -233,6 +242,7 @@ def test_a_new_recorder_follows_a_restore_that_only_a_backup_has_noticed(story):
     assert (story.list()[-1].last_revision, story.read(revision="latest")) == (last, ("new", ""))
 
 
+@pytest.mark.slow
 def test_a_bump_that_ends_at_a_revision_of_the_old_history_is_no_copy_of_it(story):
     """old: 2 -- 3 .. 52 B
     new: `-------- 52 B
@@ -253,6 +263,7 @@ def test_a_bump_that_ends_at_a_revision_of_the_old_history_is_no_copy_of_it(stor
     assert (value, f"--at {story.list()[0].name}" in warning) == ("shared", True)
 
 
+@pytest.mark.slow
 def test_a_time_chooses_a_restore_that_was_undone_later(story):
     """old:    1 B == 2 == 3 ............. -- 4 B
     undone:        `-- 3 B    ^ this time
@@ -277,6 +288,7 @@ def test_a_time_chooses_a_restore_that_was_undone_later(story):
     assert (story.read(revision=3, at=moment.isoformat())[0], story.read(revision=3)[0]) == ("undone", "old")
 
 
+@pytest.mark.slow
 def test_a_recorder_follows_a_history_that_was_begun_in_doubt(story):
     with record(story.path, story.cluster.endpoints, "--backup-every=1s") as recorder:
         recorder.wait_for(story.write("value"))
@@ -288,6 +300,7 @@ def test_a_recorder_follows_a_history_that_was_begun_in_doubt(story):
     assert story.read(revision="latest")[0] == "last"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 20])
 def test_a_backup_after_a_reset_names_the_last_recorded_data(count, story):
     """old: 2 B == 42     or     21 B == 61
@@ -305,6 +318,7 @@ def test_a_backup_after_a_reset_names_the_last_recorded_data(count, story):
     assert f"For the old data, pass revision={last}, at=" in warning
 
 
+@pytest.mark.slow
 def test_a_copy_that_is_the_newest_history_has_a_warning(story):
     """cluster: 2 B == 3 ========= 4
     copy:       `-- 3 .. 42 B
@@ -324,6 +338,7 @@ def test_a_copy_that_is_the_newest_history_has_a_warning(story):
     assert (value, f"pass --revision 4 --at {story.list()[0].name}" in warning) == ("copy", True)
 
 
+@pytest.mark.slow
 def test_a_copy_with_the_same_ids_is_not_advised_as_the_lost_data(story):
     """cluster: 2 -- 3 B ------- 4 B
     copy:    `-- 3 .. 42 B
@@ -340,6 +355,7 @@ def test_a_copy_with_the_same_ids_is_not_advised_as_the_lost_data(story):
     assert ("may be of a copy of the cluster" in alarm, "For the old data" in alarm) == (True, False)
 
 
+@pytest.mark.slow
 def test_a_lost_history_file_changes_no_answer_and_is_written_again(forked):
     before = forked.list()
     for path in forked.path.glob("snapshots/*.history-*"):
@@ -350,6 +366,7 @@ def test_a_lost_history_file_changes_no_answer_and_is_written_again(forked):
     assert [path.suffix for path in forked.path.glob("snapshots/*.history-*")] == [f".{before[1].name}-2"]
 
 
+@pytest.mark.slow
 def test_writers_that_begin_at_once_agree_afterwards(story):
     story.write("value")
     with ThreadPoolExecutor() as pool:
@@ -363,6 +380,7 @@ def test_writers_that_begin_at_once_agree_afterwards(story):
     assert (story.read(revision=2), story.read()) == (("value", ""), ("later", ""))
 
 
+@pytest.mark.slow
 def test_recorders_that_begin_at_once_stand_in_for_each_other(story):
     """first:  1 B == 2 == 3 == 4
     second:        2 == 3 == 4     Its backup is pruned.

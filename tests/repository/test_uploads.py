@@ -21,6 +21,7 @@ def url(object_store) -> str:
     return f"{object_store.url}/{uuid4()}/"
 
 
+@pytest.mark.slow
 def test_outlasts_outages(object_store, etcd_state, url) -> None:
     """Other commands give up after nine attempts. Only the longest of these outages gets a warning for certain."""
     outages = [(r"GET .*list-type", 503, 13), (r"PUT .*partNumber", "lose answer", 9), (r"PUT .*\.json", 500, 9)]

@@ -21,6 +21,7 @@ from support.etcd.gateway import connect, delete_op, hash_members
 from support.etcd.recording import record
 from support.etcd.releases import LINES, prefer
 from support.faults.small_disk import mount_tmpfs
+from support.needs import needs
 from support.stores.age import KEYS
 from support.waiting import wait_for_time_between_changes
 
@@ -109,6 +110,7 @@ def test_etcd_restores_the_same_data(release, source, options, past, tmp_path):
     assert (len(theirs[0]), *theirs[3:]) == (report.keys, set(), 1, (report.bumped_revision or report.revision) + 1)
 
 
+@needs("releases")
 def test_an_upgrade_after_a_restore_by_etcdctl_brings_no_member_back(tmp_path):
     def count_stored(path):
         with Cluster(1, "3.4", extra_args=QUICK_START) as cluster:
@@ -190,6 +192,7 @@ def test_bad_input_leaves_all_files_as_they_are(flags, past, tmp_path):
     assert (list(tmp_path.iterdir()), taken.read_text()) == ([taken], "precious")
 
 
+@needs("root")
 @pytest.mark.parametrize("flags", [[], ["--compact"]])
 def test_a_full_disk_is_named_and_keeps_no_part(flags, tmp_path):
     make_snapshot(tmp_path / "a.db", {f"/{number}": "x" * 500_000 for number in range(8)})

@@ -19,6 +19,7 @@ from support.etcd.flags import QUICK_START
 from support.etcd.gateway import ClusterState, GatewayError, connect, hash_members
 from support.etcd.releases import LINES, find_etcd
 from support.etcd.sample_cluster import ALICE, ROOT, SampleSnapshot, wait_for_versions
+from support.needs import needs
 from support.waiting import wait_until
 
 REVISION_BUMP = 1_000_000
@@ -27,6 +28,7 @@ FULL_CHECKS = {"3.4": "3.7", "3.5": "3.4", "3.6": "3.5", "3.7": "3.6"}
 """Pairs of release lines with three members, a restart and a fourth member. Each line is in two of them."""
 
 
+@needs("releases")
 @pytest.mark.parametrize("origin", LINES)
 def test_restored_cluster_works_like_the_old_one(
     origin: str, source: Callable[[str], SampleSnapshot], scratch: Path
@@ -57,6 +59,7 @@ def test_restored_cluster_works_like_the_old_one(
         assert_equal_hashes(cluster, snapshot)
 
 
+@needs("releases")
 @pytest.mark.parametrize(
     ("origin", "target"), [(old, new) for old in LINES for new in LINES if new != FULL_CHECKS[old]]
 )
@@ -89,6 +92,7 @@ def test_restore_with_a_higher_revision_compacts_older_ones(
         assert gateway.put(b"probe", b"x") == snapshot.state.revision + REVISION_BUMP + 1
 
 
+@needs("releases")
 def test_restored_cluster_can_be_upgraded(source: Callable[[str], SampleSnapshot], scratch: Path) -> None:
     """Upgrades a member from each release line to the next one.
 

@@ -19,6 +19,7 @@ from support.etcd.flags import QUICK_START
 from support.faults.move_hooks import FailingHooks, HookError
 from support.faults.small_disk import mount_tmpfs
 from support.file_trees import read_tree
+from support.needs import needs
 
 pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
 
@@ -158,6 +159,7 @@ def test_rejects_a_second_restore_of_the_same_directory(archive: Path, tmp_path:
     assert len(list(tmp_path.iterdir())) == 2
 
 
+@needs("root")
 def test_checks_free_space_before_writing(archive: Path, tmp_path: Path) -> None:
     with mount_tmpfs(tmp_path / "small", "100m") as small_disk:
         data_dir = small_disk / "m.etcd"
@@ -174,6 +176,7 @@ def test_checks_free_space_before_writing(archive: Path, tmp_path: Path) -> None
         assert read_tree(small_disk) == before
 
 
+@needs("root")
 @pytest.mark.parametrize("inodes", range(1, 9))
 def test_leaves_nothing_on_a_disk_without_free_inodes(archive: Path, tmp_path: Path, inodes: int) -> None:
     with mount_tmpfs(tmp_path / "small", "1g", inodes) as small_disk:
@@ -202,6 +205,7 @@ def elsewhere(disk: Path) -> Path:
     return disk / "elsewhere"
 
 
+@needs("root")
 def test_rejects_a_mount_point_in_the_old_directory(archive: Path, tmp_path: Path) -> None:
     """A mounted WAL directory can't be replaced: after a reboot, the old WAL would be mounted over the new one."""
     data_dir = tmp_path / "m etcd"
@@ -233,6 +237,7 @@ class MountBeforeMoveHooks:
         pytest.fail("a mount point was moved with the old data")
 
 
+@needs("root")
 def test_detects_a_mount_during_the_restore(archive: Path, disk: Path, elsewhere: Path) -> None:
     data_dir = disk / "m.etcd"
     try:
@@ -251,6 +256,7 @@ def test_detects_a_mount_during_the_restore(archive: Path, disk: Path, elsewhere
     assert (elsewhere / "file").read_text() == "precious"
 
 
+@needs("root")
 def test_does_not_delete_a_mount_made_after_the_swap(archive: Path, disk: Path, elsewhere: Path) -> None:
     data_dir = disk / "m.etcd"
 
@@ -312,6 +318,7 @@ def test_discard_rejects_a_snapshot_in_the_old_directory(
     assert list_related_dirs(data_dir) == ["m.etcd"]
 
 
+@needs("root")
 @pytest.mark.parametrize("bound", ["m.etcd", "m.etcd/backups"])
 def test_discard_finds_the_snapshot_through_a_bind_mount(archive: Path, disk: Path, bound: str) -> None:
     data_dir, window = disk / "m.etcd", disk / "window"
@@ -383,7 +390,7 @@ def test_discard_rejects_a_directory_without_a_member(archive: Path, tmp_path: P
     assert (home / "docs" / "thesis").read_text() == "years"
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can change the owner of files")
+@needs("root")
 @pytest.mark.parametrize("state", ["absent", "empty", "filled"])
 def test_owner_option_sets_the_owner_of_all_files(archive: Path, tmp_path: Path, state: str) -> None:
     data_dir = tmp_path / "made" / "m.etcd"
@@ -404,7 +411,7 @@ def test_owner_option_sets_the_owner_of_all_files(archive: Path, tmp_path: Path,
     assert (parent.st_uid, parent.st_gid) == (NOBODY if state == "absent" else (0, 0))
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can change the owner of files")
+@needs("root")
 @pytest.mark.parametrize("state", ["empty", "filled"])
 def test_keeps_owner_and_mode_of_the_old_directory(archive: Path, tmp_path: Path, state: str) -> None:
     data_dir, wal_dir = tmp_path / "m.etcd", tmp_path / "wal"
@@ -422,6 +429,7 @@ def test_keeps_owner_and_mode_of_the_old_directory(archive: Path, tmp_path: Path
         assert (path.stat().st_uid, path.stat().st_gid) == NOBODY, path
 
 
+@needs("root")
 def test_root_does_not_restore_without_proc(archive: Path, tmp_path: Path) -> None:
     """Without `/proc`, root could follow a path that another user changes."""
     data_dir = tmp_path / "m.etcd"
@@ -441,6 +449,7 @@ def test_copy_entries_rejects_paths_and_the_member_directory(archive: Path, tmp_
             dcos_etcd.restore(archive, data_dir=tmp_path / "m.etcd", existing="keep", copy_entries=[name])
 
 
+@needs("root")
 def test_new_files_get_the_owner_of_the_old_member(archive: Path, tmp_path: Path) -> None:
     """In Bitnami's image, the directories belong to root, and the group of etcd can write to them."""
     data_dir, wal_dir = tmp_path / "data", tmp_path / "wal"

@@ -19,6 +19,7 @@ from support.etcd.gateway import GatewayError, connect, delete_op, hash_members,
 from support.etcd.lost_leases import lose_lease
 from support.etcd.releases import LINES, find_etcd
 from support.etcd.sample_cluster import ALICE, ROOT, SampleSnapshot
+from support.needs import needs
 from support.processes import wait_until_stopped
 from support.shared_files import SharedFiles
 
@@ -134,6 +135,7 @@ def test_restores_a_revision_with_its_history(
         cluster.close()
 
 
+@needs("releases")
 def test_warns_about_missing_leases_and_can_remove_them(
     history_of_etcd_3_5: ClusterHistory, restore_cluster: RestoreCluster, scratch: Path
 ) -> None:
@@ -162,6 +164,7 @@ def test_warns_about_missing_leases_and_can_remove_them(
     assert connect(cluster).read_keys()[b"/app/leased"].value == b"new"
 
 
+@needs("releases")
 def test_rejects_compacted_and_future_revisions(history_of_etcd_3_5: ClusterHistory, scratch: Path) -> None:
     old = history_of_etcd_3_5
 
@@ -175,6 +178,7 @@ def test_rejects_compacted_and_future_revisions(history_of_etcd_3_5: ClusterHist
     assert list(scratch.iterdir()) == []
 
 
+@needs("releases")
 @pytest.mark.parametrize("release_line", LINES)
 def test_continues_an_unfinished_compaction(
     release_line: str, source: Callable[[str], SampleSnapshot], restore_cluster: RestoreCluster, scratch: Path
@@ -199,6 +203,7 @@ def test_continues_an_unfinished_compaction(
     assert caught.value.compact_revision == snapshot.compacted
 
 
+@needs("releases")
 @pytest.mark.parametrize("release_line", [*LINES, "3.5.1"])
 def test_restores_a_prefix_at_an_unfinished_compaction(
     release_line: str, source: Callable[[str], SampleSnapshot], restore_cluster: RestoreCluster
@@ -214,6 +219,7 @@ def test_restores_a_prefix_at_an_unfinished_compaction(
     assert connect(cluster).read_keys()[b"probe"].mod_revision == snapshot.compacted + 1
 
 
+@needs("releases")
 def test_bump_starts_at_the_restored_revision(
     history_of_etcd_3_5: ClusterHistory, restore_cluster: RestoreCluster
 ) -> None:
@@ -264,6 +270,7 @@ def test_restores_only_selected_prefixes_with_their_history(
     assert cluster.etcdctl_json("lease", "list")["leases"] != []
 
 
+@needs("releases")
 def test_restores_a_revision_without_changes(
     history_of_etcd_3_5: ClusterHistory, scratch: Path, restore_cluster: RestoreCluster
 ) -> None:
@@ -279,6 +286,7 @@ def test_restores_a_revision_without_changes(
     assert connect(again).read_keys() == connect(cluster).read_keys(gap)
 
 
+@needs("releases")
 @pytest.mark.parametrize(
     "options",
     [
@@ -324,6 +332,7 @@ def test_compact_removes_only_free_pages(
     assert hash_members(cluster, snapshot.state.revision) == {(snapshot.hash, snapshot.compacted)}
 
 
+@needs("releases")
 def test_archive_and_database_file_give_the_same_result(history_of_etcd_3_5: ClusterHistory, scratch: Path) -> None:
     made = []
     for number, path in enumerate((history_of_etcd_3_5.archive, history_of_etcd_3_5.db)):
@@ -368,6 +377,7 @@ def test_disables_authentication_and_drops_leases(
     assert cluster.etcdctl("get", "/calico/versioned", "--print-value-only", user=ALICE) == "version 2\n"
 
 
+@needs("releases")
 def test_disables_auth_without_new_database(source: Callable[[str], SampleSnapshot], scratch: Path) -> None:
     snapshot = source("3.5")
     report = dcos_etcd.restore(snapshot.db, data_dir=scratch / "m", disable_auth=True)
@@ -382,6 +392,7 @@ def test_disables_auth_without_new_database(source: Callable[[str], SampleSnapsh
 # Dry runs
 
 
+@needs("releases")
 def test_dry_run_reports_the_same_as_the_restore(history_of_etcd_3_5: ClusterHistory, scratch: Path) -> None:
     options: dict[str, Any] = {
         "data_dir": scratch / "m",

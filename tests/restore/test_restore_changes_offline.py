@@ -14,6 +14,7 @@ import dcos_etcd
 from dcos_etcd.testing import make_snapshot
 from support.command_line import call_main, run_program
 from support.faults.small_disk import mount_tmpfs
+from support.needs import needs
 
 MIB = 1 << 20
 
@@ -169,6 +170,7 @@ def read_content_size(large_archive: Path) -> int:
     return dcos_etcd.verify(large_archive).database_size + 32
 
 
+@needs("root")
 def test_checks_free_space_for_the_decompressed_archive(
     large_archive: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -193,6 +195,7 @@ def test_checks_free_space_for_the_decompressed_archive(
         assert report.rewritten.keys == 40
 
 
+@needs("root")
 def test_decompresses_to_tmpdir_if_the_disk_is_too_small(
     large_archive: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

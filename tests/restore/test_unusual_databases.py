@@ -15,6 +15,7 @@ from support.etcd import trailer
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect, hash_members
 from support.etcd.releases import LINES, each_line, find_etcd
+from support.needs import needs
 from support.waiting import wait_until
 
 pytestmark = pytest.mark.etcd(extra_args=QUICK_START)
@@ -111,6 +112,7 @@ def unfinished_compaction(tmp_path_factory: pytest.TempPathFactory) -> tuple[Pat
     return saved, current
 
 
+@needs("releases")
 @pytest.mark.parametrize(
     ("release_line", "compact"), [*((line, False) for line in (*LINES, "3.5.1")), ("3.4", True), ("3.7", True)]
 )

@@ -21,6 +21,9 @@ from support.faults.kill_points import TracedCommand
 from support.faults.move_hooks import FailingHooks, HookError
 from support.faults.small_disk import mount_tmpfs, mount_volume, unmount
 from support.file_trees import read_tree
+from support.needs import needs
+
+pytestmark = needs("root")
 
 NOBODY = (65534, 65534)
 

@@ -65,6 +65,7 @@ class Model:
         return {key: value for key, value in result.items() if value is not None}, conflicts
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_recorded", [False, True], ids=["backup", "repository"])
 def test_random_spans_equal_the_model(cluster, tmp_path, is_recorded):
     gateway, repository, rounds = connect(cluster), dcos_etcd.Repository(tmp_path / "repository"), []

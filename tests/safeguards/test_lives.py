@@ -1,4 +1,4 @@
-"""A healthy job stays green. `repository/check_lives.py` plays all lives to their end, with a faked clock."""
+"""A healthy job stays green. `repository/test_lives.py` plays all lives to their end, with a faked clock."""
 
 import pytest
 

@@ -19,6 +19,7 @@ from dcos_etcd.testing import Cluster, make_snapshot
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import Gateway, connect, put_op
 from support.etcd.releases import find_etcd
+from support.needs import needs
 
 FORMATS = ["tar.gz", "tar.zst", "db"]
 GZIP_HEADER_LEN = 10
@@ -98,6 +99,7 @@ def save_during_lease_changes(gateway: Gateway, rng: random.Random, path: Path, 
     return saved
 
 
+@needs("releases")
 def test_accepts_databases_after_many_lease_changes(tmp_path: Path) -> None:
     with Cluster(1, binaries=find_etcd("3.7"), directory=tmp_path / "cluster", extra_args=QUICK_START) as cluster:
         saved = save_during_lease_changes(connect(cluster), random.Random(0), tmp_path, cluster)

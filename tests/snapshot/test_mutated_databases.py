@@ -15,6 +15,8 @@ from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect, delete_op, hash_members, put_op
 from support.etcd.releases import find_etcd
 
+pytestmark = pytest.mark.slow
+
 PAGE = 4096
 
 FILES = 2

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import duckdb
-import polars as pl
 import pyarrow as pa  # type: ignore[import-untyped] # has no type information
 import pytest
+lazy import duckdb
+lazy import polars as pl
 
 import dcos_etcd
 from dcos_etcd import Entry
@@ -17,6 +17,9 @@ from dcos_etcd.testing import make_snapshot
 from oracle import bbolt
 from support.command_line import run_program
 from support.etcd.sample_cluster import SampleSnapshot
+from support.needs import needs
+
+pytestmark = needs("programs")
 
 COLUMNS = ["key", "value", "create_revision", "mod_revision", "version", "lease"]
 

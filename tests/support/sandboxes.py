@@ -21,6 +21,7 @@ from dcos_etcd._servers.processes import spawn_process
 from support.bare_machine import HIDDEN
 from support.command_line import check_diagnostic
 from support.etcd.flags import GO_VARIABLES
+from support.needs import check_declared
 from support.waiting import wait_until
 
 NAMESPACES = ("--net", "--mount", "--pid", "--uts")
@@ -116,6 +117,7 @@ class Network(ExitStack):
 
     def __init__(self, directory: Path) -> None:
         super().__init__()
+        check_declared("root")
         if os.geteuid() != 0 or not all(map(shutil.which, ("ip", "unshare", "nsenter"))):
             pytest.skip("sandboxes need root, iproute2 and util-linux")
         if subprocess.run(["unshare", *NAMESPACES, "true"], capture_output=True, check=False).returncode:

@@ -1,18 +1,11 @@
 """Distributes the tests to the worker processes of pytest-xdist."""
 
-from __future__ import annotations
-
 from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
 
-SPLIT = ("tests/dcos/machines/", "tests/docs/test_docs.py::", "tests/docs/test_procedures.py::", "tests/recover/")
-"""Files with slow tests. Each of their tests may run in another worker."""
+from support.plugins.summary import GROUP
 
-NOT_SPLIT = (
-    "tests/dcos/machines/test_advice.py",
-    "tests/dcos/machines/test_enterprise.py",
-    "tests/dcos/machines/test_kills.py",
-)
-"""Exceptions from `SPLIT`: the tests of these files share fixtures."""
+SPLIT = ("tests/docs/test_docs.py::", "tests/rust/")
+"""Files with slow tests that share no fixture. Each of their tests may run in another worker."""
 
 WITH_OBJECT_STORE = (
     "tests/dcos/fake_master/test_live.py",
@@ -23,11 +16,11 @@ WITH_OBJECT_STORE = (
 
 
 class WorkerScheduling(LoadScopeScheduling):  # type: ignore[misc]
-    """Runs all tests of a file in one worker, because they share fixtures. Splits only the files in `SPLIT`."""
+    """Runs all tests of a group or a file in one worker, because they share fixtures."""
 
     def _split_scope(self, nodeid: str) -> str:
+        if group := GROUP.search(nodeid):
+            return group[0]
         if nodeid.startswith(WITH_OBJECT_STORE):
             return "object store"
-        if nodeid.startswith(SPLIT) and not nodeid.startswith(NOT_SPLIT):
-            return nodeid
-        return nodeid.partition("::")[0]
+        return nodeid if nodeid.startswith(SPLIT) else nodeid.partition("::")[0]

@@ -1,1 +1,1 @@
-"""Tests of the runbook "All hosts are gone": `make test-total-loss`."""
+"""Tests of the runbook "All hosts are gone"."""

@@ -23,6 +23,8 @@ from support.command_line import call_main
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 
+pytestmark = pytest.mark.slow
+
 # These are no host names, so no flag makes a connection with them.
 MALFORMED = ("", "\udcff b", "a\nb \x1b", "[::1", "'%s{0} \\", "\u00e4 " * 3000)
 NUMBERS = ("0", "-1", "nan", "\u00b2", "4294967296", "9223372036854775807", "18446744073709551615", "9" * 5000)

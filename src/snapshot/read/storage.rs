@@ -262,7 +262,7 @@ mod tests {
     ];
 
     #[test]
-    #[ignore = "make test-long"]
+    #[ignore = "slow"]
     fn extracts_an_archive_only_if_its_pages_are_scattered() {
         let ordered = open(&make_archive(&SNAPSHOT));
         for read_all_keys in LONG_READS {
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "make test-long"]
+    #[ignore = "slow"]
     fn repeats_a_cancelled_extraction() {
         let store = open(&SCATTERED_ARCHIVE);
 
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "make test-long"]
+    #[ignore = "slow"]
     fn continues_in_place_if_the_extraction_fails() {
         // The damaged byte is in the table of key revisions, which only the extraction reads. The table is followed by
         // the manifest, which has less than 10,000 bytes.

@@ -110,7 +110,7 @@ fn defect_codes(database: &Vec<u8>) -> Vec<&'static str> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(4))]
     #[test]
-    #[ignore = "make test-long"]
+    #[ignore = "slow"]
     fn summarizes_a_large_database_like_a_simple_model(
         records in proptest::collection::vec((0..3_000_u32, 0..20_u8, 0..9_000_usize), 40_000),
     ) {

@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import json
-import os
 from pathlib import Path
 from typing import Any
-
-import pytest
 
 import dcos_etcd
 from dcos_etcd import dcos
@@ -17,10 +14,6 @@ from support.stores.http_server import FixedAnswerServer
 MASTERS = ("10.93.0.1", "10.93.0.2", "10.93.0.3")
 OWNER = (4242, 4343)
 UNREACHABLE_URL = "http://127.0.0.1:9/"
-
-needs_root = pytest.mark.skipif(
-    os.geteuid() != 0, reason="a restore on a DC/OS master changes file owners, which needs root"
-)
 
 
 class FakeMesosDns(FixedAnswerServer):

@@ -8,11 +8,12 @@ from typing import Any
 
 import pytest
 
-from dcos.fake_master.master import FakeMaster, needs_root, restore_on_master
+from dcos.fake_master.master import FakeMaster, restore_on_master
 from dcos_etcd import DcosError, InvalidArgumentError
 from dcos_etcd._machine.dcos import local_master
+from support.needs import needs
 
-pytestmark = needs_root
+pytestmark = needs("root")
 
 
 @pytest.fixture

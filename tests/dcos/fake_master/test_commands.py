@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from dcos.fake_master.master import FakeMaster, needs_root
+from dcos.fake_master.master import FakeMaster
 from support.command_line import call_main
+from support.needs import needs
 
 
 def test_invalid_path_is_wrong_usage(machine: FakeMaster, tmp_path: Path) -> None:
@@ -44,7 +45,7 @@ def test_error_on_a_machine_that_is_not_a_master(tmp_path: Path) -> None:
         assert "this is not a DC/OS master" in result.stderr
 
 
-@needs_root
+@needs("root")
 @pytest.mark.usefixtures("no_mesos_dns")
 def test_restore_and_diagnostic_need_only_the_root_flag(machine: FakeMaster, archive: Path) -> None:
     machine.write_old_member()

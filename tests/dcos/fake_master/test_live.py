@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 import dcos_etcd
-from dcos.fake_master.master import MASTERS, FakeMaster, FakeMesosDns, needs_root, restore_on_master
+from dcos.fake_master.master import MASTERS, FakeMaster, FakeMesosDns, restore_on_master
 from dcos_etcd import Finding, cli, dcos
 from dcos_etcd._cluster.judge.evidence import Evidence, Ids
 from dcos_etcd._machine.dcos import local_master as _local_master
@@ -18,6 +18,7 @@ from dcos_etcd.dcos import _diagnostic
 from dcos_etcd.testing import Cluster
 from support.etcd.diagnosing import LONG_TIMEOUT_VARIABLES, LONG_TIMEOUTS
 from support.etcd.gateway import connect
+from support.needs import needs
 from support.stores.age import KEYS
 
 if TYPE_CHECKING:
@@ -66,7 +67,7 @@ def test_backup_includes_files(master, tmp_path, monkeypatch):
     assert [file.path for file in dcos_etcd.files(report, identity=key).files] == [str(key)]
 
 
-@needs_root
+@needs("root")
 def test_a_repository_is_a_path(master: tuple[FakeMaster, Cluster], tmp_path: Path) -> None:
     machine, cluster = master
     repository = dcos_etcd.Repository(tmp_path / "repository")
@@ -78,7 +79,7 @@ def test_a_repository_is_a_path(master: tuple[FakeMaster, Cluster], tmp_path: Pa
     assert (report.revision, machine.list_old_data_dirs()) == (saved.manifest.revision, [])
 
 
-@needs_root
+@needs("root")
 def test_backs_up_to_a_bucket_on_one_master_and_restores_all_masters(
     master: tuple[FakeMaster, Cluster],
     object_store: ObjectStore,
@@ -200,7 +201,7 @@ def test_finds_masters_of_another_cluster(master: tuple[FakeMaster, Cluster]) ->
     assert find(one, three) == []
 
 
-@needs_root
+@needs("root")
 def test_diagnostic_reads_the_data_dir_if_etcd_is_down(
     machine: FakeMaster, mesos_dns: FakeMesosDns, archive: Path
 ) -> None:

@@ -13,9 +13,10 @@ import dcos_etcd
 from dcos.fake_master.master import MASTERS, OWNER, UNREACHABLE_URL, FakeMaster, FakeMesosDns, restore_on_master
 from dcos_etcd import dcos
 from support.faults.kill_points import run_on_host, skip_test_without_tracer
+from support.needs import needs
 from support.paths import TESTS
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as two users")
+pytestmark = needs("root")
 
 ATTACK = TESTS / "support" / "faults" / "attack.py"
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from dcos.fake_master.master import MASTERS, OWNER, FakeMaster, FakeMesosDns, needs_root, restore_on_master
+from dcos.fake_master.master import MASTERS, OWNER, FakeMaster, FakeMesosDns, restore_on_master
 from dcos_etcd._machine import lock
 from dcos_etcd._machine.dcos import liveness
 from dcos_etcd.testing import Cluster, ClusterFactory
@@ -20,9 +20,10 @@ from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 from support.faults.small_disk import mount_volume
 from support.file_trees import read_tree
+from support.needs import needs
 from support.waiting import wait_for_time_between_changes, wait_until
 
-pytestmark = needs_root
+pytestmark = needs("root")
 
 
 def test_restore_writes_data_and_start_files(machine: FakeMaster, archive: Path) -> None:

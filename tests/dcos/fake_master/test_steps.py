@@ -14,12 +14,13 @@ from typing import Any
 import pytest
 
 import dcos_etcd
-from dcos.fake_master.master import OWNER, FakeMaster, needs_root, restore_on_master
+from dcos.fake_master.master import OWNER, FakeMaster, restore_on_master
 from dcos_etcd import _core
 from dcos_etcd._machine.dcos import start_files
 from dcos_etcd.dcos import _restore
+from support.needs import needs
 
-pytestmark = needs_root
+pytestmark = needs("root")
 
 STEPS = 4
 """Number of calls that write or rename `initial-nodes` or `initial-state` in a restore of a master with old data."""

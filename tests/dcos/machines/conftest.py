@@ -14,7 +14,7 @@ from support.shared_files import SharedFiles
 
 
 @pytest.fixture(scope="session")
-def past(shared_files: SharedFiles) -> Callable[..., SavedCluster]:
+def past(needs_machines, shared_files: SharedFiles) -> Callable[..., SavedCluster]:
     """Return a function that returns a saved cluster of a variant. It is created on first use."""
 
     def get(variant: Variant = "open") -> SavedCluster:

@@ -242,7 +242,13 @@ def healthy_bed(past: Callable[..., SavedCluster], tmp_path_factory: pytest.Temp
         yield bed
 
 
-@pytest.mark.parametrize("scenario", SCENARIOS.functions)
+@pytest.mark.parametrize(
+    "scenario",
+    [
+        pytest.param(one, marks=[] if one.__name__ == "correct_a_wrong_list_of_masters" else pytest.mark.slow)
+        for one in SCENARIOS.functions
+    ],
+)
 def test_advice_repairs_the_masters(healthy_bed: DcosTestBed, scenario: Callable[[DcosTestBed], None]) -> None:
     state = healthy_bed.leader.read_state()
 

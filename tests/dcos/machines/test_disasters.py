@@ -5,6 +5,8 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+import pytest
+
 from dcos.machines.procedures import (
     ARCHIVE,
     SavedCluster,
@@ -18,6 +20,8 @@ from dcos.machines.procedures import (
 )
 from support.file_trees import read_tree
 from support.machines.bed import CLUSTER_STATE, DATA_DIR, NODES, STATE, DcosTestBed
+
+pytestmark = pytest.mark.slow
 
 
 def test_restores_exactly_the_state_of_the_backup(bed: DcosTestBed, saved: SavedCluster) -> None:

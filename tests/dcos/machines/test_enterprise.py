@@ -22,6 +22,8 @@ from dcos.machines.procedures import (
 from support.machines.bed import BACKUPS, CA, CLIENT_CERT, CLIENT_KEY, DCOS_SHELL, INSPECTOR, DcosTestBed
 from support.waiting import repeat_until, wait_until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def saved(past: Callable[..., SavedCluster]) -> SavedCluster:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from dcos.machines.procedures import (
     SavedCluster,
     check_members,
@@ -12,6 +14,8 @@ from dcos.machines.procedures import (
     wait_until_healthy,
 )
 from support.machines.bed import DcosTestBed, Master
+
+pytestmark = pytest.mark.slow
 
 
 def test_master_that_was_not_restored_stays_out_of_the_cluster(bed: DcosTestBed, saved: SavedCluster) -> None:

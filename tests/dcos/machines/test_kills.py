@@ -18,9 +18,10 @@ from support.command_line import has_crashed
 from support.faults.kill_points import TracedCommand, pick_evenly
 from support.file_trees import read_tree
 from support.machines.bed import BACKUPS, CLUSTER_STATE, DATA_DIR, NODES, STATE, DcosTestBed, Master, copy_tree
+from support.needs import needs
 
 # A slow machine may need longer than the default timeout for all kills of a test.
-pytestmark = pytest.mark.timeout(900)
+pytestmark = [needs("machines"), pytest.mark.slow, pytest.mark.timeout(900)]
 
 FULL_DISKS = 6
 """Number of points at which the disk gets full."""

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import tarfile
 
+import pytest
+
 from dcos.machines import old_tool
 from dcos.machines.procedures import ARCHIVE, OLD_ARCHIVE, SavedCluster, check_cluster, raise_revision, restore_all
 from support.machines.bed import DATA_DIR, DcosTestBed
+
+pytestmark = pytest.mark.slow
 
 
 def test_both_tools_restore_archives_of_the_other(bed: DcosTestBed, saved: SavedCluster) -> None:

@@ -264,7 +264,7 @@ fn count_outcomes_of_damage(bytes: &[u8], fields: &[Field], meta: Option<usize>)
 }
 
 #[test]
-#[ignore = "make test-long"]
+#[ignore = "slow"]
 fn accepted_databases_with_a_damaged_field_can_be_read() {
     let program = etcd_programs().pop().unwrap();
     let real = run(back_up_real_database(&program));
@@ -293,7 +293,7 @@ fn accepted_databases_with_a_damaged_field_can_be_read() {
 }
 
 #[test]
-#[ignore = "make test-long"]
+#[ignore = "slow"]
 fn accepted_databases_with_a_damaged_meta_or_freelist_can_be_read() {
     let program = etcd_programs().pop().unwrap();
     let database = with_freelist(&run(back_up_real_database(&program)));

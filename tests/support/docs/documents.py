@@ -17,7 +17,7 @@ from support.paths import ROOT
 PAGES = sorted([*ROOT.glob("*.md"), ROOT / "tests/README.md", *(ROOT / "docs").rglob("*.md")])
 
 PROTECTION_GUIDE = ROOT / "docs/guide/protect.md"
-"""The page that needs MinIO and rclone. `tests/repository/check_protection.py` runs it."""
+"""The page that needs MinIO and rclone. `tests/repository/test_protection.py` runs it."""
 
 CODE = {"python", "sh", "console", "output", "ini", "json", "toml", "yaml", "text"}
 """Languages of code blocks that the tests can check. `text` is for blocks without code, such as diagrams."""

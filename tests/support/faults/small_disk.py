@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from support.needs import check_declared
 from support.waiting import wait_until
 
 
@@ -22,8 +22,7 @@ def mount_tmpfs(directory: Path, size: str, inodes: int | None = None) -> Iterat
         size: The size in the syntax of mount(8), such as `100m`.
         inodes: The number of files and directories that fit, with the mount point.
     """
-    if os.geteuid() != 0:
-        pytest.skip("mounting a small tmpfs needs root")
+    check_declared("root")
     directory.mkdir()
     options = f"size={size}" if inodes is None else f"size={size},nr_inodes={inodes}"
     mounted = subprocess.run(

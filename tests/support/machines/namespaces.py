@@ -36,6 +36,7 @@ from support.command_line import check_diagnostic
 from support.etcd.flags import GO_VARIABLES
 from support.etcd.gateway import open_connection
 from support.machines.machine import CLONE_NEWNET
+from support.needs import check_declared
 from support.terminal import Dialog, open_dialog
 
 IMAGES = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "dcos-etcd" / "machines"
@@ -47,7 +48,7 @@ SUITE = "bookworm" if platform.libc_ver()[1].split(".") <= ["2", "36"] else "tri
 """The default system. The machines run the Python of the host, so their C library must not be older."""
 
 NODE = "node"
-"""The newest system with a container runtime, which only `make test-kubeadm` and `make test-containers` build."""
+"""The newest system with a container runtime, which `make nodes` builds."""
 
 START_TIMEOUT = 60.0
 """Seconds to wait until the mounts of a machine are ready."""
@@ -59,6 +60,7 @@ PROGRAM = Path(__file__).with_name("machine.py")
 
 
 def skip_test_without_machines(suite: str = SUITE) -> None:
+    check_declared("machines")
     if reason := find_obstacle():
         pytest.skip(f"the test machines need {reason}")
     if suite != NODE and SUITES.index(suite) < SUITES.index(SUITE):
@@ -69,7 +71,7 @@ def skip_test_without_machines(suite: str = SUITE) -> None:
 def find_obstacle() -> str | None:
     """Try to create a switch. Return what is missing, or `None`."""
     if sys.platform != "linux" or os.geteuid() != 0:
-        return "root on Linux: run 'sudo make py-test'"
+        return "root on Linux"
     if not all((IMAGES / suite).is_dir() for suite in SUITES):
         return "their Debian systems: run 'make machines' on Debian"
     if shutil.which("nsenter") is None:

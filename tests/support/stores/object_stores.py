@@ -19,16 +19,30 @@ from pathlib import Path
 from typing import Any
 
 import boto3  # type: ignore[import-untyped]
+import pytest
 from botocore.exceptions import BotoCoreError, ClientError  # type: ignore[import-untyped]
 
 from dcos_etcd._servers.processes import ReservedPort, spawn_process
+from support.needs import check_declared
 from support.paths import ROOT
 from support.waiting import wait_until
 
 BUCKET = "backups"
 
 PROGRAMS = ROOT / "target" / "stores"
-"""The servers that `make test-stores` installs."""
+"""The servers that the need `stores` installs."""
+
+
+def each_store(*, in_ci=()):
+    """Marks a test that runs with moto, and with each real server. Those that are not `in_ci` are slow.
+
+    moto also stands in for Google Cloud Storage, whose XML API has the same requests and answers as S3.
+    """
+    real = (
+        pytest.param(name, marks=[pytest.mark.stores, *([] if name in in_ci else [pytest.mark.slow])])
+        for name in ("minio", "azurite", "rclone", "moto_as_google_storage")
+    )
+    return pytest.mark.parametrize("object_store_server", ["moto", *real], indirect=True)
 
 
 @dataclass(frozen=True)
@@ -160,6 +174,7 @@ def run_moto_as_google_storage(directory: Path) -> Iterator[GoogleServer]:
 @contextmanager
 def run_minio(directory: Path) -> Iterator[S3Server]:
     """Runs MinIO, which checks signatures."""
+    check_declared("stores")
     ports = [ReservedPort(), ReservedPort()]
     address, console = (f"127.0.0.1:{port.number}" for port in ports)
     server = S3Server(f"http://{address}")

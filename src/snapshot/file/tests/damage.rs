@@ -28,7 +28,7 @@ fn is_rejected(damaged: &[u8], expected: &(SnapshotFileInfo, Vec<u8>), what: &st
 }
 
 #[test]
-#[ignore = "make test-long"]
+#[ignore = "slow"]
 fn rejects_archives_truncated_at_any_byte() {
     for codec in BOTH {
         let bytes = archive_with_some_key_revisions(codec, &snapshot(2048));
@@ -43,7 +43,7 @@ fn rejects_archives_truncated_at_any_byte() {
 }
 
 #[test]
-#[ignore = "make test-long"]
+#[ignore = "slow"]
 fn rejects_every_flipped_bit_that_matters() {
     for codec in BOTH {
         let mut bytes = archive_with_some_key_revisions(codec, &snapshot(1024));
@@ -71,7 +71,7 @@ fn decompress_stream(codec: Codec, bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 #[test]
-#[ignore = "make test-long"]
+#[ignore = "slow"]
 fn warns_of_every_accepted_flipped_bit_that_stops_other_programs() {
     let mut warned = 0;
     for codec in BOTH {

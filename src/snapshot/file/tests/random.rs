@@ -42,7 +42,7 @@ fn does_not_open_files_without_a_block_index() {
 }
 
 #[test]
-#[ignore = "make test-long"]
+#[ignore = "slow"]
 fn never_returns_wrong_bytes_from_a_damaged_archive() {
     let snapshot = snapshot(BLOCK_LEN + 4096);
     for codec in BOTH {

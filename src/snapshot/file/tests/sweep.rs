@@ -24,7 +24,7 @@ const NUMBERS: [&str; 13] = [
 ];
 
 #[test]
-#[ignore = "make test-long"]
+#[ignore = "slow"]
 fn checks_all_manifest_values() {
     let snapshot = snapshot(BLOCK_LEN + 4096);
     let expected = &snapshot[..BLOCK_LEN + 4096];

@@ -21,6 +21,7 @@ from support.command_line import cluster_flags
 from support.etcd.releases import find_etcd
 from support.kubernetes.control_plane.api import Api, Object
 from support.kubernetes.control_plane.node import Node
+from support.needs import check_declared
 from support.paths import ROOT
 from support.waiting import wait_until
 
@@ -58,6 +59,7 @@ class ControlPlane:
     """
 
     def __init__(self, directory: Path, *, cbor: bool = True) -> None:
+        check_declared("kubernetes")
         self.directory, self.cbor = directory, cbor
         self.kubeconfig = directory / "kubeconfig"
         self.encryption_config = directory / "encryption.yaml"

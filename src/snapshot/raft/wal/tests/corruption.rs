@@ -130,7 +130,7 @@ fn finds_every_changed_type_and_moved_record() {
 }
 
 #[test]
-#[ignore = "make test-long"]
+#[ignore = "slow"]
 fn finds_every_changed_word_of_a_segment() {
     let valid = encode_wal(&create_three_member_cluster());
     let good = read_one_segment(valid.clone());

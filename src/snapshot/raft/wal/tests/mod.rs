@@ -393,7 +393,7 @@ fn finds_a_directory_with_the_name_of_a_segment() {
 }
 
 #[test]
-#[ignore = "make test-long"]
+#[ignore = "slow"]
 fn finds_or_returns_every_flipped_bit() {
     let valid = encode_wal(&create_three_member_cluster());
     let expected = read_one_segment(valid.clone());

@@ -1,0 +1,1 @@
+"""The plugins of pytest that `tests/conftest.py` loads."""
