@@ -37,11 +37,18 @@ def list_running(node):
 
 def recover(node, *words):
     done = call(node, "recover", *words, "--yes", "--json")
-    # An API server that is just starting can make its first write after a plan that has promised to lose none.
-    if "has got writes since the plan was made" in done.stderr:
-        done = call(node, "recover", *words, "--yes", "--json")
     assert done.returncode == 0, done.stderr
     return json.loads(done.stdout)
+
+
+def wait_for_write(node):
+    """An API server is starting. A plan from before its first write would promise to lose none, and rightly stop."""
+
+    def read_revision():
+        return json.loads(node.run(f"{ETCDCTL} get --write-out=json mark"))["header"]["revision"]
+
+    revision = read_revision()
+    wait_until(lambda: read_revision() > revision)
 
 
 def test_the_control_plane_and_its_copies_start_after_etcd_is_proven(cluster, site):
@@ -63,6 +70,8 @@ def test_the_control_plane_and_its_copies_start_after_etcd_is_proven(cluster, si
 @pytest.mark.parametrize("point", [Point("stop", 2), Point("start", 1), Point("finish", 1)], ids=str)
 def test_another_node_ends_a_killed_recovery(cluster, site, point, flag):
     kill_at(site, point, BACKUP)
+    if point.call == "finish":
+        wait_for_write(cluster.planes[1])
 
     recover(cluster.planes[1], flag)
 
@@ -72,6 +81,7 @@ def test_another_node_ends_a_killed_recovery(cluster, site, point, flag):
 def test_resume_ends_an_undo_that_is_killed_at_every_step(cluster, site):
     with Coordinator(site, Point("begin"), BACKUP) as coordinator:
         assert coordinator.finish().returncode == 0
+    wait_for_write(cluster.planes[0])
     for step in ("reverse", "stop", "exchange", "start", "finish"):
         kill_at(site, Point(step, 1), "--undo", "--hosts=cp1,cp2,cp3")
 

@@ -113,7 +113,7 @@ def test_a_random_day_keeps_its_disks_and_its_finished_jobs(day, seed):
 @pytest.mark.parametrize("is_span", [False, True])
 def test_the_owners_of_a_claim_stay_unless_they_are_named(day, is_span):
     day.begin()
-    first, top = day.plane.read_revision(), day.add_map("top")
+    first, top = int(day.read(day.settings)["metadata"]["resourceVersion"]), day.add_map("top")
     group = f"{day.space}.example"
     day.create(make.definition(group, "Database"))
     database = day.create(make.manifest(f"{group}/v1", "Database", f"{day.space}/db"), top)
@@ -126,7 +126,7 @@ def test_the_owners_of_a_claim_stay_unless_they_are_named(day, is_span):
 
     plan, named = day.plan(**options), day.plan(object=f"cm/{day.space}/top", **options)
 
-    assert (list_writes(plan) - {"app"}, list_writes(named)) == ({"plain"}, {"top"})
+    assert (list_writes(plan), list_writes(named)) == ({"app", "plain"}, {"top"})
     assert f"DELETE THE DISK of the PVC {day.space}/data" in find(named.steps, top).detail
 
 

@@ -21,7 +21,9 @@ import re
 import shutil
 import subprocess
 import sys
+from collections import Counter
 from pathlib import Path
+from typing import NamedTuple
 
 from tracer import AT_FDCWD, RENAME_EXCHANGE, StoppedCall, start_traced_process, trace_process
 
@@ -33,6 +35,13 @@ RANDOM = re.compile("[0-9a-f]{16}")
 """The random part of a temporary name."""
 
 SECRET = b"secret"
+
+
+class Point(NamedTuple):
+    """A system call with its paths, and how often it has been made. Its place among all calls differs between runs."""
+
+    call: str
+    time: int
 
 
 class RestoreAttack:
@@ -47,46 +56,46 @@ class RestoreAttack:
         self.original = directory.with_name("original")
         subprocess.run(["cp", "-a", directory, self.original], check=True)
 
-    def choose_points(self, part_of_path: str) -> list[int]:
-        """Returns the numbers of the points to attack.
+    def choose_points(self, part_of_path: str) -> list[Point]:
+        """Returns the points to attack.
 
         If the same system call uses the same path several times, only the first and the last time are attacked.
         """
-        # A restore looks at the directories beside its destination, so the trap changes the numbers.
+        # A restore looks at the directories beside its destination, so the trap changes the calls.
         target = self._set_trap()
         all_points, status = self._restore(attacked_point=None)
         shutil.rmtree(target, ignore_errors=True)
         assert status == 0
         # The user may replace the destination by an own directory. The restore then uses this directory.
         start = f"{self.directory}/{'.' if self.trap_kind == 'own directory' else ''}"
-        points = [
-            (n, RANDOM.sub("", point))
-            for n, point in enumerate(all_points, 1)
-            if start in point and part_of_path in point and str(self.trap) not in point
-        ]
-        last = {point: n for n, point in points}
-        first = {point: n for n, point in reversed(points)}
-        return sorted({*first.values(), *last.values()})
+        counts = Counter(
+            RANDOM.sub("", call)
+            for call in all_points
+            if start in call and part_of_path in call and str(self.trap) not in call
+        )
+        return [Point(call, time) for call, count in counts.items() for time in sorted({1, count})]
 
-    def attack_at(self, number: int) -> int:
+    def attack_at(self, point: Point) -> int:
         """Attacks a restore at one point, checks the files of root, and returns the exit status."""
         shutil.rmtree(self.directory)
         subprocess.run(["cp", "-a", self.original, self.directory], check=True)
         target = self._set_trap()
         before = read_tree_by_inode(target)
-        points, status = self._restore(number)
+        _, status = self._restore(point)
         after = {**read_tree_by_inode(target), **read_tree_by_inode(self.directory)}
         if self.trap_kind == "own directory":  # root may delete an empty directory of the user
             after = {**before, **after}
         shutil.rmtree(target, ignore_errors=True)
-        point = points[number - 1 : number]
         assert {inode: after.get(inode) for inode in before} == before, point
         assert [owner for owner, _, content in after.values() if content == SECRET and owner != 0] == [], point
         return status
 
-    def _restore(self, attacked_point: int | None) -> tuple[list[str], int]:
-        def attack(number: int, call: StoppedCall) -> None:
-            if number == attacked_point:
+    def _restore(self, attacked_point: Point | None) -> tuple[list[str], int]:
+        counts = Counter[str]()
+
+        def attack(_number: int, call: StoppedCall) -> None:
+            counts[text := RANDOM.sub("", " ".join([call.name, *call.get_paths()]))] += 1
+            if (text, counts[text]) == attacked_point:
                 self._replace_as_owner(call.get_paths())
 
         process = start_traced_process(lambda: exec(self.restore_code, {"dcos_etcd": dcos_etcd}))  # noqa: S102
@@ -142,12 +151,7 @@ def read_tree_by_inode(directory: Path) -> dict[tuple[int, int], tuple[int, int,
 
 def main(directory: str, trap_kind: str, part_of_path: str, restore_code: str) -> None:
     attack = RestoreAttack(Path(directory), trap_kind, restore_code)
-    numbers = attack.choose_points(part_of_path)
-    statuses = {*map(attack.attack_at, numbers)}
-    if len(statuses) == 1:
-        # The number of writes differs between runs, so the only point that fails the restore can have moved.
-        statuses |= {*map(attack.attack_at, range(1, max(numbers) + 5))}
-    print(*statuses)  # noqa: T201 - the result
+    print(*map(attack.attack_at, attack.choose_points(part_of_path)))  # noqa: T201 - the result
 
 
 if __name__ == "__main__":
