@@ -12,7 +12,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd import Entry
-from dcos_etcd.testing import Cluster, ClusterFactory, CommandFailedError, EtcdBinaries
+from dcos_etcd.testing import Cluster, ClusterFactory, CommandFailedError, EtcdBinaries, make_snapshot
 from oracle import bbolt
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import GatewayError, connect, delete_op, hash_members, put_op
@@ -292,7 +292,6 @@ def test_restores_a_revision_without_changes(
     [
         {"revision": 0},
         {"revision": 1 << 63},
-        {"prefix": [""]},
         {"exclude_prefix": b""},
         {"bump_revision": -1},
         {"bump_revision": (1 << 63) - 1},
@@ -303,6 +302,16 @@ def test_rejects_invalid_arguments(history_of_etcd_3_5: ClusterHistory, scratch:
     with pytest.raises(dcos_etcd.InvalidArgumentError):
         dcos_etcd.restore(history_of_etcd_3_5.db, data_dir=scratch / "m", **options)
     assert list(scratch.iterdir()) == []
+
+
+@pytest.mark.parametrize("prefix", ["", [""], ["/a", ""]], ids=str)
+def test_an_empty_prefix_means_all_keys_as_in_every_function(prefix, tmp_path):
+    make_snapshot(tmp_path / "etcd.db", {"/a": "1", "b": "2"})
+
+    dcos_etcd.restore(tmp_path / "etcd.db", data_dir=tmp_path / "m", prefix=prefix)
+
+    with pytest.warns(dcos_etcd.SnapshotWarning), dcos_etcd.open(tmp_path / "m") as restored:
+        assert list(restored) == [b"/a", b"b"]
 
 
 # Compaction of the database file
