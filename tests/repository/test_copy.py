@@ -101,6 +101,17 @@ def test_no_key_or_endpoint_of_one_side_reaches_the_other(original, object_store
     assert {request.split()[0] for request in seen["original"]} == {"GET"}
 
 
+def test_no_token_of_the_process_reaches_the_store_of_from_env(original, object_store, monkeypatch):
+    urls = [f"{object_store.url}/{uuid4()}/" for _ in range(2)]
+    dcos_etcd.copy(original, urls[0])
+    monkeypatch.setenv("AWS_SESSION_TOKEN", "of-the-copy")
+
+    with FaultyHttpProxy(object_store.endpoint, lambda _: None) as proxy:
+        dcos_etcd.copy(*urls, from_env=object_store.environment | {"AWS_ENDPOINT_URL": proxy.url})
+
+    assert {"security-token" in header for header in proxy.authorizations} == {False}
+
+
 def test_the_settings_can_name_both_repositories(original, tmp_path):
     first = write_settings(tmp_path / "first.env", {"REPOSITORY": original})
     second = write_settings(tmp_path / "second.env", {"REPOSITORY": tmp_path / "copy"})

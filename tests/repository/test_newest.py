@@ -135,9 +135,10 @@ def test_changes_that_are_cut_short_are_refused(harm, revision, cause, path):
     assert [drill.revision for drill in repository.list().drills] == ([RECORDED] if harm is corrupt else [])
 
 
-def test_a_missing_archive_with_newer_data_is_refused(path):
+@pytest.mark.parametrize("revision", [RECORDED + 4, 2], ids=["higher", "lower, as after a restore"])
+def test_a_missing_archive_with_newer_data_is_refused(path, revision):
     [manifest] = path.glob("snapshots/*.json")
-    lost = shutil.copy(manifest, manifest.with_name(f"{wait_for_next_second():%Y%m%dT%H%M%SZ}-r20-4f2a9c.json"))
+    lost = shutil.copy(manifest, manifest.with_name(f"{wait_for_next_second():%Y%m%dT%H%M%SZ}-r{revision}-4f2a9c.json"))
 
     with pytest.raises(dcos_etcd.SnapshotError, match=f"cut short: .*{lost.name}"):
         dcos_etcd.open(path)

@@ -31,14 +31,30 @@ def cluster():
         yield cluster
 
 
-@pytest.fixture
-def wiped(cluster, tmp_path):
-    """A repository whose cluster has lost all keys since its backup."""
-    repository = dcos_etcd.Repository(tmp_path / "backups")
-    assert repository.backup(**cluster.access).path.is_file()
+def wipe(cluster, path):
+    """Returns a repository whose cluster has lost all keys since its backup."""
+    repository = dcos_etcd.Repository(path)
+    repository.backup(**cluster.access)
     wait_for_next_second()
     connect(cluster).transact([delete_op(b"/", b"0")])
     return repository
+
+
+@pytest.fixture
+def wiped(cluster, tmp_path):
+    return wipe(cluster, tmp_path / "backups")
+
+
+@pytest.mark.parametrize("place", ["{directory}", "{directory}/", "{url}", "{url}/"])
+def test_a_wipe_fails_the_backup_with_each_spelling_of_the_repository(cluster, object_store, tmp_path, place):
+    path = place.format(directory=tmp_path / "backups", url=f"{object_store.url}/{tmp_path.name}")
+    wipe(cluster, path)
+
+    done = call_main("backup", path, *cluster_flags(cluster.access))
+
+    assert (done.returncode, "[cluster-reset]" in done.stderr) == (1, True)
+    with pytest.raises(dcos_etcd.JobError, match="cluster-reset"):
+        dcos_etcd.backup(path, **cluster.access)
 
 
 def test_a_plain_backup_after_a_wipe_is_saved_and_fails(cluster, wiped):
