@@ -4,6 +4,7 @@ A test or a fixture asks for the fixture `needs_NAME`, and each test that depend
 """
 
 import os
+from collections.abc import Collection
 from dataclasses import dataclass
 
 import pytest
@@ -34,21 +35,21 @@ NEEDS = {
     "arm64": Need("the wheel for ARM64, and qemu", ("arm64-wheel",)),
 }
 
-declared = None
+declared: set[str] | None = None
 """The needs of the test that runs. `None` outside of a test, as in a benchmark."""
 
 
-def needs(*names):
+def needs(*names: str) -> pytest.MarkDecorator:
     """Returns the mark with which a test asks for the fixtures of these needs."""
     return pytest.mark.usefixtures(*(f"needs_{name}" for name in names))
 
 
-def expand(names):
+def expand(names: Collection[str]) -> set[str]:
     """Returns needs together with all that they imply."""
     return {*names, *(implied for name in names for implied in expand(NEEDS[name].implies))}
 
 
-def check_declared(name):
+def check_declared(name: str) -> None:
     """Fails a test that uses something without asking for it, even on a machine that happens to have it."""
     if declared is not None and name not in declared:
         pytest.fail(f"{os.environ.get('PYTEST_CURRENT_TEST')} lacks the fixture needs_{name}; see tests/README.md")

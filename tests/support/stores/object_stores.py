@@ -11,7 +11,7 @@ import re
 import subprocess
 import sys
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from email.utils import formatdate
@@ -33,7 +33,7 @@ PROGRAMS = ROOT / "target" / "stores"
 """The servers that the need `stores` installs."""
 
 
-def each_store(*, in_ci=()):
+def each_store(*, in_ci: Collection[str] = ()) -> pytest.MarkDecorator:
     """Marks a test that runs with moto, and with each real server. Those that are not `in_ci` are slow.
 
     moto also stands in for Google Cloud Storage, whose XML API has the same requests and answers as S3.
