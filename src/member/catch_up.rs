@@ -49,7 +49,10 @@ pub(super) fn catch_up_from(
     };
     let subject = format!("{} is not a snapshot but {subject}", file.path().display());
     match add_wal(&file, member, verified, progress) {
-        Ok((copy, outcome)) => Ok(copy.with_wal_warning(format!("{subject}. {outcome}. {LIMIT}"))),
+        Ok(Added { copy, outcome, is_whole }) => {
+            let warning = format!("{subject}. {outcome}. {LIMIT}");
+            Ok(if is_whole { copy.with_wal_warning(warning) } else { copy.without_wal(warning) })
+        }
         Err(refusal) => {
             let warning = format!("{subject}. {}", explain(refusal, &file)?);
             Ok(file.without_wal(warning))
@@ -72,13 +75,21 @@ pub(crate) fn is_up_to_date(database: &VerifiedSnapshot, progress: &dyn Progress
     })
 }
 
-/// Returns the database with the WAL, and a text that says what the WAL has added.
+/// A database with the writes of its WAL.
+struct Added {
+    copy: SnapshotFile,
+    /// Says what the WAL has added.
+    outcome: String,
+    /// False if a corruption has cut off later writes, which may have been acknowledged.
+    is_whole: bool,
+}
+
 fn add_wal(
     file: &SnapshotFile,
     member: &MemberFiles,
     verified: Option<VerifiedSnapshot>,
     progress: &dyn Progress,
-) -> std::result::Result<(SnapshotFile, String), Refusal> {
+) -> std::result::Result<Added, Refusal> {
     let path = file.path();
     // The database comes first, because the WAL of a running member must not be older.
     let database = match (verified, member) {
@@ -102,7 +113,7 @@ fn add_wal(
         } else {
             file.with_database(database.database().source().file(), origin)
         };
-        Ok(Ok((copy?, describe(&replay))))
+        Ok(Ok(Added { copy: copy?, outcome: describe(&replay), is_whole: replay.is_whole }))
     };
     with_temp_file(path, replay)?
 }

@@ -58,6 +58,19 @@ def test_a_missing_wal_is_a_risk(data_dir, tmp_path, command, form):
     assert (accepted.returncode, accepted.stderr.count("may be missing")) == (0, 1)
 
 
+@pytest.mark.parametrize("command", ["restore", "export"])
+def test_a_wal_that_is_corrupt_before_its_last_write_is_a_risk(crashed, data_dir, tmp_path, command):
+    [segment] = shutil.copytree(crashed / "wal", data_dir / "member/wal").glob("*.wal")
+    with segment.open("r+b") as file:
+        file.seek(file.read(1 << 20).index(b"/last"))
+        file.write(b"/lost")
+
+    done = write(command, data_dir, tmp_path / "new.db")
+
+    assert (list_risks(done), (tmp_path / "new.db").exists()) == (["wal-unread"], False)
+    assert follow_hint(done).returncode == 0
+
+
 @pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
 def test_the_advised_copy_brings_the_last_write(crashed, data_dir, tmp_path):
     shutil.copytree(crashed / "wal", data_dir / "member/wal")

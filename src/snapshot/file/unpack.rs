@@ -143,7 +143,7 @@ impl SnapshotFile {
         self
     }
 
-    /// Notes that the WAL could not be added. `warning` says why.
+    /// Notes that the WAL could not be added, or only in part. `warning` says why.
     pub fn without_wal(mut self, warning: String) -> Self {
         self.origin.is_wal_unread = true;
         self.with_wal_warning(warning)
