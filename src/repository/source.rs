@@ -3,6 +3,8 @@
 use std::fs::File;
 use std::path::PathBuf;
 
+use bbolt::Defect;
+
 use super::changes::{BackupWithChanges, BuiltDatabaseFacts, COMPARED_REVISIONS, ChangeFileName};
 use super::timeline::{KeyGuard, Plan, Timeline};
 use super::{Repository, StoredBackup};
@@ -157,7 +159,15 @@ pub(super) fn open_base(
     progress: &dyn Progress,
 ) -> Result<VerifiedSnapshot> {
     let options = VerifyOptions { identities: identities.clone(), skip_hash_check: false };
-    VerifiedSnapshot::open(&stored.location, &options, progress).inspect_err(log_rejection)
+    let opened = VerifiedSnapshot::open(&stored.location, &options, progress).map_err(|error| match error {
+        // Each tool that records changes takes its backups with the SHA-256, so this file is no copy of a database.
+        Error::MissingHash { path } => {
+            let defect = Defect::new("hash-missing", "the SHA-256 at its end is missing, so it is cut short");
+            Error::Corrupt { path, defects: vec![defect] }
+        }
+        other => other,
+    });
+    opened.inspect_err(log_rejection)
 }
 
 impl Composite {

@@ -306,10 +306,15 @@ def test_the_changes_before_a_full_can_be_missing(history, tmp_path):
     assert list_alarms(tmp_path) == []
 
 
-def test_an_older_full_replaces_a_damaged_one(history, store):
+@pytest.mark.parametrize(
+    "cut",
+    [lambda packed: packed[:-100], lambda packed: gzip.compress(gzip.decompress(packed)[:-32])],
+    ids=["in the stream", "before its hash"],
+)
+def test_an_older_full_replaces_a_damaged_one(history, store, cut):
     history.write(store / "v2", 20)
     damaged = find(store, "Full-00000000-00000020-*")
-    damaged.write_bytes(damaged.read_bytes()[:-100])
+    damaged.write_bytes(cut(damaged.read_bytes()))
 
     keys, [warning] = read(store)
 
