@@ -8,7 +8,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd.testing import make_snapshot
-from support.command_line import call_main, cluster_flags
+from support.command_line import call_main, cluster_flags, run_and_get_error_line
 from support.faults.faulty_servers import FaultyHttpProxy
 from support.stores.cloud_machine import KEYS, SECRET
 from support.stores.http_server import FixedAnswerServer, raw_answer
@@ -257,3 +257,9 @@ def test_a_dry_run_finds_the_region_although_the_answer_to_head_has_no_body(obje
         done = call_main(*command, *cluster_flags(small_cluster.access), AWS_ENDPOINT_URL=proxy.url)
 
     assert done.returncode == 0, done.stderr
+
+
+def test_https_to_a_store_without_tls_names_the_other_scheme(object_store):
+    variables = object_store.environment | {"AWS_ENDPOINT_URL": object_store.endpoint.replace("http:", "https:")}
+
+    assert "if it has none, use http://" in run_and_get_error_line("list", f"{object_store.url}/etcd/", **variables)

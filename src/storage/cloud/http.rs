@@ -43,7 +43,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Errors of S3 with the status 400 or 409 that ask the client to try again.
 const TRANSIENT_ERROR_CODES: [&str; 2] = ["<Code>RequestTimeout</Code>", "<Code>OperationAborted</Code>"];
 
-/// The certificate of a server is refused. The field has the reason and the advice.
+/// A server has no TLS, or its certificate is refused. The field has the reason and the advice.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Untrusted(String);
@@ -276,7 +276,10 @@ impl<B: Body<Data = Bytes> + Unpin> Body for BodyWithStallTimer<B> {
 /// Converts an error of the crate `reqwest`. The crate `object_store` uses the new error kind to decide whether to send
 /// the request again.
 fn http_error(error: reqwest::Error) -> HttpError {
-    if let Some(reason) = explain_distrust(&error, "AWS_CA_BUNDLE") {
+    // rustls has this name for an answer that is no record of TLS.
+    let lacks_tls = root_cause(&error).to_string().contains("InvalidContentType");
+    let plain = || lacks_tls.then(|| "the server does not answer with TLS; if it has none, use http://".to_owned());
+    if let Some(reason) = explain_distrust(&error, "AWS_CA_BUNDLE").or_else(plain) {
         // A request that fails with the kind `Unknown` is not sent again.
         return HttpError::new(HttpErrorKind::Unknown, Untrusted(reason));
     }
