@@ -48,7 +48,7 @@ pub(super) fn check_alarms(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
         let is_left_over = member.is_none() && !members.is_empty();
         let name = match member {
             Some(member) => member.label(),
-            None if is_left_over => format!("{member_id:x}, which is not a member any more"),
+            None if is_left_over => format!("{member_id:x} (not a member any more)"),
             None => format!("{member_id:x}"),
         };
         let left_over = || disarm("The alarm is left over from a removed member, or from before a restore.");

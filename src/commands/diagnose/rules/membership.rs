@@ -222,7 +222,7 @@ pub(super) fn check_voter_count(endpoints: &[EndpointFacts], findings: &mut Vec<
     findings.push(Severity::Info.for_cluster(
         "even-voter-count",
         format!("the cluster has {voters} voting members"),
-        format!("{needed} are needed for a majority, so {spare} can fail, as with {} members", voters - 1),
+        format!("{needed} are needed for a majority, so {spare} can fail, as in a cluster of {}", voters - 1),
         "With one more member, one more can fail.",
     ));
 }
