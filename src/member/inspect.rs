@@ -28,7 +28,7 @@ use crate::base::version::EtcdVersion;
 use crate::snapshot::file::member_dir;
 use crate::snapshot::raft::v2::V2Log;
 use crate::snapshot::raft::wal::{self, Run, WalEvent, WalSummary};
-use crate::snapshot::raft::{ConfChange, snap};
+use crate::snapshot::raft::{ConfChange, names, snap};
 use crate::snapshot::schema::{MetaBucketContents, StoredAlarm, StoredMember, buckets, open_key_space, read_members};
 use crate::snapshot::verify::DatabaseSummary;
 
@@ -165,7 +165,7 @@ pub fn inspect_member_dir(
     let mut v2_log = V2Log::default();
     found.inspect_raft(wal_dir, &snap_dir, &mut v2_log)?;
     found.has_v2_keys = has_v2_keys(&snap_dir, v2_log);
-    // A member that was added later publishes its name in an ordinary entry, so the raft files lack it.
+    // The part of the WAL with a member's name can be unreadable.
     for member in found.log_members.iter_mut().filter(|member| member.name.is_empty()) {
         member.name.extend(found.members.iter().find(|one| one.id == member.id).map(|one| one.name.as_str()));
     }
@@ -250,9 +250,11 @@ impl MemberInspection {
             }
             return Ok(());
         }
+        let mut published = BTreeMap::new();
         let mut wal = wal::visit_wal_dir(wal_dir, &mut |event| {
             if let WalEvent::Entry(entry) = event {
                 v2_log.add(entry);
+                published.extend(names::find_published(entry));
             }
         })?;
         self.cluster_id = wal.metadata.map(|metadata| hex_id(metadata.cluster_id));
@@ -289,6 +291,9 @@ impl MemberInspection {
         self.committed_write_index = wal.last_write_until(committed);
         for entry in wal.conf_changes.iter().filter(|entry| entry.index <= committed) {
             apply_conf_change(&mut members, &entry.change, entry.index > raft_index);
+        }
+        for (id, name) in published {
+            members.entry(id).and_modify(|member| member.name = name);
         }
         self.log_members = members.into_values().collect();
         Ok(())
@@ -398,7 +403,7 @@ struct ChangedMember {
 /// Applies a membership change of the raft log to `members`, like etcd's `applyConfChange`.
 ///
 /// `is_newer_than_snap_file` is false for a change that the `.snap` file already contains. Such a change only adds the
-/// name of the member, because the members in a `.snap` file are read without names.
+/// name of a member that has none.
 fn apply_conf_change(members: &mut MembersById, change: &ConfChange, is_newer_than_snap_file: bool) {
     let id = change.node_id;
     let context = Budget::default().parse_json::<ChangedMember>(&change.context).ok();

@@ -5,6 +5,8 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+import pytest
+
 from dcos_etcd import _core
 from dcos_etcd.testing import ClusterFactory
 from support.etcd.diagnosing import ALLOW_EARLY_RECONFIG, diagnose_until, finding_ids, inspect_data_dir
@@ -66,6 +68,24 @@ def test_data_directory_agrees_with_the_diagnosis_of_the_running_member(etcd_clu
         assert found.last_index >= facts.raft_index
         assert found.commit is not None
         assert found.commit <= found.last_index
+
+
+@each_line
+@pytest.mark.damages
+@pytest.mark.parametrize("snapshot_count", [5, 1000])
+def test_the_raft_files_alone_name_a_member_that_has_joined(etcd_cluster, snapshot_count):
+    cluster = etcd_cluster(1, extra_args=[*QUICK_START, *ALLOW_EARLY_RECONFIG, f"--snapshot-count={snapshot_count}"])
+    cluster.start()
+    cluster.add_member()
+    for number in range(20):
+        connect(cluster).put(b"key", b"%d" % number)
+    cluster.stop()
+    first = cluster.members[0]
+    (first.data_dir / "member/snap/db").write_bytes(b"corrupt" * 4096)
+
+    found = inspect_data_dir(first.data_dir)
+
+    assert {one.name for one in found.members_at_start} == {one.name for one in cluster.members}
 
 
 def test_removed_member_is_in_neither_member_list(etcd_cluster: ClusterFactory) -> None:

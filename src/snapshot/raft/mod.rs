@@ -12,6 +12,7 @@
 mod membership;
 mod messages;
 
+pub(crate) mod names;
 pub(crate) mod requests;
 pub mod snap;
 pub mod v2;

@@ -22,6 +22,7 @@ use serde::Deserialize;
 
 use super::membership::InitialMembership;
 use super::messages::{ConfState, RaftSnapshot, SnapFile, SnapshotMetadata, decode_with_ids};
+use super::names::parse_name;
 use super::v2::V2Keys;
 use super::wal::RESTORED_TERM;
 use crate::base::budget::Budget;
@@ -43,7 +44,7 @@ const EVENT_CAPACITY: usize = 1_000;
 pub struct SnapFileContents {
     /// Raft index, term, voters and learners of the snapshot.
     pub metadata: SnapshotMetadata,
-    /// Members in the v2 store, sorted by id. The members have no names.
+    /// Members in the v2 store, sorted by id. Only a member that has started has a name.
     pub members: Vec<StoredMember>,
     /// Ids of removed members, in ascending order.
     pub removed: Vec<u64>,
@@ -245,7 +246,9 @@ fn parse_v2_store(store_json: &[u8], metadata: SnapshotMetadata) -> std::result:
         let attributes = attributes.ok_or("a member has no raftAttributes")?.value;
         let member: StoredMember =
             Budget::default().parse_json(attributes.as_bytes()).map_err(|error| format!("raftAttributes: {error}"))?;
-        contents.members.push(StoredMember { id: parse_member_id(id.as_bytes())?, ..member });
+        let published = node.children.and_then(|mut children| children.remove("attributes"));
+        let name = published.and_then(|node| parse_name(node.value.as_bytes())).unwrap_or_default();
+        contents.members.push(StoredMember { id: parse_member_id(id.as_bytes())?, name, ..member });
     }
     for id in cluster.take_subdir("removed_members").into_keys() {
         contents.removed.push(parse_member_id(id.as_bytes())?);
@@ -357,7 +360,8 @@ mod tests {
             "CurrentIndex":1,"CurrentVersion":2}"#;
         let snap = parse_snap(&encode_snap_file(json.as_bytes(), SnapshotMetadata::default())).unwrap();
         let peer_urls = vec!["u".to_owned()];
-        assert_eq!(snap.members, [StoredMember { id: 0x1f, peer_urls, is_learner: true, ..StoredMember::default() }]);
+        let expected = StoredMember { id: 0x1f, name: "m".into(), peer_urls, is_learner: true, client_urls: vec![] };
+        assert_eq!(snap.members, [expected]);
         assert_eq!((snap.removed, snap.defects), (vec![0x2a], Vec::new()));
     }
 

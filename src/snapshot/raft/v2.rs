@@ -18,13 +18,13 @@ const MAX_MEMORY: usize = 64 << 20;
 
 /// `etcdserverpb.Request`. Times are Unix nanoseconds.
 #[derive(Clone, PartialEq, Message)]
-struct Request {
+pub(super) struct Request {
     #[prost(string, tag = "2")]
     method: String,
     #[prost(bytes = "vec", tag = "3")]
-    path: Vec<u8>,
+    pub(super) path: Vec<u8>,
     #[prost(bytes = "vec", tag = "4")]
-    value: Vec<u8>,
+    pub(super) value: Vec<u8>,
     #[prost(bool, tag = "5")]
     is_dir: bool,
     #[prost(bytes = "vec", tag = "6")]
@@ -44,14 +44,17 @@ struct Request {
 }
 
 impl Request {
-    /// Returns the request in a raft entry, if it can change the keys of users.
-    fn parse(entry: &RaftEntry) -> Option<Self> {
+    /// Returns the v2 request in a raft entry.
+    pub(super) fn parse(entry: &RaftEntry) -> Option<Self> {
         // Field 2 is the method of a bare request, or the request inside of an `InternalRaftRequest`.
         let field = messages(&entry.data, 2).next().filter(|_| entry.entry_type == RaftEntry::NORMAL)?;
         let is_bare = field.iter().all(u8::is_ascii_uppercase);
-        let request: Self = decode(if is_bare { &entry.data } else { field }).ok()?;
-        let is_of_user = request.path.starts_with(b"/1/") || (request.method == "POST" && request.path == b"/1");
-        (request.method == "SYNC" || (is_of_user && request.method != "QGET")).then_some(request)
+        decode(if is_bare { &entry.data } else { field }).ok()
+    }
+
+    fn can_change_user_keys(&self) -> bool {
+        let is_of_user = self.path.starts_with(b"/1/") || (self.method == "POST" && self.path == b"/1");
+        self.method == "SYNC" || (is_of_user && self.method != "QGET")
     }
 }
 
@@ -68,7 +71,7 @@ impl V2Log {
     /// Adds the next entry of the WAL, and forgets the entries that it replaces.
     pub(crate) fn add(&mut self, entry: &RaftEntry) {
         self.requests.truncate(self.requests.partition_point(|(index, _)| *index < entry.index));
-        let Some(request) = Request::parse(entry) else { return };
+        let Some(request) = Request::parse(entry).filter(Request::can_change_user_keys) else { return };
         self.requests.push((entry.index, request));
         self.size += size_of::<Request>() + entry.data.len();
         if self.size > MAX_MEMORY {
