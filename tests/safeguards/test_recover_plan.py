@@ -14,6 +14,7 @@ from support.command_line import call_main
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
 from support.faults.agent_calls import answering, intercept, kill_at
+from support.faults.docker_faults import presenting
 from support.local_docker import local_docker
 
 
@@ -22,6 +23,13 @@ def test_no_member_is_left_serving_the_old_data(site):
         site.plan(containers=["a", "b"])
     with site.refuses("there would be two clusters"):
         site.plan(containers=["a"], without=[member.name for member in site.members[1:]])
+
+
+def test_a_loopback_url_in_another_network_is_refused(site):
+    with presenting(site.docker, "c", HostConfig={"NetworkMode": "container:c"}):
+        with site.refuses("has no peer URL that the others can reach"):
+            site.plan()
+        site.plan(skip_peer_check=True)
 
 
 def test_another_cluster_is_no_target_and_its_backup_is_a_risk(single, tmp_path):

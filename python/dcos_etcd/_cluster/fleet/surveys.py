@@ -12,7 +12,7 @@ from dcos_etcd._cluster.examine.survey import Survey
 from dcos_etcd._cluster.fleet import calls
 from dcos_etcd._cluster.fleet.hosts import describe_failures
 from dcos_etcd._cluster.fleet.relatives import may_be_unrelated, refuse_unrelated_containers, refuse_unrelated_hosts
-from dcos_etcd._machine.system import is_loopback
+from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.exceptions import RecoveryError
 
 if TYPE_CHECKING:
@@ -53,6 +53,15 @@ def ask_peer(fleet: Fleet, surveys: Mapping[str, Survey], peer_urls: Sequence[st
     """Ask a member that has no agent at its peer URLs, from the first of the hosts."""
     name, survey = next(iter(surveys.items()))
     return fleet.run([name], lambda host: host.call(calls.ask_peer, setup=survey.setup, urls=peer_urls))[name]
+
+
+def refuse_loopback(fleet: Fleet, surveys: Mapping[str, Survey], urls: Mapping[str, tuple[str, ...]]) -> None:
+    """Refuse peer URLs that would lead each of the other hosts to itself, such as etcd's default."""
+    for host, peer_urls in urls.items():
+        is_private = len(surveys) > 1 and all(map(is_loopback, url_hosts(peer_urls)))
+        if is_private and not fleet.access.transport.share_network(surveys):
+            source = surveys[host].setup.source
+            raise RecoveryError(f"{host} has no peer URL that the others can reach; set one in {source}")
 
 
 def check_peers(fleet: Fleet, surveys: Mapping[str, Survey], urls: Mapping[str, tuple[str, ...]], subject: str) -> None:

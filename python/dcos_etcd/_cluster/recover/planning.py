@@ -16,7 +16,7 @@ from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._cluster.fleet import membership
 from dcos_etcd._cluster.fleet.calls import expect
 from dcos_etcd._cluster.fleet.hosts import describe_failures
-from dcos_etcd._cluster.fleet.surveys import ask_peer, check_peers, survey_hosts
+from dcos_etcd._cluster.fleet.surveys import ask_peer, check_peers, refuse_loopback, survey_hosts
 from dcos_etcd._cluster.fleet.target import check_members, refuse_hosts
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.judge import copies
@@ -141,7 +141,9 @@ class _Planner:
         refuse_rivals(self._fleet, self._surveys, rivals)
         self._check_members(data, voters)
         if not request.skip_peer_check:
-            check_peers(self._fleet, voters, {one.host: one.peer_urls for one in targets}, "the new cluster")
+            urls = {one.host: one.peer_urls for one in targets}
+            refuse_loopback(self._fleet, voters, urls)
+            check_peers(self._fleet, voters, urls, "the new cluster")
         verdict = self._judge()
         source = next((one for one in verdict.members if one.host == survivor), None)
         uncompared = loss.find_uncompared(verdict, source)

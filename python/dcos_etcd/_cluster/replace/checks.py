@@ -12,14 +12,13 @@ from dcos_etcd._cluster.fleet import membership
 from dcos_etcd._cluster.fleet.hosts import describe_failures
 from dcos_etcd._cluster.fleet.proof import compare_members
 from dcos_etcd._cluster.fleet.relatives import refuse_unrelated_containers
-from dcos_etcd._cluster.fleet.surveys import check_peers, survey_hosts
+from dcos_etcd._cluster.fleet.surveys import check_peers, refuse_loopback, survey_hosts
 from dcos_etcd._cluster.fleet.target import check_members
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Unknown
 from dcos_etcd._cluster.replace.loss import Loss, check_consent, find_loss
 from dcos_etcd._machine.data_dir import WAL_SPACE
 from dcos_etcd._machine.platforms.registry import find_platform
-from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models.advice import (
     on_etcd,
@@ -184,8 +183,7 @@ def _check_journals(fleet: Fleet, scene: Scene) -> None:
 def _check_place(fleet: Fleet, scene: Scene) -> None:
     """Refuse a machine that can't become this member."""
     setup, host = scene.target.setup, scene.host
-    if all(map(is_loopback, url_hosts(scene.peer_urls))) and not fleet.access.transport.share_network(scene.surveys):
-        raise RecoveryError(f"{host} has no peer URL that the others can reach; set one in {setup.source}")
+    refuse_loopback(fleet, scene.surveys, {host: scene.peer_urls})
     is_new_name = all(old.name != setup.name for old in scene.old)
     # The list can have the name of a clone for its source, so the settings count.
     names = {survey.status.member_id: survey.setup.name for survey in scene.others.values()}
