@@ -44,6 +44,7 @@ class Report:
         self._answers, self._lists_endpoint_errors = answers, lists_endpoint_errors
         self._core = list(zip(answers.diagnosis.findings, answers.subjects, strict=True))
         self._told: set[tuple[str, Evidence | None]] = set()
+        self._quoted: set[Evidence | None] = set()
 
     def build(self, others: Iterable[Finding], host: str | None = None) -> Diagnosis:
         """`others` are the findings about the machines that the judge has not seen. The core has run on `host`."""
@@ -85,8 +86,7 @@ class Report:
         """
         steps = self._adviser.verdict.steps
         for member in self._adviser.controls:
-            is_shown = any(member.state in finding.evidence for finding in findings)
-            if findings and member.has_logged and not member.is_running and not is_shown:
+            if findings and member.has_logged and not member.is_running and member not in self._quoted:
                 own = (number for number, step in enumerate(steps) if member in (step.member, step.problem.member))
                 number = next(own, 0)
                 state = member.state if self._adviser.is_local else f"on {member.name}: {member.state}"
@@ -173,6 +173,8 @@ class Report:
                 if problem.id != "no-leader":
                     return replace(pair[0], severity="critical")
                 break
+        if problem.quotes_state:
+            self._quoted.add(member)
         is_here = member is self._adviser.here and self._adviser.is_local
         name = "this member" if is_here else f"member {member.name or member.host}" if member else ""
         message = FINDINGS[problem.id].message.format(name)

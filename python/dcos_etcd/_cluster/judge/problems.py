@@ -23,13 +23,18 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.judge.evidence import Evidence
 
 
+type Found = tuple[str, *tuple[str, ...]]
+"""The id of a problem, and the facts that show it."""
+
+
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """What is wrong with a member, or with the whole cluster."""
+    """What is wrong with a member, or with the whole cluster. With `quotes_state`, its state is in `evidence`."""
 
     id: str
     member: Evidence | None
     evidence: str
+    quotes_state: bool = False
 
     @property
     def needs_data(self) -> bool:
@@ -40,7 +45,7 @@ class Problem:
 def find_problem(member: Evidence, members: Sequence[Evidence], serving: Sequence[Evidence]) -> Problem | None:
     cluster = serving[0].ids if serving else None
     if not serving and is_newcomer(member, members):
-        return Problem("member-unstarted", member, f"it was added, and is set up to join; {member.state}")
+        return _make_problem(member, "member-unstarted", "it was added, and is set up to join", member.state)
     found = _check_place(member, serving) or _check_data(member, serving) or _check_identity(member, members)
     found = found or _check_hash(member, members, serving)
     if found is None and isinstance(cluster, Ids) and member not in serving:
@@ -49,7 +54,11 @@ def find_problem(member: Evidence, members: Sequence[Evidence], serving: Sequenc
             return None  # only an outdated list has it
         found = _check_membership(member, serving, cluster)
     found = found or _check_process(member, members, cluster if isinstance(cluster, Ids) else None)
-    return Problem(found[0], member, found[1]) if found else None
+    return _make_problem(member, *found) if found else None
+
+
+def _make_problem(member: Evidence, name: str, *facts: str) -> Problem:
+    return Problem(name, member, "; ".join(filter(None, facts)), quotes_state=member.state in facts)
 
 
 def is_newcomer(member: Evidence, members: Sequence[Evidence]) -> bool:
@@ -67,7 +76,7 @@ def is_newcomer(member: Evidence, members: Sequence[Evidence]) -> bool:
     )
 
 
-def _check_place(member: Evidence, serving: Sequence[Evidence]) -> tuple[str, str] | None:
+def _check_place(member: Evidence, serving: Sequence[Evidence]) -> Found | None:
     """A copy in another directory counts, unless the other members have gone on without its id."""
     cluster = next((other.ids for other in serving if other is not member and not other.elsewhere), None)
     is_obsolete = isinstance(cluster, Ids) and {data.member for data in member.elsewhere}.isdisjoint(
@@ -75,24 +84,24 @@ def _check_place(member: Evidence, serving: Sequence[Evidence]) -> tuple[str, st
     )
     if not member.elsewhere or (is_obsolete and not member.elsewhere[0].is_in_place):
         return None
-    return "data-dir-elsewhere", "; ".join(filter(None, (*map(str, member.elsewhere), member.state)))
+    return "data-dir-elsewhere", *map(str, member.elsewhere), member.state
 
 
-def _check_data(member: Evidence, serving: Sequence[Evidence]) -> tuple[str, str] | None:
+def _check_data(member: Evidence, serving: Sequence[Evidence]) -> Found | None:
     if member.database == "none":
         gaps = f"the search for its data could not read {', '.join(member.unsearched)}" if member.unsearched else ""
-        return "data-dir-missing", "; ".join(filter(None, (member.damage, gaps)))
+        return "data-dir-missing", member.damage, gaps
     if member.database == "deleted":
         return "database-deleted", member.damage
     # A member that serves the same keys as the others is not replaced, which would put their quorum at risk.
     if member.is_damaged and member not in serving:
         return "data-dir-damaged", member.damage
     if member.has_crashed:
-        return "data-dir-damaged", f"etcd has crashed on it; {member.state}"
+        return "data-dir-damaged", "etcd has crashed on it", member.state
     return None
 
 
-def _check_hash(member: Evidence, members: Sequence[Evidence], serving: Sequence[Evidence]) -> tuple[str, str] | None:
+def _check_hash(member: Evidence, members: Sequence[Evidence], serving: Sequence[Evidence]) -> Found | None:
     if member in serving:
         return None
     # The others have gone on since its failed start, so only its log still shows the difference.
@@ -101,7 +110,7 @@ def _check_hash(member: Evidence, members: Sequence[Evidence], serving: Sequence
     return ("key-space-mismatch", describe_outvoting(member, majority)) if majority else None
 
 
-def _check_identity(member: Evidence, members: Sequence[Evidence]) -> tuple[str, str] | None:
+def _check_identity(member: Evidence, members: Sequence[Evidence]) -> Found | None:
     if not (member.is_examined and isinstance(member.ids, Ids)):
         return None
     for other in members:
@@ -113,7 +122,7 @@ def _check_identity(member: Evidence, members: Sequence[Evidence]) -> tuple[str,
             return "member-cloned", f"its data has the id {member.ids.member}, and so has {other.name} at {other.host}"
     if member.has_foreign_data:
         owner = next((listed.name for listed in member.ids.members if listed.id == member.ids.member), "another member")
-        return "data-of-other-member", f"its data has the id {member.ids.member} of {owner}; {member.state}"
+        return "data-of-other-member", f"its data has the id {member.ids.member} of {owner}", member.state
     return None
 
 
@@ -121,7 +130,7 @@ def _is_in_place(member: Evidence) -> bool:
     return not (member.is_moved or member.has_foreign_data)
 
 
-def _check_membership(member: Evidence, serving: Sequence[Evidence], cluster: Ids) -> tuple[str, str] | None:
+def _check_membership(member: Evidence, serving: Sequence[Evidence], cluster: Ids) -> Found | None:
     """Check a member that is not among those whose cluster goes on."""
     if not isinstance(member.ids, Ids):
         return None
@@ -154,11 +163,10 @@ def _compare_lists(member: Evidence, ids: Ids, serving: Sequence[Evidence], clus
     return None
 
 
-def _check_process(member: Evidence, members: Sequence[Evidence], cluster: Ids | None) -> tuple[str, str] | None:
+def _check_process(member: Evidence, members: Sequence[Evidence], cluster: Ids | None) -> Found | None:
     if member.is_moved:
         # A second fault can hide behind the address, such as certificates that the others don't accept.
-        found = (_describe_move(member, cluster), _describe_partition(member, members))
-        return "address-changed", "; ".join(filter(None, found))
+        return "address-changed", _describe_move(member, cluster), _describe_partition(member, members) or ""
     if member.answer in ("serves", "stuck", "denies") or member.is_private:
         return None
     if member.answer == "follows":
@@ -194,10 +202,10 @@ def _describe_partition(member: Evidence, members: Sequence[Evidence]) -> str | 
     return "; ".join((found, *member.refusals, *([member.state] if member.has_logged else ())))
 
 
-def _check_unexamined(member: Evidence, cluster: Ids | None) -> tuple[str, str]:
+def _check_unexamined(member: Evidence, cluster: Ids | None) -> Found:
     if member.is_hidden and isinstance(member.database, Unknown):
         name = "no-leader" if member.answers_clients else "local-etcd-silent"
-        return name, f"{member.state}; {member.database.reason}"
+        return name, member.state, member.database.reason
     listed = member.find_in(cluster) if cluster else None
     if cluster and listed and listed.id in cluster.unstarted:
         return "member-unstarted", f"the cluster has never heard from it at {', '.join(listed.peer_urls)}"
