@@ -27,6 +27,7 @@ from support.etcd.releases import LINES, NEWEST, find_etcd
 from support.etcd.sample_cluster import wait_for_versions
 from support.etcd.trailer import HASH_LEN
 from support.faults.faulty_servers import DisconnectingProxy
+from support.needs import needs
 from support.waiting import TIMEOUT
 
 SUFFIXES = (".tar.gz", ".tar.zst")
@@ -307,6 +308,7 @@ def test_error_while_printing_the_report_names_the_archive(etcd_state: Cluster, 
     dcos_etcd.verify(path)
 
 
+@needs("releases")
 def test_a_database_of_etcd_3_8_is_saved_but_not_read(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     # etcd 3.4 serves a database with any storage version.

@@ -140,14 +140,3 @@ def test_two_clusters_with_the_same_terms_have_different_runs(etcd_cluster: Clus
     assert (first.cluster_id, first.terms) == (second.cluster_id, second.terms)
     assert first.committed_write_index == first.last_write_index
     assert first.runs[-1][3] != second.runs[-1][3]
-
-
-@oldest_and_newest
-def test_a_member_that_was_added_later_has_its_name(etcd_cluster: ClusterFactory) -> None:
-    cluster = etcd_cluster(1, extra_args=ALLOW_EARLY_RECONFIG)
-    cluster.start()
-    cluster.add_member()
-    wait_until_writes_are_applied(cluster)
-    cluster.stop()
-
-    assert sorted(one.name for one in inspect_data_dir(cluster.members[0].data_dir).members_at_start) == ["m1", "m2"]

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 import dcos_etcd
-from dcos_etcd.testing import BinariesNotFoundError, Cluster, EtcdBinaries, Member, make_snapshot
+from dcos_etcd.testing import BinariesNotFoundError, Cluster, Member, make_snapshot
 from support.command_line import call_main, cluster_flags
 from support.faults.small_disk import mount_tmpfs
 from support.needs import needs
@@ -386,11 +386,12 @@ def test_drill_stores_no_result_if_the_test_is_not_possible(
     repository = dcos_etcd.Repository(tmp_path)
     repository.backup(**cluster.access)
 
-    def find(_version: str | None) -> None:
+    def find(*_arguments) -> None:
         raise BinariesNotFoundError("no etcd")
 
     with monkeypatch.context() as patch:
-        patch.setattr(EtcdBinaries, "find", find)
+        patch.setattr("dcos_etcd._commands.drill.verdict.find_server", find)
+        patch.setattr("dcos_etcd._commands.drill.attempt.find_server", find)
         with pytest.raises(dcos_etcd.EtcdError, match=r"verified offline, but no server was started, .*: no etcd"):
             repository.drill()
         (tmp_path / "damaged.tar.zst").write_bytes(b"damaged")

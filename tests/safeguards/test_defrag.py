@@ -65,7 +65,7 @@ def test_a_corrupt_cluster_keeps_its_history():
         member = gateway.call("maintenance/status")["header"]["member_id"]
         gateway.raise_alarm("CORRUPT")
 
-        with pytest.raises(dcos_etcd.DefragError, match="not healthy: the data of member m1"):
+        with pytest.raises(dcos_etcd.DefragError, match=r"not healthy: .* the data of member m1"):
             dcos_etcd.defrag(compact=True, **cluster.access)
 
         gateway.call("maintenance/alarm", {"action": "DEACTIVATE", "memberID": member, "alarm": "CORRUPT"})

@@ -11,6 +11,7 @@ import dcos_etcd
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, run
 from support.faults.small_disk import mount_tmpfs
+from support.needs import needs
 from support.stores.age import KEYS
 
 
@@ -68,6 +69,7 @@ def test_plaintext_goes_nowhere_else_if_tmpdir_is_unusable(encrypted, archive, t
     assert run("status", archive, env=environment).returncode == 0
 
 
+@needs("root")
 def test_a_full_tmpdir_is_named(encrypted, tmp_path):
     path, identity = encrypted
 

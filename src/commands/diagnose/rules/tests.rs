@@ -299,7 +299,7 @@ fn equal_hashes_at_a_compacted_revision_prove_nothing() {
 fn counts_only_voting_members() {
     let found = findings_after(4, |_| ());
     assert_eq!(ids(&found), ["even-voter-count"]);
-    assert_eq!(found[0].evidence, "3 are needed for a majority, so 1 can fail, as with 3 members");
+    assert_eq!(found[0].evidence, "3 are needed for a majority, so 1 can fail, as in a cluster of 3");
 
     let found = findings_after(4, |all| {
         change_member(all, 3, |member| member.is_learner = true);
