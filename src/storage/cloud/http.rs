@@ -277,7 +277,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for BodyWithStallTimer<B> {
 /// the request again.
 fn http_error(error: reqwest::Error) -> HttpError {
     // rustls has this name for an answer that is no record of TLS.
-    let lacks_tls = root_cause(&error).to_string().contains("InvalidContentType");
+    let lacks_tls = root_cause(&error).contains("InvalidContentType");
     let plain = || lacks_tls.then(|| "the server does not answer with TLS; if it has none, use http://".to_owned());
     if let Some(reason) = explain_distrust(&error, "AWS_CA_BUNDLE").or_else(plain) {
         // A request that fails with the kind `Unknown` is not sent again.
