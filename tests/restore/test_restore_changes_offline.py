@@ -5,6 +5,7 @@ from __future__ import annotations
 import html
 import subprocess
 from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -177,14 +178,15 @@ def test_checks_free_space_for_the_decompressed_archive(
     size = read_content_size(large_archive)
     needed = size + 2 * 64_000_000 + 4 * MIB
     monkeypatch.setenv("TMPDIR", str(tmp_path))
-    with mount_tmpfs(tmp_path / "disk", f"{needed + 20 * MIB}") as disk:
+    # A process that has ever had a private key keeps all temporary files in TMPDIR.
+    with mount_tmpfs(tmp_path / "disk", f"{needed + 20 * MIB}") as disk, ProcessPoolExecutor(1) as fresh:
         archive = disk / "large.tar.gz"
         archive.write_bytes(large_archive.read_bytes())
         target = disk / "m"
         dcos_etcd.restore(archive, data_dir=target, dry_run=True)
         for dry_run in (False, True):
             with pytest.raises(dcos_etcd.NoDiskSpaceError) as caught:
-                dcos_etcd.restore(archive, data_dir=target, compact=True, dry_run=dry_run)
+                fresh.submit(dcos_etcd.restore, archive, data_dir=target, compact=True, dry_run=dry_run).result()
             assert caught.value.needed == needed + size
             assert str(caught.value.path) == str(target)
             assert [path.name for path in disk.iterdir()] == ["large.tar.gz"]
