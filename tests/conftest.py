@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from support.stores.object_stores import ObjectStore
-    from support.workers import WorkerScheduling
 
 
 pytest_plugins = ["support.plugins.marking", "support.plugins.summary"]
@@ -103,15 +102,6 @@ def pytest_runtest_call() -> Generator[None]:
 
 
 pytest_runtest_setup = pytest_runtest_call
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> WorkerScheduling:
-    from support.workers import WorkerScheduling  # noqa: PLC0415 - a run without workers needs no pytest-xdist
-
-    # Keep the order of the files, so that slow tests do not start last.
-    config.option.loadscopereorder = False
-    return WorkerScheduling(config, log)
 
 
 @pytest.fixture(scope="session")

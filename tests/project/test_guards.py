@@ -113,3 +113,13 @@ def test_fixtures_give_a_test_its_markers(run_pytest, tmp_path):
     assert "PASSED test_a.py::test_through_fixtures" in run("kubernetes and releases and extra").stdout
     assert "1 passed, 2 deselected" in run("stores").stdout
     assert "lacks the fixture needs_stores" in run("not extra").stdout
+
+
+def test_all_tests_of_a_group_run_in_one_worker(run_pytest, tmp_path):
+    for name in "abc":
+        (tmp_path / f"test_{name}.py").write_text(f"def test_{name}(needs_kubernetes): pass")
+
+    done = run_pytest("-p", "support.plugins.marking", "-p", "xdist", "-n3", "-vv")
+
+    workers = re.findall(r"\[(gw\d)\].* PASSED", done.stdout)
+    assert workers == [workers[0]] * 3

@@ -1,8 +1,11 @@
 """Distributes the tests to the worker processes of pytest-xdist."""
 
-from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
+import re
 
-from support.plugins.summary import GROUP
+from xdist.scheduler import LoadGroupScheduling  # type: ignore[import-untyped]
+
+GROUP = re.compile(r"@\w+$")
+"""What the base class appends to the id of a test that has a group."""
 
 SPLIT = ("tests/docs/test_docs.py::", "tests/rust/")
 """Files with slow tests that share no fixture. Each of their tests may run in another worker."""
@@ -15,7 +18,7 @@ WITH_OBJECT_STORE = (
 """Files that run in the same worker, because each worker needs seconds to start its object store."""
 
 
-class WorkerScheduling(LoadScopeScheduling):  # type: ignore[misc]
+class WorkerScheduling(LoadGroupScheduling):  # type: ignore[misc]
     """Runs all tests of a group or a file in one worker, because they share fixtures."""
 
     def _split_scope(self, nodeid: str) -> str:

@@ -35,7 +35,16 @@ def pytest_configure(config):
     for name, need in NEEDS.items():
         config.addinivalue_line("markers", f"{name}: needs {need.description}")
     if hasattr(config, "workerinput"):
-        config.option.loadgroup = True  # xdist then appends the group to the id of a test
+        config.option.loadgroup = True  # the worker then reports the group of each test
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config, log):
+    from support.workers import WorkerScheduling  # noqa: PLC0415 - a run without workers needs no pytest-xdist
+
+    # Keep the order of the files, so that slow tests do not start last.
+    config.option.loadscopereorder = False
+    return WorkerScheduling(config, log)
 
 
 def make_fixture(name):

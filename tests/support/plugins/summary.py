@@ -12,9 +12,6 @@ from collections import Counter
 
 import pytest
 
-GROUP = re.compile(r"@\w+$")
-"""What xdist appends to the id of a test."""
-
 MISSING_ETCD = re.compile(r"(no etcd \S+) in .*", re.DOTALL)
 
 DONE = ("passed", "expected failure")
@@ -77,14 +74,14 @@ class Summary:
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_modifyitems(self, items):
-        items[:] = [item for item in items if GROUP.sub("", item.nodeid) not in self._earlier]
+        items[:] = [item for item in items if item.nodeid not in self._earlier]
 
     def pytest_collection_finish(self, session):
         self._chosen.update(item.nodeid for item in session.items)
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_xdist_node_collection_finished(self, ids):
-        self._chosen.update(GROUP.sub("", test) for test in ids)
+        self._chosen.update(ids)
 
     def pytest_collectreport(self, report):
         # A file that can't be imported is tried again by each run, so its result is not stored.
@@ -92,7 +89,7 @@ class Summary:
             self._add(report.nodeid, *(("failed", "") if report.failed else ("not run", read_reason(report))))
 
     def pytest_runtest_logreport(self, report):
-        test = GROUP.sub("", report.nodeid)
+        test = report.nodeid
         if report.failed:
             self._begun[test] = ("failed",)
             self._record(test, "failed")
