@@ -92,6 +92,8 @@ class Host:
         self.write("/etc/machine-id", f"{secrets.token_hex(16)}\n")
         self.write("/etc/hostname", f"{name}\n")
         self.write("/etc/systemd/system/service.d/crash.conf", "[Service]\nRestartPreventExitStatus=SIGHUP\n")
+        # The PrivateTmp of this unit would hide a checkout in /tmp, and so the stand-in for the bundle's Python.
+        self.write("/etc/systemd/system/keep-etcd-copy.service.d/code.conf", f"[Service]\nBindReadOnlyPaths={ROOT}\n")
         os.chown(self.host_path(OPERATOR_HOME), OPERATOR_ID, OPERATOR_ID)
         self.write("/etc/resolv.conf", "")
         self.write("/etc/hosts", f"127.0.0.1 localhost\n{ip} {name}\n")
