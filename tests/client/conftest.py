@@ -13,5 +13,5 @@ def bundle(request, needs_bundle, tmp_path_factory):
     if request.param == "trial":
         return ROOT / "target/bundle"
     [archive], directory = ROOT.glob("dist/dcos-etcd-*-linux-*.tar.xz"), tmp_path_factory.mktemp("bundle")
-    subprocess.run(["tar", "--extract", "--strip-components=1", "--file", archive, "-C", directory], check=True)
-    return directory
+    subprocess.run(["tar", "--extract", "--file", archive, "-C", directory], check=True)
+    return directory / archive.name.removesuffix(".tar.xz")
