@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.judge.evidence import Evidence
 
 
-type Found = tuple[str, *tuple[str, ...]]
+type Found = tuple[str, ...]
 """The id of a problem, and the facts that show it."""
 
 
