@@ -182,7 +182,10 @@ def test_recovers_members_with_auto_tls_and_unix_sockets(own_site: Site) -> None
         member.systemctl("start", "--no-block", member.unit)
     wait_until(lambda: all(member.has_leader() for member in site.members))
     # This member makes a new certificate when it starts.
-    lose_data(site.members[0])
+    lost, *others = site.members
+    lose_data(lost)
+    # An election between the plan and its first step would be a reason to refuse.
+    wait_until(lambda: any(member.is_leader() for member in others) and all(member.has_leader() for member in others))
 
     site.succeed(BACKUP, "--yes")
 
