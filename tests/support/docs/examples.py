@@ -19,6 +19,8 @@ MASKS = {
     r"\b\d+(\.\d+)? ?(ms|s|(second|minute|hour|day|week|month|year)s?)\b|\b(\d+[smhdy])+\b": "DURATION",
     # The age in a table, in the first second.
     r"(?<=  )now(?=  )": "DURATION",
+    # etcd commits on a timer, so the same writes fill more or fewer pages.
+    r"\b\d+ \(\d+ free\)": "PAGES",
     r"\b3\.[4-7]\.\d+\b": "VERSION",
     r"\d+(\.\d+)? ?%": "SHARE",
     r"\b(leader|follower)\b": "ROLE",
