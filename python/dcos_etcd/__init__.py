@@ -138,7 +138,8 @@ lazy from dcos_etcd._machine.discovery.api import discover_access as discover_ac
 lazy from dcos_etcd._machine.discovery.api import discover_member as discover_member
 
 # The names above. The other public names are `aio`, and all names of `_MODULES_OF_CLASSES`.
-_NAMES = [name for name in globals() if name[0] != "_" and name != "annotations"]
+# pytest adds names such as `@py_builtins` to the installed package of a plugin.
+_NAMES = [name for name in globals() if name[0].isalpha() and name != "annotations"]
 
 # pytest warns if the package of a plugin was imported before it started, which stops a run with `-W error`.
 __doc__ = f"{__doc__}\nPYTEST_DONT_REWRITE\n"

@@ -3,6 +3,8 @@ from __future__ import annotations
 import asyncio
 import inspect
 import pkgutil
+import subprocess
+import sys
 
 import pytest
 
@@ -17,6 +19,22 @@ def test_all_names_can_be_imported() -> None:
     public = {name for name, value in vars(dcos_etcd).items() if name[0] != "_" and not inspect.ismodule(value)}
 
     assert public - {"TYPE_CHECKING", "annotations"} == {*dcos_etcd.__all__} - {"__version__", "aio"}
+
+
+def test_the_names_that_pytest_adds_are_not_public(tmp_path):
+    """pytest rewrites each module of an installed plugin, but not those of a development build."""
+    (tmp_path / "conftest.py").write_text("import pytest\npytest.register_assert_rewrite('dcos_etcd')\n")
+    (tmp_path / "test_names.py").write_text(
+        "import dcos_etcd\n"
+        "def test_names():\n"
+        "    assert hasattr(dcos_etcd, '@py_builtins')\n"
+        "    assert all(map(str.isidentifier, dcos_etcd.__all__))\n"
+    )
+    command = [sys.executable, "-B", "-m", "pytest", "--disable-plugin-autoload"]
+
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+
+    assert done.returncode == 0, done.stdout
 
 
 @pytest.mark.parametrize("module", [dcos_etcd, dcos_etcd.aio], ids=["blocking", "aio"])
