@@ -313,6 +313,7 @@ def test_right_result_or_error(
             patch.setenv("AWS_ENDPOINT_URL", proxy.url)
             patch.setenv("AWS_MAX_ATTEMPTS", "2" if case and case.extent == "attempt" else "1")
             outcome = COMMANDS[command](sample, tmp_path)
+        wait_until(lambda: not proxy.forwarding)
         process = outcome.process
         story = f"{case} at {player.failed}:\n{process.stdout}{process.stderr}"
         assert not FALSE_CLAIMS.search(process.stdout + process.stderr), story

@@ -280,6 +280,8 @@ class FaultyHttpProxy(ThreadingHTTPServer):
         self.object_store = urlsplit(server).netloc
         self.choose_fault = choose_fault
         self.authorizations: list[str | None] = []
+        self.forwarding: set[BaseHTTPRequestHandler] = set()
+        """The handlers that wait for the store. A request takes effect there even if its client has given up."""
         self.url = f"http://127.0.0.1:{self.server_port}"
         self._serving = threading.Thread(target=self.serve_forever, args=[0.01])
 
@@ -303,6 +305,13 @@ class _ProxyRequestHandler(BaseHTTPRequestHandler):
             super().handle()
 
     def forward(self) -> None:
+        self.server.forwarding.add(self)
+        try:
+            self._forward()
+        finally:
+            self.server.forwarding.remove(self)
+
+    def _forward(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"] or 0))
         self.server.authorizations.append(self.headers["Authorization"])
         fault = self.server.choose_fault(f"{self.command} {self.path}")
