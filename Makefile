@@ -197,11 +197,12 @@ image-wheels: $(BUILDER) LICENSE-crates.txt
 	$(BIN)/python -m pip download --quiet --constraint $(CONSTRAINTS) --dest target/$@ "$$(ls target/$@/*.whl)[completion]"
 
 # Installs the wheel for ARM64 into an emulated Python. WHEEL_PROFILE=dev builds faster.
-arm64-wheel: $(BUILDER) target/arm64-rust target/arm64-python LICENSE-crates.txt
+arm64-wheel: $(BUILDER) target/arm64-python LICENSE-crates.txt
 	@command -v qemu-aarch64 > /dev/null || { echo "qemu-aarch64 is missing: install the package qemu-user" >&2; exit 1; }
+	rustup target add aarch64-unknown-linux-gnu
 	$(PIP_INSTALL) --group dist
 	rm -rf target/arm64/wheel
-	PATH="$(CURDIR)/target/arm64-rust/bin:$$PATH" $(MATURIN_BUILD) --profile $(WHEEL_PROFILE) --locked --zig \
+	$(MATURIN_BUILD) --profile $(WHEEL_PROFILE) --locked --zig \
 		--target aarch64-unknown-linux-gnu --target-dir target/arm64 --out target/arm64/wheel
 	$(PIP_INSTALL) --upgrade --only-binary=:all: --platform manylinux2014_aarch64 --python-version 3.15 \
 		--target target/arm64-python/lib/python3.15/site-packages target/arm64/wheel/*.whl pytest pytest-timeout trustme
@@ -356,11 +357,6 @@ target/centos7:
 	rm -rf $@.new
 	$(MICROMAMBA) --prefix $(CURDIR)/$@.new sysroot_linux-64=2.17 bash coreutils bubblewrap
 	mv $@.new $@
-
-# A Rust of its own, because a Rust that rustup has not installed can't add a target.
-target/arm64-rust:
-	rm -rf $@
-	$(MICROMAMBA) --prefix $(CURDIR)/$@ rust=1.100 rust-std-aarch64-unknown-linux-gnu=1.100 || { rm -rf $@; false; }
 
 target/arm64-python:
 	rm -rf $@
