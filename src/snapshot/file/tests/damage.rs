@@ -84,7 +84,7 @@ fn warns_of_every_accepted_flipped_bit_that_stops_other_programs() {
                 && info.footer_warning().is_none()
             {
                 let is_unreadable = decompress_stream(codec, &bytes).as_ref() != Some(&tar);
-                assert_eq!(is_unreadable, !info.origin.warnings.is_empty(), "{codec:?} bit {bit}");
+                assert_eq!(is_unreadable, info.origin.file_warnings().next().is_some(), "{codec:?} bit {bit}");
                 warned += usize::from(is_unreadable);
             }
             bytes[bit / 8] ^= 1 << (bit % 8);
