@@ -116,6 +116,10 @@ impl Stored {
         self.damage.is_none()
     }
 
+    pub(crate) fn content(&self) -> &[u8] {
+        &self.content
+    }
+
     pub(crate) fn is_encrypted(&self) -> bool {
         self.name.rsplit('.').next() == Some("age")
     }
@@ -189,6 +193,11 @@ impl Backup {
             entry: entry.cloned(),
             manifest: fields.to_string().into_bytes(),
         }
+    }
+
+    /// Returns the manifest in the archive.
+    pub(crate) fn inner_manifest(&self) -> Manifest {
+        serde_json::from_slice(&self.manifest).unwrap()
     }
 
     /// Returns the name without the extension.

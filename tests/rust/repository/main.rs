@@ -23,6 +23,7 @@ mod oracle;
 mod product;
 mod recorder;
 mod scene;
+mod sites;
 mod trial;
 mod world;
 

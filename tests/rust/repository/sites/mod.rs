@@ -1,0 +1,54 @@
+//! Tests the life of a cluster with an original repository and a copy. The invariants are checked after each operation.
+//!
+//! The product copies, prunes, checks and chooses the data. Only the cluster and the download of a backup are simulated.
+
+mod invariants;
+mod life;
+mod operations;
+mod site;
+mod torn;
+mod writer;
+
+use std::collections::BTreeMap;
+
+use self::life::Life;
+use crate::seeds;
+
+/// Of this many lives, one has no fault at all.
+const HEALTHY_EVERY: u64 = 5;
+
+/// The invariants that the product still breaks.
+const KNOWN_FAULTS: &[&str] = &[
+    "if check is green, restore gives the newest saved data",
+    "all commands choose the same data, or stop",
+    "a green copy restores the newest data of both sides",
+    "copy prunes no repository into which a job writes",
+    "copy changes no repository of another cluster",
+    "no unattended run deletes what an earlier policy keeps",
+    "after verify and copy, each kept backup is as intact as in the original",
+    "a healthy life stays green",
+    "a torn listing changes no result",
+];
+
+#[test]
+fn the_invariants_hold_after_each_operation() {
+    let mut failed = BTreeMap::<_, Vec<_>>::new();
+    for seed in seeds() {
+        let mut life = Life::begin(seed, seed.is_multiple_of(HEALTHY_EVERY));
+        for _ in 0..life.dice.number(8..=20) {
+            life.step();
+        }
+        life.faults.retain(|invariant, _| !KNOWN_FAULTS.contains(invariant));
+        if life.faults.is_empty() {
+            continue;
+        }
+        eprintln!("\nseed {seed}:\n  {}", life.story.join("\n  "));
+        for invariant in life.faults.keys() {
+            failed.entry(*invariant).or_default().push(seed);
+        }
+        if seeds().len() == 1 {
+            eprintln!("  the repositories are kept in {}", life.dir.keep().display());
+        }
+    }
+    assert!(failed.is_empty(), "broken invariants and their seeds: {failed:#?}");
+}

@@ -1,0 +1,120 @@
+//! One repository: its files as they are, and all calls of the commands that read it.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+
+use dcos_etcd::base::progress::NoProgress;
+use dcos_etcd::commands::check::{MaxAges, check};
+use dcos_etcd::commands::drill;
+use dcos_etcd::commands::list::ListOptions;
+use dcos_etcd::commands::prune::KeepRules;
+use dcos_etcd::commands::verify::{StoredOptions, verify_stored};
+use dcos_etcd::repository::{Policy, Repository, Request, Selection, read};
+use dcos_etcd::storage::Location;
+use dcos_etcd::storage::encryption::Identities;
+
+use super::life::{SERIAL_KEY, Serial};
+
+/// The data that a command has chosen.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Choice {
+    pub(super) serial: Serial,
+    /// The name of its backup.
+    pub(super) backup: String,
+    pub(super) has_changes: bool,
+}
+
+/// The result of `check`.
+#[derive(Debug, Default)]
+pub(super) struct Verdict {
+    /// The id and the message of each problem that fails it.
+    pub(super) problems: Vec<(&'static str, String)>,
+    /// The name of the newest good backup.
+    pub(super) newest: Option<String>,
+}
+
+pub(super) struct Site {
+    pub(super) path: PathBuf,
+    /// True if a backup was written here since an operator has last called this the copy.
+    pub(super) has_job: bool,
+    /// True if a file was harmed that no `verify --all` has read since.
+    pub(super) is_unverified: bool,
+    /// The policies that have pruned this repository, and that nobody has given up.
+    pub(super) policies: Vec<KeepRules>,
+    /// True if a note in the home directory says that this is a copy.
+    pub(super) is_noted: bool,
+}
+
+impl Site {
+    pub(super) fn new(path: PathBuf) -> Self {
+        Self { path, has_job: false, is_unverified: false, policies: Vec::new(), is_noted: false }
+    }
+
+    pub(super) fn name(&self) -> String {
+        self.path.file_name().unwrap().to_string_lossy().into_owned()
+    }
+
+    pub(super) fn open(&self) -> Repository {
+        Repository::open(&Location::local(&self.path))
+    }
+
+    /// Returns the content of each file by its path in the repository.
+    pub(super) fn files(&self) -> BTreeMap<String, Vec<u8>> {
+        let list = |folder: &'static str| {
+            let entries = fs::read_dir(self.path.join(folder)).into_iter().flatten().map(Result::unwrap);
+            entries.map(move |it| (format!("{folder}/{}", it.file_name().display()), fs::read(it.path()).unwrap()))
+        };
+        ["snapshots", "changes", "drills"].into_iter().flat_map(list).collect()
+    }
+
+    /// Returns the names of the backups, oldest first.
+    pub(super) fn backups(&self) -> Vec<String> {
+        self.open().backup_times().unwrap().into_iter().map(|(name, _)| name).collect()
+    }
+
+    pub(super) fn archive(&self, name: &str) -> PathBuf {
+        self.path.join(format!("snapshots/{name}.tar.zst"))
+    }
+
+    pub(super) fn manifest(&self, name: &str) -> PathBuf {
+        self.path.join(format!("snapshots/{name}.json"))
+    }
+
+    /// No recorder runs all the time, so the alert about that is left out.
+    pub(super) fn check(&self, now: u64) -> Verdict {
+        let checked = check(&self.open(), &ListOptions::default(), MaxAges::default(), now, &NoProgress).unwrap();
+        let alarms = checked.alarms.into_iter().map(|it| (it.id.into(), it.message));
+        let states = checked.warnings.into_iter().filter(|it| it.fails).map(|it| (it.id.name(), it.message));
+        let problems = alarms.chain(states).filter(|(id, _)| *id != "changes-not-recorded").collect();
+        Verdict { problems, newest: checked.newest.map(|it| it.name) }
+    }
+
+    /// Reads the newest data as the command with this policy does.
+    pub(super) fn choose(&self, policy: Policy<'_>) -> Result<Choice, String> {
+        let (location, identities) = (&Location::local(&self.path), &Identities::default());
+        let request = Request { location, selection: Selection::default(), identities, policy, salvage: None };
+        let data = read(request, false, &NoProgress).map_err(|error| error.to_string())?;
+        let entry = data.reader.get_key(SERIAL_KEY.as_bytes(), data.revision, &NoProgress).unwrap().unwrap();
+        let serial = String::from_utf8(entry.value).unwrap().parse().unwrap();
+        Ok(Choice { serial, backup: data.backup.unwrap().name, has_changes: data.has_changes })
+    }
+
+    pub(super) fn restore(&self) -> Result<Choice, String> {
+        self.choose(Policy::Member { raises_revision: false, verb: "pass", peers: None })
+    }
+
+    /// Returns the names of the verified backups, if nothing has failed.
+    pub(super) fn verify(&self, all: bool) -> Option<Vec<String>> {
+        let options = StoredOptions { all, dry_run: !all, ..StoredOptions::default() };
+        let report = verify_stored(&self.open(), &options, &NoProgress).ok()?;
+        let has_passed = report.failures.is_empty() && report.backups.iter().all(|it| it.failure.is_none());
+        has_passed.then(|| report.backups.into_iter().map(|it| it.backup.name).collect())
+    }
+
+    /// Returns the backup or the revision that a drill would test.
+    pub(super) fn plan_drill(&self) -> Option<(Option<String>, Option<i64>)> {
+        let plan = drill::plan(&self.open(), Selection::default(), false, &Identities::default(), &NoProgress).ok()?;
+        plan.failure.is_none().then_some((plan.backup, plan.revision))
+    }
+}
