@@ -10,9 +10,9 @@ use crate::base::progress::Progress;
 use crate::base::warning::{WarningId, Warnings};
 use crate::repository::changes::GapReason;
 use crate::repository::foreign::TimeSource;
-use crate::repository::timeline::{BackupProblem, Rivals, Timeline};
+use crate::repository::timeline::{Among, BackupProblem, Rivals, Timeline};
 use crate::repository::{AlertId, DrillResult, Repository, Sighting, StoredBackup, Survey};
-use crate::snapshot::file::SnapshotFile;
+use crate::snapshot::file::{SnapshotFile, Verdict};
 use crate::storage::encryption::Identities;
 
 /// Seconds after which a change must be recorded. It is long, because the clocks of the machines can differ.
@@ -112,7 +112,7 @@ pub fn check(
 }
 
 fn judge(timeline: &Timeline, max_ages: MaxAges) -> Check {
-    let newest = timeline.newest_with_quorum().or(timeline.newest_good());
+    let newest = timeline.newest_reliable();
     let (backups, drills) = (timeline.all_backups(), timeline.drills());
     let last_drill = drills.iter().rfind(|drill| drill.failure.is_none());
     let mut alarms: Vec<_> = timeline.positions().filter_map(|backup| backup_alarm(timeline, backup)).collect();
@@ -125,6 +125,10 @@ fn judge(timeline: &Timeline, max_ages: MaxAges) -> Check {
     alarms.extend(timeline.rivals().and_then(|rivals| cluster_alarm(timeline, &rivals)));
     let rivals = newest.and_then(|newest| timeline.warn_about_rivals(newest));
     alarms.extend(rivals.map(|message| Alarm::new(AlertId::SecondCluster, message)));
+    alarms.extend(newest.and_then(|newest| unchecked_alarm(timeline, newest)));
+    if alarms.iter().all(|alarm| alarm.id.is_about_age()) {
+        alarms.extend(refusal_alarm(timeline));
+    }
     add_commands(&mut alarms, timeline);
     let foreign = newest.filter(|_| timeline.is_foreign());
     let newest_drill = newest.and_then(|backup| {
@@ -173,6 +177,30 @@ fn judge(timeline: &Timeline, max_ages: MaxAges) -> Check {
         not_checked: unchecked.into_iter().filter_map(|(name, applies)| applies.then_some(name)).collect(),
         warnings,
     }
+}
+
+/// Returns an alarm if a restore refuses the newest data, so that a green check always means that it does not.
+fn refusal_alarm(timeline: &Timeline) -> Option<Alarm> {
+    // The first backup of a new recording may still be running, and a wiped original has a warning that fails the check.
+    if timeline.newest_baseless().is_some() || timeline.tampering_warning().is_some() {
+        return None;
+    }
+    let error = timeline.select_newest().and_then(|plan| timeline.require_newest(&plan, "restore with")).err()?;
+    Some(Alarm::new(AlertId::RestoreRefused, format!("a restore of the newest data would stop: {error}")))
+}
+
+/// Returns an alarm if nothing has shown that this release can read the database of the newest backup.
+fn unchecked_alarm(timeline: &Timeline, newest: usize) -> Option<Alarm> {
+    let StoredBackup { name, check, .. } = timeline.stored(newest);
+    let is_unproven =
+        check.is_some_and(|check| check.verdict == Verdict::Unchecked) && timeline.last_drill(newest).is_none();
+    is_unproven.then(|| {
+        let message = format!(
+            "the database in the newest backup {name} could not be checked, so it may not be restorable: run \
+             'dcos-etcdctl drill REPO', which either proves it or names the cause"
+        );
+        Alarm::new(AlertId::BackupUnchecked, message)
+    })
 }
 
 /// Returns an alarm if private keys are given, and none of them opens the newest backup.
@@ -225,7 +253,7 @@ fn backup_alarm(timeline: &Timeline, backup: usize) -> Option<Alarm> {
         return Some(Alarm::new(id, message));
     }
     // A restore takes the newest backup, so its problem can't be accepted.
-    if timeline.newest_good().is_none_or(|good| good < backup) {
+    if timeline.newest(Among::All) == Some(backup) || timeline.newest(Among::Good).is_none_or(|good| good < backup) {
         return Some(Alarm::new(id, format!("{message}. There is no newer good backup: {}", advise_backup(timeline))));
     }
     let message = format!("{message}. There is a newer good backup. If you can do without the data of that time");

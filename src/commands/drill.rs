@@ -4,7 +4,7 @@ use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::hex::random_u64;
 use crate::base::progress::Progress;
-use crate::repository::timeline::{BackupProblem, Plan, Range, Timeline};
+use crate::repository::timeline::{BackupProblem, Plan, Range, Timeline, is_future};
 use crate::repository::{Expected, Policy, Repository, Request, Selection, StoredBackup, Survey, means_data_dir, read};
 use crate::snapshot::file::SnapshotFile;
 use crate::storage::Location;
@@ -135,10 +135,8 @@ pub fn check_source(
         return Ok(Vec::new());
     };
     let mut survey = Survey::new(&repository, identities, now_seconds(), progress)?;
-    let plan = survey.ask(|timeline| match selection.revision {
-        Some(revision) => timeline.plan_revision(revision, selection.time(), None).ok(),
-        None => timeline.plan_time(selection.time()?).ok(),
-    })?;
+    let is_moment = selection.revision.is_some() || selection.time().is_some();
+    let plan = survey.ask(|timeline| is_moment.then(|| timeline.select(selection, None).ok())?)?;
     let mut flaws = Vec::new();
     // The restore reports all other errors, with its own advice.
     if let Err(Error::Interrupted) = survey.find_intact(plan.map(|plan| plan.backup), &mut flaws) {
@@ -158,9 +156,9 @@ pub fn open_source(location: &Location, identities: &Identities) -> Result<()> {
 
 fn choose(timeline: &Timeline, repository: &Location, selection: Selection, random: Option<u64>) -> Result<DrillPlan> {
     let (moment, at) = (DrillPlan::of(repository), selection.time());
-    if let Some(history) = selection.history() {
+    if selection.history().is_some() {
         // The path of a backup stands for its history.
-        let Plan { backup, revision, warnings, .. } = timeline.plan_history(history, selection.revision)?;
+        let Plan { backup, revision, warnings, .. } = timeline.select(selection, None)?;
         let stored = timeline.stored(backup);
         let backup = revision.is_none().then(|| stored.name.clone());
         return Ok(DrillPlan {
@@ -181,74 +179,55 @@ fn choose(timeline: &Timeline, repository: &Location, selection: Selection, rand
         let is_recorded = at.is_none() && timeline.is_recorded(revision);
         return Ok(DrillPlan { at, revision: Some(revision), is_recorded, ..moment });
     }
-    if at.is_none()
-        && random.is_none()
-        && let Some((revision, failure)) = check_newest(timeline, repository)?
-    {
-        return Ok(DrillPlan { revision, failure: Some(failure), ..moment });
+    match at {
+        None => plan_newest(timeline, repository),
+        Some(at) if timeline.has_changes_before(at) => {
+            Ok(DrillPlan { at: Some(at), likely_revision: timeline.guess_revision(at), ..moment })
+        }
+        Some(_) => plan_backup(timeline, repository, timeline.review_foreign(timeline.plan_backup(at)?, at)?),
     }
-    if let Some(file) = timeline.last_incr().filter(|_| at.is_none()) {
-        // The drill fails if a file is missing, and does not test older data instead.
-        let newest = timeline.newest_recorded().filter(|(revision, _)| *revision >= file.last_revision);
-        let (revision, at) = newest.unwrap_or((file.last_revision, None));
-        // The restore looks only at the files up to `at`.
-        let warnings =
-            Vec::from_iter(timeline.reset_alarm().filter(|_| at.is_some_and(|at| timeline.is_before_reset(at))));
-        return Ok(DrillPlan { at, revision: Some(revision), is_recorded: true, warnings, ..moment });
-    }
-    if at.is_none()
-        && let Some((revision, at)) = timeline.newest_recorded()
-    {
-        return Ok(DrillPlan { at, revision: Some(revision), is_recorded: true, ..moment });
-    }
-    if let Some(at) = at.filter(|at| timeline.has_changes_before(*at)) {
-        return Ok(DrillPlan { at: Some(at), likely_revision: timeline.guess_revision(at), ..moment });
-    }
-    if timeline.is_foreign() {
-        let mut plan = timeline.review_foreign(timeline.plan_backup(at)?, at)?;
-        plan.warnings.extend(timeline.warn_about_reset(&plan, "pass"));
-        let stored = timeline.stored(plan.backup);
-        let backup = Some(stored.name.clone());
-        return Ok(DrillPlan { backup, warnings: plan.warnings, ..DrillPlan::of(&stored.location) });
-    }
-    let is_testable = |backup: &usize| {
-        at.is_none_or(|at| timeline.stored(*backup).created_at <= at)
-            && (timeline.is_good(*backup)
-                || !matches!(timeline.problem(*backup), Some(BackupProblem::FromFuture | BackupProblem::Incomplete)))
-    };
-    // Without a backup, the restore fails with an error that explains why.
-    let Some(backup) = timeline.positions().rfind(is_testable) else { return Ok(DrillPlan { at, ..moment }) };
-    let stored = timeline.stored(backup);
-    require_readable(timeline, backup)?;
-    let plan = Plan::whole(backup);
-    let warnings =
-        timeline.warn_about_reset(&plan, "pass").into_iter().chain(timeline.warn_about_sharing(backup)).collect();
-    Ok(DrillPlan { backup: Some(stored.name.clone()), warnings, ..DrillPlan::of(&stored.location) })
 }
 
-/// Returns the last known revision and the failure, if a corrupt file cuts the newest data short. An error means
-/// that no drill is possible, so that no result is stored.
-fn check_newest(timeline: &Timeline, repository: &Location) -> Result<Option<(Option<i64>, String)>> {
-    let plan = timeline.plan_latest()?;
+/// Plans the data that a restore takes by default. An error means that no drill is possible, so that no result is stored.
+fn plan_newest(timeline: &Timeline, repository: &Location) -> Result<DrillPlan> {
+    let (plan, moment) = (timeline.select_newest()?, DrillPlan::of(repository));
     timeline.require_no_reset(&plan, "pass")?;
+    timeline.require_no_doubt(&plan, "pass")?;
     if let Some(shortfall) = timeline.shortfall(&plan) {
         let revision = shortfall.revision;
         return match timeline.refuse_shortfall(shortfall, "pass") {
-            error if error.is_damage() => Ok(Some((revision, error.to_string()))),
+            error if error.is_damage() => Ok(DrillPlan { revision, failure: Some(error.to_string()), ..moment }),
             // A missing file may still be written or copied, and the alert of a stored failure would outlast that.
             error => Err(error),
         };
     }
+    // If one of Gardener's files is missing, the drill fails, and does not test older data instead.
+    let unreached = timeline.last_incr().map(|file| file.last_revision).filter(|last| plan.revision < Some(*last));
+    let Some(revision) = unreached.or(plan.revision) else { return plan_backup(timeline, repository, plan) };
+    require_readable(timeline, plan.backup)?;
+    // The time chooses the timeline. The restore looks only at the files up to it.
+    let at = Some(timeline.fixed_time(&plan)).filter(|at| unreached.is_none() && !is_future(*at, timeline.now()));
+    let hides_reset = timeline.last_incr().is_some() && at.is_some_and(|at| timeline.is_before_reset(at));
+    let warnings = Vec::from_iter(hides_reset.then(|| timeline.reset_alarm()).flatten());
+    Ok(DrillPlan { at, revision: Some(revision), is_recorded: true, warnings, ..moment })
+}
+
+/// Plans the drill of a whole backup, which is restored by its path.
+fn plan_backup(timeline: &Timeline, repository: &Location, plan: Plan) -> Result<DrillPlan> {
+    let stored = timeline.stored(plan.backup);
     // The backup may still be copied, so it is not marked as bad.
-    if plan.revision.is_none() && timeline.problem(plan.backup) == Some(BackupProblem::Incomplete) {
+    if timeline.problem(plan.backup) == Some(BackupProblem::Incomplete) {
         let message = format!(
             "the newest backup {} was not tested, because its archive or its manifest is incomplete. {}",
-            timeline.stored(plan.backup).name,
+            stored.name,
             timeline.advise_instead_of(plan.backup, None)
         );
         return Err(Error::NeedsChoice { path: repository.to_path(), message });
     }
-    require_readable(timeline, plan.backup).map(|()| None)
+    require_readable(timeline, plan.backup)?;
+    let doubts = timeline.warn_about_reset(&plan, "pass").into_iter().chain(timeline.warn_about_sharing(plan.backup));
+    let warnings = plan.warnings.into_iter().chain(doubts).collect();
+    Ok(DrillPlan { backup: Some(stored.name.clone()), warnings, ..DrillPlan::of(&stored.location) })
 }
 
 /// Fails if the store refuses a backup, which may be good.

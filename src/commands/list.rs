@@ -3,7 +3,7 @@
 use crate::base::error::Result;
 use crate::base::progress::Progress;
 use crate::base::warning::{WarningId, Warnings};
-use crate::repository::timeline::{DamagedFile, Gap, HistorySpan, Range, Span, Timeline};
+use crate::repository::timeline::{Among, DamagedFile, Gap, HistorySpan, Range, Span, Timeline};
 use crate::repository::{Budget, DrillResult, Repository, StoredBackup, Survey};
 use crate::storage::encryption::Identities;
 
@@ -78,7 +78,7 @@ pub(super) fn survey<'a>(
 
 fn describe(timeline: &Timeline) -> Listing {
     // The files of older backups are checked only if a range begins with them.
-    let rivals = timeline.newest_good().and_then(|newest| timeline.warn_about_rivals(newest));
+    let rivals = timeline.newest(Among::Good).and_then(|newest| timeline.warn_about_rivals(newest));
     let rivals = rivals.or_else(|| timeline.sharing_warning());
     let hint = timeline.hint().map(|hint| format!("there is no backup at this path. {hint}"));
     let mut snapshots = timeline.all_backups();

@@ -1,7 +1,7 @@
 //! The only way from a location, `--at` and `--revision` to the data that a command reads or restores.
 //!
 //! Without them, a repository means its newest data, with the recorded changes. That data is refused if it is cut short,
-//! or if it follows a reset that nobody has accepted.
+//! if it follows a reset that nobody has accepted, or if another timeline has a later backup.
 
 use std::path::PathBuf;
 
@@ -290,11 +290,10 @@ fn highest_revision(
 fn review(survey: &mut Survey<'_>, plan: &mut Plan, request: Request<'_>) -> Result<(Vec<String>, Option<u64>)> {
     let (selection, verb) = (request.selection, request.policy.verb());
     if selection.is_latest() {
-        if !matches!(request.policy, Policy::Cluster) {
-            survey.ask(|timeline| timeline.require_no_reset(plan, verb))??;
-        }
-        survey.ask(|timeline| timeline.require_no_wipe(plan, verb))??;
-        survey.ask(|timeline| timeline.require_whole(plan, verb))??;
+        survey.ask(|timeline| match request.policy {
+            Policy::Cluster => timeline.require_no_doubt(plan, verb).and_then(|()| timeline.require_whole(plan, verb)),
+            _ => timeline.require_newest(plan, verb),
+        })??;
     }
     match request.policy {
         Policy::Read | Policy::Check => Ok((Vec::new(), None)),

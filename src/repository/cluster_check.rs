@@ -180,7 +180,7 @@ impl Repository {
         let backups = &past.backups;
         let clock_warning = backups.last().filter(|newest| is_future(newest.created_at, past.now)).map(|newest| {
             let message = format!(
-                "{} is newer than this backup, so 'restore' does not use this backup, and 'prune' may delete it: \
+                "{} has a later time than this backup, so a restore to a point in time can choose wrong data: \
                  correct the clock of this machine, or delete the other backup if its time is wrong",
                 newest.name
             );

@@ -20,6 +20,7 @@ pub enum AlertId {
     BackupIncomplete,
     BackupNotRestorable,
     BackupTooOld,
+    BackupUnchecked,
     BackupUnreadable,
     BackupWrongKey,
     ChangesDamaged,
@@ -31,6 +32,7 @@ pub enum AlertId {
     ClusterReset,
     DrillTooOld,
     NoBackup,
+    RestoreRefused,
     SecondCluster,
 }
 
@@ -41,6 +43,7 @@ impl From<AlertId> for &str {
             AlertId::BackupIncomplete => "backup-incomplete",
             AlertId::BackupNotRestorable => "backup-not-restorable",
             AlertId::BackupTooOld => "backup-too-old",
+            AlertId::BackupUnchecked => "backup-unchecked",
             AlertId::BackupUnreadable => "backup-unreadable",
             AlertId::BackupWrongKey => "backup-wrong-key",
             AlertId::ChangesDamaged => "changes-damaged",
@@ -52,12 +55,18 @@ impl From<AlertId> for &str {
             AlertId::ClusterReset => "cluster-reset",
             AlertId::DrillTooOld => "drill-too-old",
             AlertId::NoBackup => "no-backup",
+            AlertId::RestoreRefused => "restore-refused",
             AlertId::SecondCluster => "second-cluster",
         }
     }
 }
 
 impl AlertId {
+    /// Returns whether the alert says only that something is too long ago, so that it explains no refusal of a restore.
+    pub fn is_about_age(self) -> bool {
+        matches!(self, Self::BackupTooOld | Self::ChangesNotRecorded | Self::DrillTooOld)
+    }
+
     /// Returns what an operator accepts. See [`Sighting::new`].
     pub fn sighting(self, subject: &str, time: u64) -> Sighting {
         Sighting::new(self.into(), subject, time)

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::catalog::parse_backup_name;
-use super::timeline::{BackupProblem, Fact};
+use super::timeline::{Among, BackupProblem, Fact};
 use super::{DrillResult, Repository, Survey, log_rejection};
 use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
@@ -61,7 +61,9 @@ impl Survey<'_> {
     /// Returns the newest good backup with a quorum, unless it is older than the backup `name`.
     fn find_successor(&mut self, name: &str) -> Result<Option<usize>> {
         let Some(place) = parse_backup_name(name) else { return Ok(None) };
-        self.ask(|timeline| timeline.newest_with_quorum().filter(|newest| timeline.stored(*newest).place() >= place))
+        self.ask(|timeline| {
+            timeline.newest(Among::GoodWithQuorum).filter(|newest| timeline.stored(*newest).place() >= place)
+        })
     }
 
     /// Checks that a backup has the data that was written. The pages of its database are not checked.

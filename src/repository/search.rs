@@ -12,7 +12,7 @@ use super::changes::gardener;
 use super::history::HistoryId;
 use super::source::open_base;
 use super::survey::Survey;
-use super::timeline::{Fact, FileState, LATEST, Plan, Sharing, Timeline};
+use super::timeline::{Fact, FileState, LATEST, Plan, Sharing};
 use super::{Repository, Source, foreign};
 use crate::base::clock::now_seconds;
 use crate::base::error::{CHANGES_MISSING, Error, OTHER_HISTORY, Result, strip_errno};
@@ -207,15 +207,8 @@ impl<'a> Search<'a> {
         self.verified.set(None);
         let Some(survey) = &mut self.survey else { return Ok(()) };
         let (selection, base) = (self.selection, self.base);
-        let choose = |timeline: &Timeline| match (selection.history(), selection.revision, selection.at) {
-            (Some(history), revision, _) => timeline.plan_history(history, revision),
-            (None, Some(revision), _) => timeline.plan_revision(revision, selection.time(), base),
-            (None, None, Some(LATEST)) => timeline.check_skips(timeline.plan_latest()?),
-            (None, None, Some(at)) => timeline.plan_time(at),
-            (None, None, None) => timeline.plan_backup(None),
-        };
         survey.set_needs_keys(true);
-        let planned = survey.ask(|timeline| timeline.review_foreign(choose(timeline)?, selection.time()))?;
+        let planned = survey.ask(|timeline| timeline.select(selection, base))?;
         survey.set_needs_keys(false);
         let mut plan = planned?;
         if selection.revision.is_none() {

@@ -326,7 +326,7 @@ def test_a_database_of_etcd_3_8_is_saved_but_not_read(tmp_path, monkeypatch):
     assert (saved.returncode, "storage version 3.8.0 is too new" in saved.stderr) == (0, True)
     assert [(job.returncode, "[backup-failed]" in job.stderr) for job in jobs] == [(1, True)] * 2
     assert call_main("list", "backups/").stdout.count("unchecked") == 2
-    assert call_main("check", "backups/").returncode == 0
+    assert [alarm.id for alarm in dcos_etcd.Repository("backups/").check().alarms] == ["backup-unchecked"]
     for command, *more in (["verify"], ["keys"], ["drill"], ["export", "etcd.db"], ["restore", "--data-dir=data"]):
         done = call_main(command, "etcd.tar.gz", *more)
         assert (done.returncode, "storage version 3.8.0 is newer" in done.stderr) == (1, True), command

@@ -517,7 +517,7 @@ class PruneDecision:
             the newest good backup and all later ones, whatever the rules are. `incomplete` keeps an incomplete archive,
             because another program may still copy it. `changes` keeps the only backup to which the newest changes can
             be added. `second-cluster` applies the rules to each cluster, if two have shared the repository.
-            `newest-history` keeps the last backup after a restore, if a wrong clock makes it look old.
+            `newest-history` keeps the backup that a restore takes, if a wrong clock makes it look old.
             `before-reset` and `after-reset` keep the backups on both sides of an open reset, and `open-reset` keeps
             all others, as `open-tampering` does while the warning `original-tampered` is open.
             The other values of `StoredBackup.held` keep a backup that later ones may not replace.

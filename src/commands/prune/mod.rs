@@ -19,7 +19,7 @@ use crate::base::warning::{WarningId, Warnings};
 use crate::repository::changes::ChangeFileName;
 use crate::repository::history::HistoryFile;
 use crate::repository::marks::{HoldReason, MarkKind};
-use crate::repository::timeline::{BackupProblem, Fact, Timeline};
+use crate::repository::timeline::{Among, BackupProblem, Fact, Timeline};
 use crate::repository::{Checked, DrillResult, Repository, StoredBackup, Survey, new_backup_name};
 use crate::storage::encryption::Identities;
 
@@ -210,6 +210,8 @@ struct Findings {
 fn check_newest(survey: &mut Survey<'_>, rules: &KeepRules) -> Result<Findings> {
     let mut findings = Findings::default();
     let mut backups: Vec<_> = survey.timeline().positions().collect();
+    let replacement = survey.ask(|timeline| timeline.newest(Among::Good))?;
+    backups.sort_by_key(|backup| Some(*backup) == replacement);
     let newest = check_group(survey, &backups, 0, rules, &mut findings)?;
     // No backup without a quorum replaces one with a quorum.
     if newest.is_some_and(|newest| survey.timeline().stored(newest).without_quorum) {
@@ -227,7 +229,7 @@ fn check_newest(survey: &mut Survey<'_>, rules: &KeepRules) -> Result<Findings> 
     Ok(findings)
 }
 
-/// Reads the newest good one of `backups`, if one from the position `first` on would be deleted. If it is corrupt, the
+/// Reads the last good one of `backups`, if one from the position `first` on would be deleted. If it is corrupt, the
 /// next one is read, also before `first`. Returns the backup that has passed.
 fn check_group(
     survey: &mut Survey<'_>,
@@ -304,10 +306,10 @@ fn apply_rules(timeline: &Timeline, rules: &KeepRules) -> Vec<PruneDecision> {
     };
     let mut add = |backup, reason| add_all(backup, &[reason]);
     timeline.needed_base(&kept).into_iter().for_each(|backup| add(backup, "changes"));
-    kept.last()
-        .and_then(|last| timeline.newer_backup(*last))
-        .into_iter()
-        .for_each(|backup| add(backup, "newest-history"));
+    // The rules count times. After a wrong clock, the data that a restore takes can look old.
+    let newest =
+        [Among::All, Among::Good, Among::GoodWithQuorum].into_iter().filter_map(|among| timeline.newest(among));
+    newest.for_each(|backup| add(backup, "newest-history"));
     // The backups of a clone must not use up the rules either, or they would replace those of its original.
     for clone in timeline.possible_clones() {
         let is_other = |(position, backup): &(usize, StoredBackup)| {
@@ -324,7 +326,7 @@ fn apply_rules(timeline: &Timeline, rules: &KeepRules) -> Vec<PruneDecision> {
         timeline.last_good(held).into_iter().chain([held]).for_each(|backup| add_all(backup, &reasons));
     }
     let mut add = |backup, reason| add_all(backup, &[reason]);
-    let displaced = timeline.positions().next_back().map(|newest| timeline.last_of_displaced(newest));
+    let displaced = timeline.newest(Among::All).map(|newest| timeline.last_of_displaced(newest));
     displaced.into_iter().flatten().for_each(|backup| add(backup, "second-cluster"));
     // Its manifest shows what has happened.
     timeline.open_resets().into_iter().for_each(|reset| add(reset.after, "after-reset"));

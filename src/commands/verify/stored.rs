@@ -7,8 +7,8 @@ use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::option::{IDENTITY, SKIP_HASH_CHECK};
 use crate::base::progress::{Progress, ProgressStage};
-use crate::repository::timeline::{BackupProblem, Fact};
-use crate::repository::{Budget, Checked, Repository, StoredBackup, Survey, is_refusal};
+use crate::repository::timeline::{BackupProblem, Fact, Timeline};
+use crate::repository::{Budget, Checked, Repository, Selection, StoredBackup, Survey, is_refusal};
 use crate::snapshot::verify::VerifyOptions;
 
 /// Options of [`verify_stored`].
@@ -63,7 +63,7 @@ pub fn verify_stored(
     }
     let mut backups: Vec<_> = survey.timeline().positions().collect();
     if !options.all || backups.is_empty() {
-        backups = vec![survey.ask(|timeline| timeline.plan_backup(None))??.backup];
+        backups = find_newest(&mut survey)?;
     }
     let sharing = survey.warn_about_sharing(backups.last().copied());
     let timeline = survey.timeline();
@@ -101,15 +101,24 @@ pub fn verify_stored(
     Ok(report)
 }
 
+/// Returns the newest backup, after the one to which a restore adds the recorded changes, if that is another one.
+fn find_newest(survey: &mut Survey<'_>) -> Result<Vec<usize>> {
+    let newest = survey.ask(|timeline| timeline.select(Selection::default(), None))??.backup;
+    survey.use_hashes();
+    // `verify_newest` reports why there is no plan.
+    let plan = survey.add_changes().and_then(|()| survey.ask(Timeline::select_newest)?);
+    let base = plan.ok().map(|plan| plan.backup).filter(|base| *base != newest);
+    Ok(base.into_iter().chain([newest]).collect())
+}
+
 /// Reads the change files of the newest data, and fails if a restore would refuse that data.
 fn verify_newest(survey: &mut Survey<'_>, report: &mut Verification) -> Result<()> {
     survey.use_hashes();
     let verdict = survey.add_changes().and_then(|()| {
         survey.ask(|timeline| {
-            let plan = timeline.plan_latest()?;
+            let plan = timeline.select_newest()?;
             timeline.want_changes(&plan);
-            timeline.require_no_reset(&plan, "restore with")?;
-            timeline.require_whole(&plan, "restore with")
+            timeline.require_newest(&plan, "restore with")
         })
     });
     match verdict {

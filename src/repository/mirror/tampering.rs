@@ -27,9 +27,7 @@ pub(super) fn find_hold(
     survey: &mut Survey<'_>,
     new: &[&StoredBackup],
 ) -> Result<Option<String>> {
-    let find_last = |timeline: &Timeline| {
-        Some(timeline.described(timeline.newest_with_quorum().or_else(|| timeline.newest_good())?))
-    };
+    let find_last = |timeline: &Timeline| Some(timeline.described(timeline.newest_reliable()?));
     let Some(last) = survey.ask(find_last)? else { return Ok(None) };
     let suspect = match find_backdated(original, copy, &last, new) {
         None if find_archive(original, &last).is_none() => find_stranger(original, copy, &last)?,

@@ -8,16 +8,15 @@ use std::collections::BTreeMap;
 use bbolt::Defect;
 use serde::Serialize;
 
-use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, Want};
-use crate::base::clock::format_rfc3339;
-use crate::base::error::{Error, Result};
+use super::{MAX_CLOCK_DIFFERENCE, Timeline, Want};
+use crate::base::error::Error;
 use crate::base::facts::known_cluster;
 use crate::base::option::command;
 use crate::repository::continuity::Continuity;
 use crate::repository::expected::Expected;
 use crate::repository::manifest::Hashes;
 use crate::repository::marks::MarkKind;
-use crate::repository::{DrillResult, SNAPSHOT_DIR, StoredBackup, StoredManifest};
+use crate::repository::{DrillResult, StoredBackup, StoredManifest};
 use crate::snapshot::file::Verdict;
 
 /// Reason why a backup is not good.
@@ -297,56 +296,5 @@ impl Timeline {
             archive.location.quoted(),
             archive.name
         ))
-    }
-
-    /// Returns the newest good backup.
-    pub fn newest_good(&self) -> Option<usize> {
-        self.newest_first(None).into_iter().find(|backup| self.is_good(*backup))
-    }
-
-    /// Returns the newest backup up to a time, good or not. Skipping a bad one could give the members of a cluster
-    /// different backups, so it needs [`Self::skip_bad_backups`].
-    pub(super) fn backup_at(&self, at: Option<u64>) -> Option<usize> {
-        let count = self.backups.partition_point(|backup| at.is_none_or(|at| backup.stored.created_at <= at));
-        if !self.is_foreign() {
-            let last = (0..count).rfind(|backup| !self.is_skipped(*backup)).or(count.checked_sub(1))?;
-            return at.is_none().then(|| self.newer_backup(last)).flatten().or(Some(last));
-        }
-        let backups = self.newest_first(at);
-        backups.iter().find(|backup| !self.is_skipped(**backup)).or(backups.first()).copied()
-    }
-
-    fn explain_empty(&self) -> String {
-        let advice = "Check the path. Archives in snapshots/ without a .json file are not listed: pass the path of one";
-        let remarks = self.remarks.iter().map(|remark| format!("; {remark}")).collect::<Vec<_>>().concat();
-        format!("it is a directory without a complete backup{remarks}. {}", self.hint().unwrap_or(advice))
-    }
-
-    /// Plans the newest backup up to a time.
-    ///
-    /// # Errors
-    /// [`Error::NotASnapshot`] if there is no backup. [`Error::InvalidArgument`] if all backups are later than `at`,
-    /// and if the newest one is from the future.
-    pub fn plan_backup(&self, at: Option<u64>) -> Result<Plan> {
-        let Some(backup) = self.backup_at(at) else {
-            return Err(match at.zip(self.backups.first()) {
-                Some((at, oldest)) => Error::invalid_argument(format!(
-                    "{} has no backup from {} or earlier; the oldest one is {}",
-                    self.repository,
-                    format_rfc3339(at),
-                    oldest.stored.name
-                )),
-                None => Error::NotASnapshot { path: self.repository.to_path(), reason: self.explain_empty() },
-            });
-        };
-        if self.is_future(self.stored(backup).created_at) {
-            return Err(Error::invalid_argument(format!(
-                "{} is from the future, so it may not be the newest backup: correct the clock of this machine, \
-                 delete this backup if its time is wrong, or pass the path of one backup in {}",
-                self.stored(backup).name,
-                if self.is_foreign() { self.repository.clone() } else { self.repository.join(SNAPSHOT_DIR) }
-            )));
-        }
-        Ok(Plan { backup, revision: None, changes: None, warnings: Vec::new() })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Timeline;
+use super::{Among, Timeline};
 use crate::repository::Danger;
 use crate::repository::inventory::{Files, Gap, MAX_MACHINES};
 use crate::repository::marks::{HoldReason, Mark, MarkKind};
@@ -20,7 +20,7 @@ impl Timeline {
         if marked.is_empty() {
             return Vec::new();
         }
-        let mut staying: Vec<_> = self.newest_with_quorum().into_iter().chain(self.newest_checked()).collect();
+        let mut staying: Vec<_> = self.newest(Among::GoodWithQuorum).into_iter().chain(self.newest_checked()).collect();
         let mut holds = Vec::new();
         for (backup, reason) in marked.into_iter().rev() {
             // Nothing can replace a backup whose manifest can't be read.
@@ -83,8 +83,9 @@ impl Timeline {
 
     /// Returns the newest good backup with a quorum whose database was checked, or is of a release without that check.
     fn newest_checked(&self) -> Option<usize> {
-        self.newest_first(None).into_iter().take(MAX_UNCHECKED).find(|backup| {
-            let (is_good, stored) = (self.problem(*backup).is_none(), self.stored(*backup));
+        let first = self.backups.len().saturating_sub(MAX_UNCHECKED);
+        self.newest_of(|backup| {
+            let (is_good, stored) = (backup >= first && self.problem(backup).is_none(), self.stored(backup));
             is_good && !stored.without_quorum && stored.check.is_none_or(|check| check.revision.is_some())
         })
     }

@@ -16,7 +16,7 @@ use crate::repository::history::{HistoryEntry, HistoryFile, HistoryId};
 
 /// Number of the newest manifests that are read in a repository with several histories. Of the older ones, only those
 /// next to the start of a history are read.
-const MAX_READ: usize = 32;
+pub(super) const MAX_READ: usize = 32;
 
 /// Whether two files are of one history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -172,14 +172,6 @@ impl Timeline {
 
     pub(super) fn recordings_of(&self, id: HistoryId) -> impl Iterator<Item = &Recording> {
         self.recordings.iter().filter(move |one| self.file_history(&one.last) == Some(id))
-    }
-
-    /// Returns the last backup of a history that is newer than that of `backup`. Only a wrong clock puts it earlier.
-    pub fn newer_backup(&self, backup: usize) -> Option<usize> {
-        let number = (self.newest_number() > 1).then(|| self.number(backup))??;
-        let candidates = (number < self.newest_number()).then(|| self.landmarks())?.into_iter();
-        let newer = candidates.filter(|other| self.number(*other) > Some(number) && !self.is_skipped(*other));
-        newer.max_by_key(|other| (self.number(*other), self.stored(*other).revision))
     }
 
     /// Returns the entries with which a writer compares the live cluster.

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Timeline;
+use super::{Among, Timeline};
 use crate::repository::marks::{HoldReason, Mark, MarkKind};
 
 /// Number of the newest holds that count for each reason.
@@ -41,7 +41,7 @@ impl Timeline {
         }
         let mut held: Vec<_> = lost_keys.keys().copied().collect();
         if reason == HoldReason::RecipientDropped && !held.is_empty() {
-            let staying: Vec<_> = held.iter().copied().chain(self.newest_with_quorum()).collect();
+            let staying: Vec<_> = held.iter().copied().chain(self.newest(Among::GoodWithQuorum)).collect();
             held.retain(|old| !staying.iter().any(|later| later > old && self.has_recipients_of(*later, *old)));
         }
         let (older, newest) = held.split_at(held.len().saturating_sub(NEWEST_HOLDS));

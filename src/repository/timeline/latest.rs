@@ -34,13 +34,6 @@ impl Timeline {
         locked.map_or(Ok(plan), |(_, flaw)| Err(flaw.duplicate()))
     }
 
-    /// Returns the revision of [`Self::plan_latest`] if it needs recorded changes, and the time that chooses its history.
-    pub fn newest_recorded(&self) -> Option<(i64, Option<u64>)> {
-        let plan = self.plan_latest().ok()?;
-        let (revision, at) = (plan.revision?, self.fixed_time(&plan));
-        Some((revision, Some(at).filter(|at| !self.is_future(*at))))
-    }
-
     /// Wants the change files that a plan adds to its backup.
     pub fn want_changes(&self, plan: &Plan) {
         let files = plan.changes.iter().flat_map(|changes| &changes.files);

@@ -7,7 +7,8 @@
 //!
 //! | module | question |
 //! |---|---|
-//! | `backups` | Which backups are good, and which is the newest? |
+//! | `select` | Which backup is the newest, and which data does a command get? |
+//! | `backups` | Which backups are good? |
 //! | `quorum` | Does a backup without a quorum have new data? |
 //! | `recording` | Which changes were recorded without a gap, and when are their times in doubt? |
 //! | `histories` | Are two files of the same history? |
@@ -15,7 +16,6 @@
 //! | `bases` | To which backups can these changes be added? |
 //! | `revision`, `time`, `latest` | Which files give the data of a revision, of a time, or the newest data? |
 //! | `refusals` | Is the newest data cut short, or does it follow a reset? What can be chosen instead? |
-//! | `skipping` | Which bad backups are skipped, if the data is chosen once for all members? |
 //! | `ranges` | Which revisions and times can be restored? |
 //! | `advice` | Which flags choose this data? What can be restored instead? |
 //! | `clocks` | Do the times of the files contradict each other? |
@@ -60,9 +60,9 @@ mod refusals;
 mod reset_guesses;
 mod resets;
 mod revision;
+mod select;
 mod series;
 mod sharing;
-mod skipping;
 mod states;
 mod time;
 mod window;
@@ -81,6 +81,7 @@ pub use self::recording::FileFacts;
 use self::recording::Recording;
 pub use self::refusals::KeyGuard;
 pub use self::resets::Reset;
+pub use self::select::Among;
 pub use self::sharing::Sharing;
 pub use self::states::State;
 pub use self::window::{Excerpt, Window};

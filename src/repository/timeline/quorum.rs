@@ -108,11 +108,6 @@ impl Timeline {
         backups
     }
 
-    /// Returns the newest good backup whose time is that of its data.
-    pub fn newest_with_quorum(&self) -> Option<usize> {
-        self.newest_first(None).into_iter().find(|backup| !self.stored(*backup).without_quorum && self.is_good(*backup))
-    }
-
     /// Returns warnings if a plan for the newest data up to `at` uses a backup without a quorum, or passes over one.
     pub fn warn_about_quorum(&self, plan: &Plan, at: Option<u64>) -> Vec<String> {
         let (chosen, mut warnings) = (self.stored(plan.backup), Vec::new());

@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::bases::Fit;
 use super::histories::Same;
 use super::recording::{Cause, Recording};
-use super::{Timeline, differ};
+use super::{Among, Timeline, differ};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::Error;
 use crate::base::facts::known_cluster;
@@ -246,7 +246,7 @@ impl Timeline {
 
     /// Returns the newest recording as a span if it has no good base, and no good backup is newer.
     pub fn newest_baseless(&self) -> Option<Span> {
-        let (recording, newest) = (self.recordings.last()?, self.newest_good()?);
+        let (recording, newest) = (self.recordings.last()?, self.newest(Among::Good)?);
         let is_replaced = self.stored(newest).created_at > recording.last.last_arrival
             || (self.stored(newest).revision > recording.last.last_revision
                 && self.same_history(newest, recording) == Same::Yes);

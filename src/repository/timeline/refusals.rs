@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use std::path::PathBuf;
 
 use super::advice::Address;
-use super::{FileState, Plan, Timeline};
+use super::{Among, FileState, Plan, Timeline};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
 use crate::base::option::command;
@@ -86,10 +86,31 @@ impl Timeline {
         format!("For later writes too, find the deletion with: {log}")
     }
 
-    /// Checks that the plan of the newest data lacks nothing. `verb` begins each choice, as in `pass`.
+    /// Checks that a command may take the plan of the newest data without a choice. `verb` begins each choice, as in `pass`.
     ///
     /// # Errors
     /// The error of a file that can't be used, or else [`Error::NeedsChoice`]. Both have the choices.
+    pub fn require_newest(&self, plan: &Plan, verb: &str) -> Result<()> {
+        self.require_no_reset(plan, verb)?;
+        self.require_no_doubt(plan, verb)?;
+        self.require_whole(plan, verb)
+    }
+
+    /// Checks that no other data may be newer than that of the plan, or truer.
+    pub fn require_no_doubt(&self, plan: &Plan, verb: &str) -> Result<()> {
+        self.require_no_wipe(plan, verb)?;
+        let Some(rival) = self.later_rival(plan) else { return Ok(()) };
+        let message = format!(
+            "it is not certain which data is the newest: one timeline of the cluster counts as the last, but another one \
+             has a later backup. Either the files of two repositories were merged, or a clock was wrong. The next backup \
+             or 'copy' into this repository settles that. {}. {}",
+            self.offer_plan("the later data", &self.plan_end(rival), verb),
+            self.offer_plan("the last timeline", plan, verb)
+        );
+        Err(Error::NeedsChoice { path: self.repository.to_path(), message })
+    }
+
+    /// Checks that the plan of the newest data lacks nothing.
     pub fn require_whole(&self, plan: &Plan, verb: &str) -> Result<()> {
         self.require_incrs(plan)?;
         self.shortfall(plan).map_or(Ok(()), |shortfall| Err(self.refuse_shortfall(shortfall, verb)))
@@ -180,7 +201,7 @@ impl Timeline {
             return flaw.duplicate();
         }
         let mut sentences = vec![format!("the newest data of {} is cut short: {reason}", self.repository)];
-        if let Some(good) = self.newest_good() {
+        if let Some(good) = self.newest(Among::Good) {
             let end = Some(self.plan_end(good)).filter(|end| end.changes.is_some() && self.choice_has_flags);
             sentences.extend(end.map(|end| self.offer_plan("the newest data that is left", &end, verb)));
             sentences.push(self.offer_plan("the newest good backup", &Plan::whole(good), verb));
@@ -204,9 +225,8 @@ impl Timeline {
     }
 
     fn offer_resets(&self, plan: &Plan, verb: &str) -> Option<String> {
-        // Recorded changes can carry an older backup across the deletion of all keys.
-        let newest =
-            self.backup_at(None).filter(|newest| *newest > plan.backup && !self.are_apart(*newest, plan.backup));
+        // Recorded changes can carry an older backup across the deletion of all keys, and so can a clock that was set back.
+        let newest = self.positions().next_back().filter(|last| !self.are_apart(*last, plan.backup));
         let (worst, resets) = self.resets_before(newest.unwrap_or(plan.backup))?;
         let last = resets.last().copied().filter(|last| self.last_good(last.before) != self.last_good(worst.before));
         let mut sentences = Vec::new();

@@ -2,7 +2,7 @@
 //!
 //! `backup`, `check` and `list` all report these, so a restart or another machine sees the same dangers.
 
-use super::{Plan, Timeline};
+use super::{Among, Plan, Timeline};
 use crate::base::error::{Error, Result};
 use crate::base::option::command;
 use crate::base::warning::{Warning, WarningId};
@@ -86,7 +86,7 @@ impl Timeline {
 
     fn dropped_recipients(&self) -> Vec<Danger> {
         // A backup without any recipient has its own state.
-        let Some(newest) = self.positions().next_back().filter(|newest| self.stored(*newest).encrypted) else {
+        let Some(newest) = self.newest(Among::All).filter(|newest| self.stored(*newest).encrypted) else {
             return Vec::new();
         };
         let recipients = |backup| self.described(backup).recipients.unwrap_or_default();
@@ -120,10 +120,11 @@ impl Timeline {
     ///
     /// # Errors
     /// [`Error::NeedsChoice`] with the data before the wipe, and the newest data.
-    pub fn require_no_wipe(&self, plan: &Plan, verb: &str) -> Result<()> {
+    pub(super) fn require_no_wipe(&self, plan: &Plan, verb: &str) -> Result<()> {
         let find_held = |danger| match danger {
             Danger::OriginalTampered { held, suspect } if suspect.created_at >= held.created_at => {
-                self.find_backup(&held.name).filter(|held| *held < plan.backup)
+                let is_replaced = |held: &usize| self.is_newer(plan.backup, *held).unwrap_or(*held < plan.backup);
+                self.find_backup(&held.name).filter(is_replaced)
             }
             _ => None,
         };
@@ -147,7 +148,7 @@ impl Timeline {
     fn writes_lost(&self) -> Option<Danger> {
         let mut marks = self.marks.iter().filter(|mark| mark.kind == MarkKind::WritesLost).peekable();
         marks.peek()?;
-        let name = &self.stored(self.newest_with_quorum()?).name;
+        let name = &self.stored(self.newest(Among::GoodWithQuorum)?).name;
         let revision = marks.find(|mark| mark.backup_name() == name)?.linked()?;
         Some(Danger::WritesLost { backup: name.clone(), revision: revision.parse().ok()? })
     }

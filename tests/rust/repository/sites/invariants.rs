@@ -47,7 +47,7 @@ impl Life {
         // `check` reads no archive, and says so.
         let is_newest = restored.as_ref().map_or(site.is_unverified, |it| Some(it.serial) >= newest);
         let disagreement = restored.as_ref().ok().and_then(|restored| {
-            let own = Some(restored.backup.clone()).filter(|_| !restored.has_changes);
+            let own = (!restored.has_changes).then(|| restored.backup.clone());
             let revision = restored.has_changes.then(|| self.states[&restored.serial].revision);
             let differs = |policy| site.choose(policy).is_ok_and(|it| it.serial != restored.serial);
             let checked = verdict.newest.as_ref().filter(|_| is_green).map(|name| &self.saved[name]);
@@ -55,7 +55,7 @@ impl Life {
             [
                 ("export", differs(Policy::Read)),
                 ("recover", differs(Policy::Cluster)),
-                ("verify", site.verify(false).is_some_and(|it| !site.is_unverified && it != [restored.backup.clone()])),
+                ("verify", site.verify(false).is_some_and(|it| !site.is_unverified && !it.contains(&restored.backup))),
                 ("drill", site.plan_drill().is_some_and(|it| it != (own, revision))),
                 ("check", is_comparable && checked.is_some_and(|it| it.serial != restored.serial)),
             ]

@@ -20,7 +20,6 @@ const HEALTHY_EVERY: u64 = 5;
 /// The invariants that the product still breaks.
 const KNOWN_FAULTS: &[&str] = &[
     "if check is green, restore gives the newest saved data",
-    "all commands choose the same data, or stop",
     "a green copy restores the newest data of both sides",
     "copy prunes no repository into which a job writes",
     "copy changes no repository of another cluster",

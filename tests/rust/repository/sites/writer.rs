@@ -35,7 +35,7 @@ impl Life {
         let (repository, revision) = (self.sites[site].open(), cluster.revision);
         let lineage = &Lineage::read(&repository, &format!("{:x}", cluster.cluster_id), Some(revision), None).unwrap();
         let live = &watch(cluster, lineage);
-        let decision = Some(lineage.decide(live, false)).filter(|_| sight == Sight::Full);
+        let decision = (sight == Sight::Full).then(|| lineage.decide(live, false));
         let history = decision.as_ref().map(|it| it.entry.history.name);
         self.order_timelines(history);
         let backup = Backup::new(0, cluster, revision, Machine::default(), self.now, None);
