@@ -73,7 +73,8 @@ pub fn plan(
     if let Some(at) = selection.time() {
         survey.reach_back(at)?;
     }
-    let plan = survey.ask(|timeline| choose(timeline, repository.location(), selection, random))??;
+    let choose = |timeline: &Timeline| choose(timeline, repository.location(), selection, random);
+    let plan = survey.confirmed(|survey| survey.ask(choose)?, Result::is_err)?;
     let is_foreign = survey.timeline().is_foreign();
     let is_newest = !is_random && selection.time().is_none() && selection.revision.is_none();
     if is_newest && plan.is_recorded && !is_foreign {

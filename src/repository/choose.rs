@@ -147,7 +147,10 @@ fn search<'a, T>(
     loop {
         search.plan()?;
         let (mut warnings, time) = match search.planned() {
-            Some((survey, plan)) => review(survey, plan, request)?,
+            Some((survey, plan)) => match review(survey, plan, request) {
+                Err(Error::NeedsChoice { .. }) if survey.add_missed_changes() => continue,
+                reviewed => reviewed?,
+            },
             None => (Vec::new(), None),
         };
         let planned = search.planned().filter(|_| is_member);

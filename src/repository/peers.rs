@@ -1,39 +1,62 @@
-//! Lets several jobs share a repository without a lock. One may prune a backup that another has just listed.
+//! Lets several jobs share a repository without a lock.
+//!
+//! A listing is no snapshot. One job may prune a backup that another has just listed. And a slow listing can have a new
+//! file, but lack the one that was written before it. So a problem counts only if a second listing shows it too.
 
 use std::collections::BTreeSet;
 
 use super::Survey;
 use crate::base::error::{Error, Result};
 
-/// Number of new listings after which a problem is reported, even if backups keep disappearing.
+/// Number of new listings after which a problem is reported, even if the backups keep changing.
 const MAX_REPEATS: usize = 4;
 
 impl Survey<'_> {
-    /// Runs `work` on the survey from `list`. If it fails or its result `has_problem`, and a listed backup has been
-    /// deleted meanwhile, begins again with a new listing.
+    /// Runs `work` on the survey from `list`. If it fails or its result `has_problem`, and a second listing has other
+    /// backups, begins again.
     pub fn settle<T>(
         list: impl Fn() -> Result<Self>,
         work: impl Fn(&mut Self) -> Result<T>,
         has_problem: impl Fn(&T) -> bool,
     ) -> Result<(Self, T)> {
+        let is_doubtful = |result: &Result<T>| {
+            result.as_ref().map_or_else(|error| !matches!(error, Error::Interrupted), &has_problem)
+        };
         let mut repeats = 0;
         loop {
             let mut survey = list()?;
-            let result = work(&mut survey);
-            let is_doubtful = result.as_ref().map_or_else(|error| !matches!(error, Error::Interrupted), &has_problem);
-            if !is_doubtful || repeats == MAX_REPEATS || !survey.is_outdated() {
+            let result = survey.confirmed(&work, is_doubtful);
+            if !is_doubtful(&result) || repeats == MAX_REPEATS || !survey.has_other_backups() {
                 return result.map(|value| (survey, value));
             }
             repeats += 1;
         }
     }
 
-    fn is_outdated(&self) -> bool {
+    /// Runs `work`. If its result `is_doubtful`, and the listing has missed change files, runs it again with them.
+    pub fn confirmed<T>(&mut self, work: impl Fn(&mut Self) -> T, is_doubtful: impl Fn(&T) -> bool) -> T {
+        let result = work(self);
+        if is_doubtful(&result) && self.add_missed_changes() { work(self) } else { result }
+    }
+
+    /// Lists the change files again, and returns whether the first listing has missed one.
+    ///
+    /// The second listing is complete up to the last file of the first one. Its later files are left out, because it can
+    /// have a gap among those.
+    pub(super) fn add_missed_changes(&mut self) -> bool {
         let timeline = self.timeline();
         !timeline.is_foreign()
-            && self.repository().catalog().is_ok_and(|catalog| {
-                let names: BTreeSet<_> = catalog.backups.iter().map(|backup| &backup.name).collect();
-                timeline.positions().any(|backup| !names.contains(&timeline.stored(backup).name))
-            })
+            && timeline.has_changes_before(u64::MAX)
+            && self.repository().changes().list().is_ok_and(|files| self.timeline_mut().fill_gaps(files))
+    }
+
+    fn has_other_backups(&self) -> bool {
+        let timeline = self.timeline();
+        let listed: BTreeSet<_> = timeline.all_backups().into_iter().map(|backup| backup.name).collect();
+        !timeline.is_foreign()
+            && self
+                .repository()
+                .catalog()
+                .is_ok_and(|catalog| listed != catalog.backups.into_iter().map(|backup| backup.name).collect())
     }
 }

@@ -114,13 +114,13 @@ fn find_newest(survey: &mut Survey<'_>) -> Result<Vec<usize>> {
 /// Reads the change files of the newest data, and fails if a restore would refuse that data.
 fn verify_newest(survey: &mut Survey<'_>, report: &mut Verification) -> Result<()> {
     survey.use_hashes();
-    let verdict = survey.add_changes().and_then(|()| {
-        survey.ask(|timeline| {
-            let plan = timeline.select_newest()?;
-            timeline.want_changes(&plan);
-            timeline.require_newest(&plan, "restore with")
-        })
-    });
+    let judge = |timeline: &Timeline| {
+        let plan = timeline.select_newest()?;
+        timeline.want_changes(&plan);
+        timeline.require_newest(&plan, "restore with")
+    };
+    let is_refused = |verdict: &Result<Result<()>>| matches!(verdict, Ok(Err(_)));
+    let verdict = survey.add_changes().and_then(|()| survey.confirmed(|survey| survey.ask(judge), is_refused));
     match verdict {
         Err(error) if !is_refusal(&error) => return Err(error),
         Err(error) => report.failures.push(format!("no change file was checked: {error}")),

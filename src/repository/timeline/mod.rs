@@ -333,6 +333,17 @@ impl Timeline {
         self.update_recordings();
     }
 
+    /// Adds those files of a second listing that come before the last known one. Returns whether there are any.
+    pub(super) fn fill_gaps(&mut self, mut files: Vec<ListedChangeFile>) -> bool {
+        let last = self.files.keys().next_back();
+        files.retain(|file| Some(&file.name) < last && !self.files.contains_key(&file.name));
+        let has_missed = !files.is_empty();
+        if has_missed {
+            self.add_changes(files, self.status);
+        }
+        has_missed
+    }
+
     /// Lets advice name the flags of one side of `diff`, such as `--revision-a`.
     pub fn set_choice(&mut self, choice: Choice) {
         self.choice = choice;

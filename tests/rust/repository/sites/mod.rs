@@ -26,7 +26,6 @@ const KNOWN_FAULTS: &[&str] = &[
     "no unattended run deletes what an earlier policy keeps",
     "after verify and copy, each kept backup is as intact as in the original",
     "a healthy life stays green",
-    "a torn listing changes no result",
 ];
 
 #[test]
