@@ -69,7 +69,7 @@ AREAS = {
         ("safeguards/test_plaintext.py", "cli/test_settings.py", "backup/test_encryption.py"),
     ),
     "copy": Area(
-        ("src/repository/mirror/*.rs", "src/commands/copy.rs", "python/dcos_etcd/_commands/copy.py"),
+        ("src/repository/copy/*.rs", "src/commands/copy.rs", "python/dcos_etcd/_commands/copy.py"),
         ("safeguards/test_copy.py", "repository/test_copy.py"),
     ),
     "newest": Area(

@@ -11,7 +11,7 @@ use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::base::warning::{WarningId, Warnings};
 use crate::repository::Repository;
-use crate::repository::mirror::{Courier, Item, Outcome, Plan, Policy, Stock};
+use crate::repository::copy::{Courier, Item, Outcome, Plan, Policy, Stock};
 use crate::repository::timeline::Timeline;
 
 /// Number of listings after which files that keep vanishing count as missed.

@@ -30,6 +30,8 @@ pub mod changes;
 mod choose;
 mod cluster_check;
 pub mod continuity;
+#[cfg(feature = "client")]
+pub mod copy;
 mod dangers;
 mod drill;
 mod earlier;
@@ -43,8 +45,6 @@ mod leftovers;
 mod logins;
 mod manifest;
 pub mod marks;
-#[cfg(feature = "client")]
-pub mod mirror;
 mod named;
 mod peers;
 mod pins;
