@@ -70,6 +70,7 @@ warning_ids! {
     Event fails: true {
         BackupCorrupt = "backup-corrupt",
         EtcdAlarm = "etcd-alarm",
+        KeysReplaced = "keys-replaced",
         MemberCorrupt = "member-corrupt",
         MemberSplit = "member-split",
         SnapshotBehind = "snapshot-behind",

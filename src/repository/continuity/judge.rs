@@ -184,22 +184,38 @@ impl<'a> Step<'a> {
         says_little && self.is_inherited() && !self.has_gone_back() && self.keys.lasting * 2 >= self.old_count()
     }
 
-    fn judge_deletions(&self) -> Course {
+    /// Returns whether new keys have taken the place of data that had stayed. An application that publishes its keys again
+    /// looks the same as a deletion that clients have refilled, so only a person can tell.
+    pub(super) fn has_replaced_keys(&self) -> bool {
+        let was_mostly_old = u64::from(self.old.continuity.long_lived) * 2 > self.old_count();
+        self.is_emptied() && self.has_lost_long_lived() && was_mostly_old
+    }
+
+    fn is_all_gone(&self) -> bool {
         let (old, old_count) = (self.old.continuity, self.old_count());
         // Before a queue is known as one, its sign is that many more keys can have passed through it than it had.
         let is_drained = old.long_lived == 0 && self.has_turned_over() && self.added_revisions() > 2 * old_count;
-        let is_all_gone = self.keys.survivors * EMPTIED_RATIO < old_count && !is_drained && !self.is_queue();
-        let is_emptied = is_all_gone && !self.has_first_keys() && !self.keys.has_same_names && !self.is_lagging();
+        self.keys.survivors * EMPTIED_RATIO < old_count && !is_drained && !self.is_queue()
+    }
+
+    fn is_emptied(&self) -> bool {
+        self.is_all_gone()
+            && !self.has_first_keys()
+            && !self.keys.has_same_names
+            && !self.is_lagging()
+            && !self.is_reverted()
+    }
+
+    fn judge_deletions(&self) -> Course {
+        let old = self.old.continuity;
         let is_refilled = self.new.keys.len() as u64 * 2 >= old.key_count();
-        // New keys can take the place of short-lived ones, but not of data that has stayed.
-        let was_stable = self.has_lost_long_lived() && u64::from(old.long_lived) * 2 > old_count;
         // An API server writes its defaults again, and other applications can have more keys than it has.
         let is_kubernetes = old.sample.is_kubernetes && !self.is_tiny();
         let Deletions { total, lost, unreplaced } = self.deletions();
         let has_shrunk = lost > total / 2 || unreplaced >= (total / THINNED_RATIO).max(FEW_KEYS);
-        if is_emptied && (!is_refilled || was_stable || is_kubernetes || self.is_broken()) && !self.is_reverted() {
+        if self.is_emptied() && (!is_refilled || is_kubernetes || self.is_broken()) {
             Course::Emptied
-        } else if is_all_gone || has_shrunk || self.lacks_long_lived() {
+        } else if self.is_all_gone() || has_shrunk || self.lacks_long_lived() {
             Course::Thinned
         } else {
             Course::Continued

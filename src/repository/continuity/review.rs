@@ -29,6 +29,8 @@ pub struct Review {
     pub follows_loss: bool,
     /// True if its keys show that it is of the same cluster as the previous backup, or of a clone, whatever its id is.
     pub is_same_cluster: bool,
+    /// The name of the previous backup, if new keys have taken the place of nearly all of its long-lived ones.
+    pub replaced: Option<String>,
     /// Dropped recipients.
     pub danger: Option<Danger>,
     /// The change of the recipients, if it only corrects a wrong key, and the Unix time.
@@ -83,6 +85,8 @@ impl Past {
         };
         (continuity.course, continuity.earlier_revision) = (course, step.earlier_revision());
         review.hold(step, course);
+        let is_replaced = course == Course::Thinned && repair.is_none() && step.has_replaced_keys();
+        review.replaced = is_replaced.then(|| step.old.name.to_owned());
         let is_reported = self.open_losses.iter().any(|loss| loss.before == step.old.name);
         review.lost = (course.is_loss() && !is_reported).then(|| step.old.name.to_owned());
         review.follows_loss |= course.is_loss();

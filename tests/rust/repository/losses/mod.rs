@@ -148,15 +148,17 @@ fn survive_loss(life: &mut Life) -> Result<(), &'static str> {
     let image = life.cluster.clone();
     life.cluster.create("app/", life.dice.pick(&[5, 150]), &mut life.dice);
     let (before, saved) = (life.next_hour(), life.cluster.clone());
-    let was_stable = saved.count_lasting(image.revision) * 2 > saved.count_lasting(saved.revision);
+    let was_mostly_old = saved.count_lasting(image.revision) * 2 > saved.count_lasting(saved.revision);
 
     life.lose_data(image);
 
     let after = [(); 4].map(|()| life.next_hour());
     require(after.iter().all(|it| it.kept.contains(&before.name)), "the backup before a loss stays")?;
     let is_refilled = life.story.contains(&"emptied") && after[0].keys * 2 >= before.keys;
-    if is_refilled && life.objects != OBJECTS && !was_stable {
-        return require(after.iter().all(|it| it.alarms.is_empty()), "replaced young keys have only a hold");
+    if is_refilled && life.objects != OBJECTS {
+        let failed_runs = after.iter().filter(|it| it.has_replaced_keys).count();
+        require(failed_runs == usize::from(was_mostly_old), "replaced long-lived keys fail one run")?;
+        return require(after.iter().all(|it| it.alarms.is_empty()), "replaced keys have a hold, and no alert");
     }
     require(after.iter().all(|it| it.alarms.contains(&"cluster-reset")), "a loss has an alert")?;
     let mut all = before.kept.iter().chain(after.iter().map(|it| &it.name));
