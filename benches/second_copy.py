@@ -93,7 +93,6 @@ def main() -> None:
     with open_benchmark(create_parser(__doc__), gib=12) as bench:
         small, large, huge, store = (bench.directory / name for name in ("small", "large", "huge", "minio"))
         store.mkdir()
-        os.environ["XDG_STATE_HOME"] = str(bench.directory / "state")
         take_backups(bench.directory)
         with run_minio(store) as server:
             remote = {"TYPE": "s3", "PROVIDER": "Minio", "ENV_AUTH": "true", "ENDPOINT": server.endpoint}

@@ -6,7 +6,6 @@ Prints one table, with the worst row first. It has lost the most seconds to its 
 from __future__ import annotations
 
 import math
-import os
 import random
 import shlex
 import subprocess
@@ -113,7 +112,6 @@ class Scene:
             dcos_etcd.Repository(self.names["repository"]).pin(self.names["backup"], "test")
         remove_path(self.directory / "new")
         (self.directory / "new").mkdir()
-        os.environ["XDG_STATE_HOME"] = str(self.directory / "new/state")
         text = getattr(work, way).format_map(self.names)
         if way == "command" and work.until:
             script = SERVICE.format(work.until.format_map(self.names))

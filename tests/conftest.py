@@ -11,7 +11,6 @@ import random
 import re
 import shutil
 import signal
-import tempfile
 from contextlib import closing
 from typing import TYPE_CHECKING
 
@@ -56,10 +55,6 @@ def pytest_configure(config: pytest.Config) -> None:
     os.environ.update(isolated)
     for name in ("REPOSITORY", "IDENTITY", "RECIPIENTS", "RECIPIENTS_FILE"):
         os.environ.pop(f"DCOS_ETCD_{name}", None)
-    # `copy` notes its copies there.
-    state = tempfile.TemporaryDirectory(prefix="state-")
-    config.add_cleanup(state.cleanup)
-    os.environ["XDG_STATE_HOME"] = state.name
 
 
 def refuse_unknown_keys() -> None:

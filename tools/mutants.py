@@ -55,7 +55,7 @@ AREAS = {
         ("commands::restore::",),
     ),
     "prune": Area(
-        ("src/commands/prune/*.rs", "src/repository/leftovers.rs"),
+        ("src/commands/prune/*.rs", "src/repository/leftovers.rs", "src/repository/policy.rs"),
         ("safeguards/test_prune.py", "safeguards/test_retention.py", "repository/test_leftovers.py"),
         ("commands::prune::", "prune_"),
     ),
@@ -69,11 +69,21 @@ AREAS = {
         ("safeguards/test_plaintext.py", "cli/test_settings.py", "backup/test_encryption.py"),
     ),
     "copy": Area(
-        ("src/repository/copy/*.rs", "src/commands/copy.rs", "python/dcos_etcd/_commands/copy.py"),
-        ("safeguards/test_copy.py", "repository/test_copy.py"),
+        (
+            "src/repository/copy/*.rs",
+            "src/repository/role.rs",
+            "src/commands/copy.rs",
+            "python/dcos_etcd/_commands/copy.py",
+        ),
+        ("safeguards/copying/test_*.py", "repository/test_copy.py"),
     ),
     "newest": Area(
-        ("src/repository/choose.rs", "src/repository/timeline/refusals.rs", "src/repository/timeline/latest.rs"),
+        (
+            "src/repository/choose.rs",
+            "src/repository/timeline/select.rs",
+            "src/repository/timeline/refusals.rs",
+            "src/repository/timeline/latest.rs",
+        ),
         ("repository/test_newest.py", "repository/test_lost_files.py", "safeguards/test_choice.py"),
         ("repository::",),
     ),

@@ -526,7 +526,7 @@ def prune_backups(
     dry_run: bool,
     confirmed: str | None = None,
     shown: list[str] | None = None,
-    is_copy: bool = False,
+    accept: list[str] = ...,
 ) -> StartableTask[Data[models.PruneReport]]: ...
 def copy_repository(
     original: str,
@@ -535,7 +535,7 @@ def copy_repository(
     *,
     variables: dict[str, str],
     dry_run: bool,
-    is_known: bool,
+    allow_other_cluster: bool,
 ) -> StartableTask[dict[str, object]]: ...
 def confirm_backup(path: str | Store, name: str) -> StartableTask[bool]: ...
 def list_logins(access: ClusterAccess) -> StartableTask[tuple[str, list[str], list[str]]]: ...

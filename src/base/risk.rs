@@ -29,6 +29,8 @@ pub const SALVAGE_INEXACT: &str = "salvage-inexact";
 pub const WAL_UNREAD: &str = "wal-unread";
 /// A prefix that limits what is written, left out or compared matches no key.
 pub const PREFIX_UNMATCHED: &str = "prefix-unmatched";
+/// `prune` would delete backups that an earlier retention policy keeps.
+pub const SHORTER_POLICY: &str = "shorter-policy";
 
 /// All codes. Python finds those without a constant, and `RecoveryRisk` describes them.
 const CODES: &[&str] = &[
@@ -41,6 +43,7 @@ const CODES: &[&str] = &[
     SALVAGE_INEXACT,
     WAL_UNREAD,
     PREFIX_UNMATCHED,
+    SHORTER_POLICY,
     "emptied-cluster",
     "keys-dropped",
     "old-data-unprotected",
@@ -84,6 +87,11 @@ impl Accepted {
                  risk"
             ))),
         }
+    }
+
+    /// Returns whether a code is accepted.
+    pub fn has(&self, code: &str) -> bool {
+        self.0.contains(code)
     }
 
     /// Returns a warning for each risk, if all are accepted.

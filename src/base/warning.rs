@@ -110,11 +110,11 @@ warning_ids! {
         NoKeys = "no-keys",
         NoQuorum = "no-quorum",
         OtherBackups = "other-backups",
-        PruneSkipped = "prune-skipped",
         RecordingInterrupted = "recording-interrupted",
         SecondCluster = "second-cluster",
         SettingDoubtful = "setting-doubtful",
         SettingIgnored = "setting-ignored",
+        ShorterPolicy = "shorter-policy",
         Store = "store",
         YoungKeysDeleted = "young-keys-deleted",
     }

@@ -7,7 +7,7 @@ use crate::base::option::ACCEPT;
 use crate::base::progress::Progress;
 use crate::repository::marks::MarkKind;
 use crate::repository::timeline::Timeline;
-use crate::repository::{Repository, Sighting, Survey};
+use crate::repository::{AlertId, IS_COPY, Repository, Sighting, Survey};
 
 /// What an operator accepts.
 #[derive(Debug, Clone, Default)]
@@ -45,16 +45,34 @@ pub fn accept(
              to another directory"
         )));
     }
+    let marks_copy = other_names.extract_if(.., |name| *name == IS_COPY).count() > 0 && !timeline.is_copy();
+    if marks_copy && (timeline.is_foreign() || timeline.positions().is_empty()) {
+        let message =
+            format!("{ACCEPT} {IS_COPY}: {} has no backup of dcos-etcdctl; check the path", repository.location());
+        return Err(Error::invalid_argument(message));
+    }
     other_names.retain(|name| !Sighting::parse(name).is_some_and(|sighting| timeline.has_accepted(&sighting)));
     if !other_names.is_empty() {
         let open = check(repository, options, MaxAges::default(), now, progress)?.acceptable;
-        other_names.iter().try_for_each(|name| check_sighting(name, &open, &resets, repository))?;
+        let mut seen = other_names.iter().filter(|name| !is_missed_backup(name, timeline));
+        seen.try_for_each(|name| check_sighting(name, &open, &resets, repository))?;
     }
     if !acceptances.dry_run {
         reset_names.iter().try_for_each(|name| repository.add_mark(name, MarkKind::Accepted))?;
         other_names.iter().try_for_each(|name| repository.add_acceptance(name, now))?;
+        marks_copy.then(|| repository.mark_as_copy(now)).transpose()?;
     }
-    Ok(reset_names.into_iter().chain(other_names).cloned().collect())
+    Ok(reset_names.into_iter().chain(other_names).cloned().chain(marks_copy.then(|| IS_COPY.to_owned())).collect())
+}
+
+/// Returns whether a name is that of an older backup which `copy` could not read. This repository lacks the backup, so it has
+/// no alert for it.
+fn is_missed_backup(name: &str, timeline: &Timeline) -> bool {
+    let Some(time) = Sighting::parse(name).and_then(|sighting| sighting.time_of(AlertId::BackupUnreadable.into()))
+    else {
+        return false;
+    };
+    timeline.positions().any(|backup| timeline.stored(backup).created_at > time)
 }
 
 /// A name with a later time than the danger would also accept its return. An earlier one is from an older message.

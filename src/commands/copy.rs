@@ -8,11 +8,12 @@ use serde::Serialize;
 
 use super::prune::{KeepRules, choose_kept};
 use crate::base::error::{Error, Result};
+use crate::base::option::command;
 use crate::base::progress::Progress;
-use crate::base::warning::{WarningId, Warnings};
-use crate::repository::Repository;
-use crate::repository::copy::{Courier, Item, Outcome, Plan, Policy, Stock};
+use crate::base::warning::Warnings;
+use crate::repository::copy::{Courier, Item, Outcome, Plan, Policy, Stock, refuse_other_cluster};
 use crate::repository::timeline::Timeline;
+use crate::repository::{IS_COPY, Repository};
 
 /// Number of listings after which files that keep vanishing count as missed.
 const MAX_ROUNDS: usize = 8;
@@ -24,8 +25,8 @@ pub struct CopyOptions {
     pub rules: KeepRules,
     /// True if nothing is written.
     pub dry_run: bool,
-    /// True if the target is known to be a copy, from an earlier run.
-    pub is_known: bool,
+    /// True if the target may have the backups of a cluster with other members.
+    pub allow_other_cluster: bool,
 }
 
 /// What [`copy`] has moved, or would move.
@@ -43,11 +44,11 @@ pub struct CopyReport {
     pub missed: Vec<String>,
     /// True if the newest backup is encrypted.
     pub encrypted: bool,
-    /// True if the target may be pruned. With swapped paths, it would never get a backup that is newer than its own.
+    /// True if the target is marked as a copy, so that it may be pruned.
     pub follows_original: bool,
     /// The duration in seconds.
     pub duration_seconds: f64,
-    /// Says why the target is not pruned.
+    /// The list to which the job adds the warnings of its drill.
     #[serde(flatten)]
     pub warnings: Warnings,
 }
@@ -67,7 +68,8 @@ impl CopyReport {
 /// Gives `target` the files of `original` that it lacks, and repairs its broken ones. `now` is a Unix time in seconds.
 ///
 /// # Errors
-/// [`Error::InvalidArgument`] if both are the same repository, or are unrelated. [`Error::NotASnapshot`] if the original has no backup.
+/// [`Error::InvalidArgument`] if both are the same repository, or are those of two clusters. [`Error::NotASnapshot`] if the
+/// original has no backup.
 pub fn copy(
     original: &Repository,
     target: &Repository,
@@ -75,22 +77,25 @@ pub fn copy(
     now: u64,
     progress: &dyn Progress,
 ) -> Result<CopyReport> {
-    target.location().check_mounted()?;
     let (started, mut report) = (Instant::now(), CopyReport::default());
-    let choose = |timeline: &Timeline| choose_kept(timeline, &options.rules);
-    let policy = (options.rules != KeepRules::default()).then_some(&choose as Policy<'_>);
+    let prunes = options.rules != KeepRules::default();
+    let choose =
+        |timeline: &Timeline| choose_kept(timeline, &timeline.stored_policy().unwrap_or_default().union(options.rules));
     let (mut refused, mut vanished) = (BTreeMap::new(), Vec::new());
-    let (mut is_copy, mut is_ahead) = (options.is_known, false);
     for round in 0..MAX_ROUNDS {
-        let (theirs, own) = (Stock::list(original)?, Stock::list(target)?);
+        let (theirs, mut own) = (Stock::list(original)?, Stock::list(target)?);
         check_sides(original, &theirs, &own)?;
-        let plan = Plan::make(&theirs, &own, policy, &refused, now + started.elapsed().as_secs(), progress)?;
-        if plan.is_suspect() && !options.is_known && !theirs.shares_backup(&own) {
-            return Err(refuse_target(original, target));
+        if round == 0 && !options.allow_other_cluster {
+            refuse_other_cluster(&theirs, &own)?;
         }
-        let newest = own.newest_time(now);
-        is_ahead = newest > theirs.newest_time(now);
-        report.encrypted = plan.is_encrypted;
+        // The way back from a copy creates the original.
+        let is_new_copy = !own.has_backup() && !theirs.is_copy();
+        if is_new_copy && !options.dry_run && target.mark_as_copy(now)? {
+            own = Stock::list(target)?;
+        }
+        let policy = prunes.then_some(&choose as Policy<'_>);
+        let plan = Plan::make(&theirs, &own, policy, &refused, now + started.elapsed().as_secs(), progress)?;
+        (report.encrypted, report.follows_original) = (plan.is_encrypted, is_new_copy || own.is_copy());
         if options.dry_run {
             for item in plan.marks.iter().chain(&plan.backups).chain(&plan.changes) {
                 report.count(item, own.has(item));
@@ -100,13 +105,12 @@ pub fn copy(
         let (size, refusals) = (report.size, refused.len());
         vanished.clear();
         for (item, outcome) in Courier::deliver(&theirs, &own, &plan, progress)? {
-            is_copy |= matches!(outcome, Outcome::Copied) && item.backup_time().filter(|time| *time <= now) > newest;
             match outcome {
                 Outcome::Copied => report.count(item, false),
                 Outcome::Repaired => report.count(item, true),
                 Outcome::Intact => {}
                 Outcome::Vanished => vanished.push(format!("the original lists {}, but does not find it", item.name())),
-                Outcome::Refused(error) => refused.extend([(item.name(), explain(original, &error))]),
+                Outcome::Refused(error) => refused.extend([(item.name(), explain(item, &error, original, target))]),
             }
         }
         // A listing is no snapshot. It can have a new backup and lack its holds, or lack both the small and the merged files.
@@ -116,29 +120,7 @@ pub fn copy(
         }
     }
     report.missed = refused.into_values().chain(vanished).collect();
-    report.follows_original = is_copy && !is_ahead;
-    if policy.is_some() {
-        let (target, original) = (target.location(), original.location());
-        let ahead = format!("{target} has a newer backup than {original}, so it is not pruned");
-        match (is_copy, is_ahead) {
-            (false, true) => report
-                .missed
-                .push(format!("{ahead}. Check the order of the two paths, and whether the original has lost backups")),
-            (true, true) => {
-                report
-                    .warnings
-                    .push(WarningId::PruneSkipped, format!("{ahead}: check whether the original has lost backups"));
-            }
-            (false, false) if !options.dry_run => report.warnings.push(
-                WarningId::PruneSkipped,
-                format!(
-                    "{target} is not pruned until a run brings it a newer backup: only that shows that it is the copy, \
-                     and not the original"
-                ),
-            ),
-            (_, false) => {}
-        }
-    }
+    report.missed.extend((prunes && !report.follows_original).then(|| explain_role(target)));
     report.duration_seconds = started.elapsed().as_secs_f64();
     Ok(report)
 }
@@ -160,16 +142,24 @@ fn check_sides(original: &Repository, theirs: &Stock, own: &Stock) -> Result<()>
     Ok(())
 }
 
-fn refuse_target(original: &Repository, target: &Repository) -> Error {
-    Error::invalid_argument(format!(
-        "{} has backups that those of {} do not continue, so nothing was copied. It belongs to another cluster, or the \
-         original was wiped. Leave it as it is, and give the copy another place",
+fn explain_role(target: &Repository) -> String {
+    format!(
+        "{} is not marked as a copy, so it is not pruned. If it is the original, swap the two paths, or leave out the --keep \
+         flags. If it is the copy, and no backup job writes to it, mark it with: {}",
         target.location(),
-        original.location()
-    ))
+        command(format_args!("check {} --accept {IS_COPY}", target.location().quoted()))
+    )
 }
 
-fn explain(original: &Repository, error: &Error) -> String {
+/// Says why an item was not copied, and how to go on.
+fn explain(item: &Item, error: &Error, original: &Repository, target: &Repository) -> String {
+    // The original has no alert for an old archive in cold storage, so only the copy can accept it.
+    if let Some(sighting) = item.unreadable_sighting().filter(|_| !error.is_damage()) {
+        let accept = command(format_args!("check {} --accept {sighting}", target.location().quoted()));
+        return format!(
+            "{error}. It was not copied. If the copy has a newer backup, and can do without this one, run: {accept}"
+        );
+    }
     let path = original.location().quoted();
     format!(
         "{error}. It was not copied. With the settings of the original, run 'dcos-etcdctl verify {path} --all', and then \

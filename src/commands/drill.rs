@@ -131,7 +131,11 @@ pub fn check_source(
 ) -> Result<Vec<String>> {
     let Some(repository) = Repository::detect(location) else {
         if let Some(expected) = Expected::read(location) {
-            expected.check_manifest(SnapshotFile::open(location, identities)?.manifest())?;
+            match SnapshotFile::open(location, identities) {
+                // A flipped bit in the header of an encrypted file looks like a wrong key.
+                Err(error @ Error::NoKey { .. }) => return expected.check_bytes(progress).and(Err(error)),
+                file => expected.check_manifest(file?.manifest())?,
+            }
         }
         return Ok(Vec::new());
     };

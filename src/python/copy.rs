@@ -17,17 +17,17 @@ use crate::storage::cloud::Variables;
 
 /// Creates a task that brings a copy up to date. The store of the original gets only the `variables`.
 #[pyfunction]
-#[pyo3(signature = (original, target, rules, *, variables, dry_run, is_known))]
+#[pyo3(signature = (original, target, rules, *, variables, dry_run, allow_other_cluster))]
 pub(super) fn copy_repository(
     original: PathBuf,
     target: PyLocation,
     rules: PyKeepRules,
     variables: HashMap<OsString, OsString>,
     dry_run: bool,
-    is_known: bool,
+    allow_other_cluster: bool,
 ) -> PyStartableTask {
     let (options, variables) =
-        (CopyOptions { rules: rules.into(), dry_run, is_known }, Variables::from_iter(variables));
+        (CopyOptions { rules: rules.into(), dry_run, allow_other_cluster }, Variables::from_iter(variables));
     PyStartableTask::blocking(move |progress| {
         let original = variables.scope(|| Location::parse(&original))?.outlasting_outages();
         copy(&Repository::open(&original), &target.open()?, options, now_seconds(), progress)

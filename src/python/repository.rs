@@ -9,6 +9,7 @@ use super::location::PyLocation;
 use super::work::PyStartableTask;
 use crate::base::clock::now_seconds;
 use crate::base::error::Result;
+use crate::base::risk::{Accepted, SHORTER_POLICY};
 use crate::commands::accept::{Acceptances, accept};
 use crate::commands::check::{MaxAges, check};
 use crate::commands::list::{ListOptions, list};
@@ -129,7 +130,7 @@ impl From<PyKeepRules> for KeepRules {
 
 /// Creates a task that deletes the backups that no rule keeps.
 #[pyfunction]
-#[pyo3(signature = (path, rules, *, identities, dry_run, confirmed = None, shown = None, is_copy = false))]
+#[pyo3(signature = (path, rules, *, identities, dry_run, confirmed = None, shown = None, accept = Vec::new()))]
 pub(super) fn prune_backups(
     path: PyLocation,
     rules: PyKeepRules,
@@ -137,8 +138,8 @@ pub(super) fn prune_backups(
     dry_run: bool,
     confirmed: Option<String>,
     shown: Option<Vec<String>>,
-    is_copy: bool,
-) -> PyStartableTask {
+    accept: Vec<String>,
+) -> Result<PyStartableTask> {
     let rules = rules.into();
     let options = PruneOptions {
         rules,
@@ -146,7 +147,7 @@ pub(super) fn prune_backups(
         dry_run,
         confirmed,
         shown: shown.map(FromIterator::from_iter),
-        is_copy,
+        adopts: Accepted::parse(accept)?.has(SHORTER_POLICY),
     };
-    PyStartableTask::blocking(move |progress| prune(&path.open()?, &options, now_seconds(), progress))
+    Ok(PyStartableTask::blocking(move |progress| prune(&path.open()?, &options, now_seconds(), progress)))
 }

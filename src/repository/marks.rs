@@ -43,6 +43,16 @@ pub enum MarkKind {
     Shown,
     /// An operator has accepted the linked [`Sighting`](super::Sighting), or the plaintext of this backup.
     Acceptance,
+    /// `verify` could not parse the manifest. This is no verdict: it only lets `copy` look at the backup.
+    InvalidManifest,
+    /// The repository is a copy or an original, see [`role`](super::role).
+    Role,
+    /// The linked rules have pruned this repository, see [`policy`](super::policy).
+    Policy,
+    /// The linked rules have pruned the repository from which this one was filled.
+    OriginalPolicy,
+    /// The role or the policy with this name no longer counts.
+    Ended,
     /// Later backups may not replace this one.
     Held(HoldReason),
 }
@@ -120,6 +130,11 @@ impl MarkKind {
             Self::Reported => "reported",
             Self::Shown => "shown",
             Self::Acceptance => "acceptance",
+            Self::InvalidManifest => "invalid-manifest",
+            Self::Role => "role",
+            Self::Policy => "policy",
+            Self::OriginalPolicy => "original-policy",
+            Self::Ended => "ended",
             Self::Held(reason) => reason.into(),
         }
     }
@@ -137,6 +152,11 @@ impl MarkKind {
             Self::Reported,
             Self::Shown,
             Self::Acceptance,
+            Self::InvalidManifest,
+            Self::Role,
+            Self::Policy,
+            Self::OriginalPolicy,
+            Self::Ended,
         ];
         kinds.into_iter().chain(HoldReason::MARKED.map(Self::Held)).find(|kind| kind.extension() == extension)
     }
@@ -181,6 +201,7 @@ impl Mark {
             MarkKind::Held(HoldReason::KeysDeleted) => linked.is_none_or(|count| count.parse::<u64>().is_ok()),
             MarkKind::WritesLost => linked.is_some_and(|revision| revision.parse::<i64>().is_ok()),
             MarkKind::Event | MarkKind::Reported | MarkKind::Shown | MarkKind::Acceptance => linked.is_some(),
+            MarkKind::Role | MarkKind::Policy | MarkKind::OriginalPolicy => linked.is_some(),
             _ => linked.is_none(),
         };
         is_valid.then(|| Self { kind, place, file_name: file_name.to_owned(), linked: linked.map(str::to_owned) })

@@ -33,6 +33,11 @@ impl Sighting {
         Some(Self { topic: topic.to_owned(), time: parse_stamp(stamp)? })
     }
 
+    /// Returns the time, if this is a sighting of the alert or state `id`.
+    pub fn time_of(&self, id: &str) -> Option<u64> {
+        self.topic.rsplit_once('-').filter(|(own, _)| *own == id).map(|_| self.time)
+    }
+
     /// Returns whether accepting this sighting also accepts `other`.
     pub fn covers(&self, other: &Self) -> bool {
         self.topic == other.topic && self.time >= other.time

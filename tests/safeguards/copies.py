@@ -8,6 +8,7 @@ from support.command_line import call_main
 from support.stores.age import KEYS
 
 ENCRYPT = f"--recipient={KEYS[0].public}"
+NAMES = [b"/app/%02d" % number for number in range(40)]
 NEWEST_ONLY = ("--keep-last=1", "--keep-within=0")
 TOKEN = "s3cret-token"
 

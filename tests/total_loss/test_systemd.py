@@ -93,5 +93,4 @@ def test_the_bucket_and_the_private_key_bring_the_members_back(tmp_path):
             assert "permission denied" in host.machine.run(*ANONYMOUS.split(), "get", "mark").stderr
             assert host.systemctl("is-enabled", "etcd") == "enabled\n"
         wait_for_job(cluster.machines[0])
-        assert "--keep" not in cluster.machines[0].systemctl("cat", "record-etcd")
         record(cluster.machines[0], "after-the-rebuild")

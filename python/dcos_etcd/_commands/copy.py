@@ -15,7 +15,6 @@ from dcos_etcd._calls.arguments import core_path, list_identities
 from dcos_etcd._calls.steps import Steps
 from dcos_etcd._calls.stores import replace_store
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking, task_factory
-from dcos_etcd._commands.job.known_copies import KnownCopy
 from dcos_etcd._commands.job.plan import check_steps
 from dcos_etcd._commands.job.schedule import check_schedule, schedule
 from dcos_etcd._commands.job.settings import JobSettings
@@ -44,6 +43,7 @@ def copy(
     drill: bool = False,
     identity: IdentityFiles = None,
     encryption_config: StrPath | None = None,
+    allow_other_cluster: bool = False,
     every: Duration | None = None,
     keep_last: int = 0,
     keep_hourly: int = 0,
@@ -74,6 +74,8 @@ def copy(
     because the original lacks it. If the original was wiped, or has got a backup with a false time, the copy is not
     pruned until you accept the warning `original-tampered` there.
 
+    Only a repository that is marked as a copy is pruned. An empty `destination` is marked, unless `path` is a copy.
+
     Args:
         path: The original repository.
         destination: The copy, which is created if it does not exist. Its store uses the variables of this process.
@@ -82,6 +84,8 @@ def copy(
         drill: Also test a restore of the newest data in the copy. Encrypted data is tested only with `identity`.
         identity: The file with the private key, for `drill`.
         encryption_config: As in `drill`.
+        allow_other_cluster: Write to a copy whose backups are of a cluster with other members. Pass it once after a
+            rebuild.
         every: Repeat the job with this interval, as in `backup`.
         keep_last: As in `Repository.prune`. Backups that no rule would keep are not copied. Without any rule, all are
             copied, and nothing is deleted.
@@ -103,13 +107,14 @@ def copy(
 
     Raises:
         JobError: The copy is not whole, a later step has failed, or there is an alert or a warning that fails the run.
-        EtcdError: The original has no backup, or a copy that this user has made earlier has vanished.
+        EtcdError: The original has no backup, or the destination belongs to another cluster.
     """
     retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
     job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report, bool(strict))
     variables = dict(os.environ) if from_env is None else replace_store(os.environ, _check_variables(from_env))
     proof = DrillSettings(list_identities(identity), encryption_config) if drill else None
-    return CopyJob(path, destination, lambda: variables, job, proof, progress).to_task(every, dry_run=dry_run)
+    step = CopyJob(path, destination, lambda: variables, job, proof, progress, bool(allow_other_cluster))
+    return step.to_task(every, dry_run=dry_run)
 
 
 def _check_variables(variables: object) -> dict[str, str]:
@@ -138,6 +143,7 @@ class CopyJob:
     job: JobSettings
     drill: DrillSettings | None
     progress: ProgressArgument
+    allow_other_cluster: bool
 
     def to_task(
         self,
@@ -166,18 +172,16 @@ class CopyJob:
         return JobReport(copy=await self._transfer(path, run, dry_run=True))
 
     async def _transfer(self, path: str, run: Runner, *, dry_run: bool) -> CopyReport:
-        store, known = _core.Store(core_path(path)), KnownCopy(core_path(path))
-        is_noted = known.is_noted
-        if is_noted and not await run(StartableTask(_core.list_backup_times(store), dict)):
-            raise known.describe_loss()
-        rules, fields = self.job.retention.to_rules(), {"original": self.original, "path": path, "dry_run": dry_run}
         core_task = _core.copy_repository(
-            core_path(self.original), store, rules, variables=self.read_variables(), dry_run=dry_run, is_known=is_noted
+            core_path(self.original),
+            _core.Store(core_path(path)),
+            self.job.retention.to_rules(),
+            variables=self.read_variables(),
+            dry_run=dry_run,
+            allow_other_cluster=self.allow_other_cluster,
         )
-        report = await run(
-            StartableTask(core_task, lambda found: build_model(CopyReport, found | fields), self.progress)
-        )
-        return add_warnings(report, known.note() if report.follows_original and not (is_noted or dry_run) else ())
+        fields = {"original": self.original, "path": path, "dry_run": dry_run}
+        return await run(StartableTask(core_task, lambda found: build_model(CopyReport, found | fields), self.progress))
 
     async def _update(self, path: str, run: Runner) -> JobReport:
         copied, drilled = await self._transfer(path, run, dry_run=False), None

@@ -9,6 +9,7 @@ from dcos_etcd._calls.arguments import (
     core_store,
     read_identities,
 )
+from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import (
     StartableTask,
     make_blocking,
@@ -18,6 +19,8 @@ from dcos_etcd._commands.retention import Retention
 from dcos_etcd.models import PruneReport
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from dcos_etcd._calls.arguments import Duration, IdentityFiles, StrPath
 
 
@@ -34,6 +37,7 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
     keep_within: Duration | None = None,
     dry_run: bool = False,
     identity: IdentityFiles = None,
+    accept: str | Iterable[str] = (),
 ) -> StartableTask[PruneReport]:
     """Delete the backups that no rule keeps, and what interrupted backups and deletions have left.
 
@@ -45,6 +49,9 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
     A backup that later ones may not replace is kept, such as the last one before a reset. See `StoredBackup.held`.
 
     While the alert `cluster-reset` is open, no data is deleted. Such backups are kept by `open-reset`.
+
+    The repository stores each policy that has pruned it, and their backups stay too, until you pass
+    `accept="shorter-policy"`. If it has stored none, the backups stay that are much older than the rules reach.
 
     Pinned backups and the files of other tools are never deleted. No rule counts those files.
 
@@ -65,12 +72,13 @@ def prune_backups(  # noqa: D417 - the method of `Repository` has no path
             off. Any other number needs a unit, and minutes are `"min"`.
         dry_run: Delete nothing. The report shows which backups would be deleted.
         identity: The file with the private key. Without it, an encrypted backup is checked by its stored hash.
+        accept: With `"shorter-policy"`, these rules replace all earlier ones.
 
     Raises:
         InvalidArgumentError: No rule is set.
     """
     retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
-    return prune_task(path, retention, identity=identity, dry_run=dry_run)
+    return prune_task(path, retention, identity=identity, dry_run=dry_run, accept=accept)
 
 
 def prune_task(
@@ -81,7 +89,7 @@ def prune_task(
     dry_run: bool = False,
     confirmed: str | None = None,
     shown: list[str] | None = None,
-    is_copy: bool = False,
+    accept: str | Iterable[str] = (),
 ) -> StartableTask[PruneReport]:
     """`confirmed` names a backup that was just read back, and need not be read again. Only files in `shown` go."""
     rules, identities = retention.to_rules(), read_identities(identity)
@@ -92,6 +100,6 @@ def prune_task(
         dry_run=dry_run,
         confirmed=confirmed,
         shown=shown,
-        is_copy=is_copy,
+        accept=read_accepted(accept),
     )
     return model_task(PruneReport, core_task)

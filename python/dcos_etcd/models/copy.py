@@ -20,10 +20,11 @@ class CopyReport(WithWarnings, ReportDisplay):
         change_files: The number of new files with recorded changes.
         repaired: The names of the backups and files that have replaced broken ones.
         size: The size of all these in bytes.
-        missed: A message for each backup or file that the copy needs, and that the original can't deliver.
+        missed: A message for each backup or file that the copy needs, and that the original can't deliver. Also a
+            message if the destination is to be pruned, but is not marked as a copy.
         encrypted: True if the newest backup is encrypted.
-        follows_original: True if this run, or an earlier one of this user, has brought the copy its newest backup, and
-            the original is not behind. Only then is the copy pruned, because the paths can't be swapped.
+        follows_original: True if the destination is marked as a copy, and no backup job has written to it since. Only
+            then is it pruned.
         duration_seconds: The duration of the transfer.
         dry_run: True if nothing was written.
     """

@@ -523,6 +523,7 @@ class PruneDecision:
             The other values of `StoredBackup.held` keep a backup that later ones may not replace.
             `pinned` keeps a backup until `Repository.unpin` is called. `last-checked` keeps the newest backup that
             could be checked, if a newer one could not. `just-saved` keeps the backup of the job that is pruning.
+            `earlier-policy` keeps a backup for the rules that have pruned the repository before.
             `not-shown` keeps a backup that the plan of `prune --ask` did not list for deletion.
     """
 

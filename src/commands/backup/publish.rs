@@ -177,6 +177,11 @@ impl Publisher {
             // Without a decision, the next backup is compared with the older one too, which `prune` keeps until then.
             review = Review::default();
         }
+        if let Err(error) = repository.mark_as_original(&name, self.admission.past.as_ref()) {
+            let message =
+                format!("if this repository was a copy, it still counts as one, and 'copy' may prune it: {error}");
+            report.warnings.push(WarningId::MarkNotStored, message);
+        }
         if !defects.is_empty() {
             corrupt::mark(repository, report, defects);
         }
@@ -194,7 +199,9 @@ impl Publisher {
             report.pin = Some(pin.reason().to_owned());
         }
         report.held = review.holds.iter().cloned().collect::<BTreeSet<_>>().into_iter().collect();
-        report.warnings.extend(report.held.iter().filter_map(|(held, reason)| self.explain_hold(held, *reason)));
+        let explain =
+            |(held, reason): &(String, _)| self.explain_hold(held, *reason, review.replaced.as_ref() == Some(held));
+        report.warnings.extend(report.held.iter().filter_map(explain));
         // Once this backup is listed, the next one is compared with it, and can't find these events again.
         repository.add_events(&name, &mut report.warnings);
         let manifest = NewManifest {

@@ -2,6 +2,7 @@
 //!
 //! A file is deleted only after the file that replaces it was read: the newest backup, or a merged change file.
 
+mod earlier_policy;
 mod retention;
 #[cfg(test)]
 mod tests;
@@ -9,13 +10,13 @@ mod tests;
 use std::collections::BTreeSet;
 use std::time::UNIX_EPOCH;
 
-pub use self::retention::KeepRules;
 use self::retention::{NEWEST, WITHIN};
 use crate::base::error::{Error, Result};
 use crate::base::option::IDENTITY;
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::base::warning::{WarningId, Warnings};
+pub use crate::repository::KeepRules;
 use crate::repository::changes::ChangeFileName;
 use crate::repository::history::HistoryFile;
 use crate::repository::marks::{HoldReason, MarkKind};
@@ -43,9 +44,8 @@ pub struct PruneOptions {
     pub confirmed: Option<String>,
     /// The names of the backups, manifests and change files in a plan that a person has read. No other is deleted.
     pub shown: Option<BTreeSet<String>>,
-    /// True in the job of a copy. Anyone who can write to the original can forge a merged file, even an encrypted one. So
-    /// the small files stay until their backup goes.
-    pub is_copy: bool,
+    /// True if a person has given up all earlier policies, so that only `rules` count.
+    pub adopts: bool,
 }
 
 /// A backup, and the rules that keep it.
@@ -87,9 +87,15 @@ pub fn prune(
 ) -> Result<PruneReport> {
     options.rules.check()?;
     let list = || Survey::of_own(repository, &options.identities, now, progress);
-    let (survey, Plan { mut report, files, histories }) =
+    let (survey, Plan { mut report, files, histories, knows_policy }) =
         Survey::settle(list, |survey| plan(survey, options, now), |_| false)?;
     if !options.dry_run {
+        let marks = survey.timeline().marks();
+        let store = if options.adopts { Repository::adopt_policy } else { Repository::add_policy };
+        // A full disk must not prevent the deletion.
+        if knows_policy && let Err(error) = store(repository, options.rules, marks, now) {
+            report.warnings.push(WarningId::MarkNotStored, format!("the retention policy was not stored: {error}"));
+        }
         repository
             .add_events(&options.confirmed.clone().unwrap_or_else(|| new_backup_name(now, 1)), &mut report.warnings);
         timed!("deleting", delete(&survey, &report, &files))?;
@@ -103,23 +109,32 @@ struct Plan {
     report: PruneReport,
     files: Vec<ChangeFileName>,
     histories: Vec<HistoryFile>,
+    /// False if old backups show a longer policy that is not stored. Storing the rules would let the next run delete them.
+    knows_policy: bool,
 }
 
 /// Chooses the files to delete, and marks the corrupt backups that it finds.
 fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Plan> {
+    let rules = earlier_policy::rules_in_force(survey.timeline(), options);
     survey.use_hashes();
     survey.add_changes()?;
     let confirmed = options.confirmed.as_ref().and_then(|name| survey.timeline().find_backup(name));
     survey.learn(confirmed.map(Fact::Verified));
     let Findings { mut warnings, hopeless, fallbacks } =
-        timed!("checking the newest backup", check_newest(survey, &options.rules))?;
+        timed!("checking the newest backup", check_newest(survey, &rules))?;
     // Any of the older backups may be the one to restore, and the later ones have the only copy of the new writes.
     let reset = survey.ask(Timeline::reset_alarm)?;
     let tampering = survey.ask(Timeline::tampering_warning)?;
     let freeze = reset.as_ref().map(|_| "open-reset").or(tampering.as_ref().map(|_| "open-tampering"));
     warnings.push_each(WarningId::ClusterReset, reset);
     warnings.extend(tampering);
-    let mut decisions = timed!("choosing the backups", survey.ask(|timeline| decide(timeline, &options.rules)))??;
+    let mut decisions = timed!("choosing the backups", survey.ask(|timeline| decide(timeline, &rules)))??;
+    let distant = survey.ask(|timeline| earlier_policy::find_distant(timeline, options))?;
+    let timeline = survey.timeline();
+    if let count @ 1.. = earlier_policy::spare(timeline, options, &distant, &mut decisions) {
+        let location = survey.repository().location();
+        warnings.extend([earlier_policy::warn(count, options.rules, timeline.stored_policy(), location)]);
+    }
     for backup in fallbacks {
         decisions.get_mut(backup).into_iter().for_each(|decision| decision.keep.push("last-checked"));
     }
@@ -140,7 +155,7 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     let mut decisions: Vec<_> = decisions.into_iter().map(spare).collect();
     let kept = decisions.iter().enumerate().filter(|(_, decision)| !decision.keep.is_empty());
     let kept: BTreeSet<_> = kept.map(|(position, _)| position).collect();
-    let choose = |timeline: &Timeline| deletable_files(timeline, &kept, freeze.is_some(), options.is_copy);
+    let choose = |timeline: &Timeline| deletable_files(timeline, &kept, freeze.is_some());
     let (mut files, locked) = timed!("choosing the change files", survey.ask(choose))?;
     files.retain(|file| is_shown(&file.to_string()));
     let histories = survey.ask(|timeline| timeline.unneeded_histories(&kept))?;
@@ -149,8 +164,32 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     if !options.dry_run {
         warnings.push_each(WarningId::MarkNotStored, survey.mark_flaws(kept));
     }
-    decisions.extend(decide_stale(survey.timeline(), &options.rules).into_iter().map(spare));
+    decisions.extend(decide_stale(survey.timeline(), &rules).into_iter().map(spare));
     decisions.sort_by_key(|decision| decision.backup.place());
+    warn_about_files(survey, locked, &mut warnings)?;
+    let age = |modified: std::time::SystemTime| {
+        now.saturating_sub(modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()))
+    };
+    let orphans = survey.orphans().iter().filter(|file| age(file.modified) > MIN_ORPHAN_AGE);
+    let mut incomplete: Vec<_> = orphans.map(|file| file.name.clone()).collect();
+    incomplete.extend_from_slice(&survey.leftovers().manifests);
+    if freeze.is_none() {
+        incomplete.extend(expired_uploads(survey, &rules, &decisions));
+    }
+    incomplete.retain(|name| is_shown(name));
+    let report = PruneReport {
+        decisions,
+        incomplete,
+        change_files: files.len(),
+        change_names: files.iter().map(ToString::to_string).collect(),
+        dry_run: options.dry_run,
+        warnings,
+    };
+    Ok(Plan { report, files, histories, knows_policy: distant.is_empty() })
+}
+
+/// Adds the warnings about files that stay. `locked` is the number of change files that could go with a private key.
+fn warn_about_files(survey: &mut Survey<'_>, locked: usize, warnings: &mut Warnings) -> Result<()> {
     let damaged = survey.timeline().damaged_files();
     warnings.push_each(WarningId::ChangesDamaged, damaged.into_iter().map(|file| file.message));
     if locked > 0 {
@@ -174,25 +213,7 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
             ),
         );
     }
-    let age = |modified: std::time::SystemTime| {
-        now.saturating_sub(modified.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()))
-    };
-    let orphans = survey.orphans().iter().filter(|file| age(file.modified) > MIN_ORPHAN_AGE);
-    let mut incomplete: Vec<_> = orphans.map(|file| file.name.clone()).collect();
-    incomplete.extend_from_slice(&survey.leftovers().manifests);
-    if freeze.is_none() {
-        incomplete.extend(expired_uploads(survey, &options.rules, &decisions));
-    }
-    incomplete.retain(|name| is_shown(name));
-    let report = PruneReport {
-        decisions,
-        incomplete,
-        change_files: files.len(),
-        change_names: files.iter().map(ToString::to_string).collect(),
-        dry_run: options.dry_run,
-        warnings,
-    };
-    Ok(Plan { report, files, histories })
+    Ok(())
 }
 
 /// The result of [`check_newest`].
@@ -381,13 +402,10 @@ fn decide_stale(timeline: &Timeline, rules: &KeepRules) -> Vec<PruneDecision> {
 
 /// Returns the change files in the order in which they are deleted, and how many more could be deleted with a key.
 /// With `is_frozen`, only files go whose changes are in another file.
-fn deletable_files(
-    timeline: &Timeline,
-    kept: &BTreeSet<usize>,
-    is_frozen: bool,
-    is_copy: bool,
-) -> (Vec<ChangeFileName>, usize) {
-    let (superseded, locked) = if is_copy { (Vec::new(), 0) } else { timeline.superseded_files() };
+fn deletable_files(timeline: &Timeline, kept: &BTreeSet<usize>, is_frozen: bool) -> (Vec<ChangeFileName>, usize) {
+    // Anyone who can write to the original can forge a merged file, even an encrypted one. So in a copy, the small files
+    // stay until their backup goes.
+    let (superseded, locked) = if timeline.is_copy() { (Vec::new(), 0) } else { timeline.superseded_files() };
     let mut files = if is_frozen { Vec::new() } else { timeline.unneeded_files(kept) };
     files.extend(superseded);
     // A superseded file is found only through the one after it, so the older one must go first.

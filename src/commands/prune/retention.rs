@@ -4,29 +4,7 @@ use chrono::{DateTime, Datelike, Utc};
 
 use crate::base::error::{Error, Result};
 use crate::base::option::{KEEP_DAILY, KEEP_HOURLY, KEEP_LAST, KEEP_MONTHLY, KEEP_WEEKLY, KEEP_WITHIN, KEEP_YEARLY};
-use crate::repository::StoredBackup;
-
-/// The `--keep-*` flags of `prune`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct KeepRules {
-    /// Number of newest backups to keep.
-    pub last: usize,
-    /// Number of hours for which the newest backup of the hour is kept. Hours without a backup are not counted.
-    pub hourly: usize,
-    /// Number of days for which the newest backup of the day is kept. Days without a backup are not counted. All times
-    /// are in UTC.
-    pub daily: usize,
-    /// Number of weeks for which the newest backup of the week is kept. Weeks begin on Monday. Weeks without a backup
-    /// are not counted.
-    pub weekly: usize,
-    /// Number of months for which the newest backup of the month is kept. Months without a backup are not counted.
-    pub monthly: usize,
-    /// Number of years for which the newest backup of the year is kept. Years without a backup are not counted.
-    pub yearly: usize,
-    /// Age in seconds up to which all backups are kept. The age is measured from the newest good backup. The
-    /// last backup before that window is kept too.
-    pub within_seconds: u64,
-}
+use crate::repository::{KeepRules, StoredBackup};
 
 /// Function that returns the number of the hour, day, week, month or year of a time.
 type PeriodFunction = fn(DateTime<Utc>) -> i64;

@@ -7,6 +7,7 @@ use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::option::{IDENTITY, SKIP_HASH_CHECK};
 use crate::base::progress::{Progress, ProgressStage};
+use crate::repository::marks::MarkKind;
 use crate::repository::timeline::{BackupProblem, Fact, Timeline};
 use crate::repository::{Budget, Checked, Repository, Selection, StoredBackup, Survey, is_refusal};
 use crate::snapshot::verify::VerifyOptions;
@@ -216,6 +217,13 @@ fn verify_backup(
         && let Err(error) = survey.mark_corrupt(position, failure)
     {
         warnings.push(format!("{name} was not marked as bad: {error}"));
+    }
+    if is_own
+        && !options.dry_run
+        && survey.timeline().has_invalid_manifest(position)
+        && let Err(error) = survey.repository().add_mark(name, MarkKind::InvalidManifest)
+    {
+        warnings.push(format!("'copy' may not repair the manifest of {name}, because it was not marked: {error}"));
     }
     Ok(Some(VerifiedBackup { backup, checked, failure, corrupt }))
 }

@@ -10,7 +10,7 @@ use crate::repository::inventory::Files;
 use crate::repository::marks::{HoldReason, Loss, Mark, MarkKind};
 use crate::repository::plaintext::Encryption;
 use crate::repository::timeline::is_future;
-use crate::repository::{Danger, Repository, RevertNote, StoredBackup, StoredManifest};
+use crate::repository::{Danger, Repository, RevertNote, StoredBackup, StoredManifest, role};
 use crate::snapshot::file::Verdict;
 
 /// Number of backups among which one with a sample, or the source of a restore, is searched. Each needs a request.
@@ -26,6 +26,8 @@ pub struct Past {
     pub(in crate::repository) backups: Vec<StoredBackup>,
     /// True if plaintext must be refused.
     pub is_encrypted: bool,
+    /// True if the repository is marked as a copy.
+    pub(in crate::repository) is_copy: bool,
     manifests: Vec<OnceLock<Result<Option<StoredManifest>>>>,
     /// The losses that were neither accepted nor repaired, oldest first.
     pub(super) open_losses: Vec<Loss>,
@@ -67,8 +69,19 @@ impl Past {
             let is_open = |held: &StoredBackup| !Danger::change_of_key(&held.into()).is_accepted(&catalog.marks);
             backups.iter().position(|backup| backup.name == mark.backup_name() && is_open(backup))
         });
-        let repository = repository.clone();
-        Ok(Self { repository, now, backups, is_encrypted, manifests, open_losses, reverts, file_marks, before_new_key })
+        let (repository, is_copy) = (repository.clone(), role::is_copy(&catalog.marks));
+        Ok(Self {
+            repository,
+            now,
+            backups,
+            is_encrypted,
+            is_copy,
+            manifests,
+            open_losses,
+            reverts,
+            file_marks,
+            before_new_key,
+        })
     }
 
     /// Returns whether the repository has no backup yet.

@@ -16,7 +16,7 @@ use crate::base::progress::{NoProgress, Progress, ProgressStage};
 use crate::base::threads::share_work;
 use crate::repository::catalog::manifest_name;
 use crate::repository::changes::{ChangeFileName, hash_name, parse_hash};
-use crate::repository::marks::CONTENT;
+use crate::repository::marks::{CONTENT, MarkKind};
 use crate::repository::{StoredBackup, StoredManifest, is_refusal};
 use crate::storage::hash::{hash_file, read_hashed};
 use crate::storage::{ListedFile, Location, PendingFile};
@@ -72,6 +72,10 @@ impl Stop {
         }
     }
 
+    fn changed(backup: &StoredBackup) -> Self {
+        Self::corrupt(&backup.location, "the file differs from the one that the backup wrote")
+    }
+
     fn corrupt(file: &Location, message: &str) -> Self {
         let defects = vec![Defect::new("stored-hash", message)];
         Self::Item(Outcome::Refused(Error::Corrupt { path: file.to_path(), defects }))
@@ -119,9 +123,8 @@ impl<'a> Courier<'a> {
         plan: &'p Plan,
         progress: &'a dyn Progress,
     ) -> Result<Vec<(&'p Item, Outcome)>> {
-        if let Some(hold) = &plan.hold {
-            copy.dir(Folder::Snapshots).write(hold, CONTENT)?;
-        }
+        plan.own_marks.iter().try_for_each(|name| copy.dir(Folder::Snapshots).write(name, CONTENT))?;
+        plan.renumbering.iter().try_for_each(|it| copy.repository.add_history(&it.decision, it.time))?;
         let total = plan.marks.iter().chain(&plan.backups).chain(&plan.changes).map(Item::size).sum();
         let courier = Self { original, copy, progress, total, done: Mutex::new(0) };
         let mut outcomes = Vec::new();
@@ -208,10 +211,12 @@ impl<'a> Courier<'a> {
             |file: &ListedFile| hash_file(&snapshots.join(&file.name), &NoProgress).map(|it| (file.size, it));
         let stored = self.copy.find(Folder::Snapshots, item.archive()).map(hash_own).transpose()?;
         let fits_stored = |label: &Label| stored.as_ref().is_some_and(|(size, hash)| label.fits(*size, hash));
-        if own.as_ref().is_some_and(fits_stored) {
+        let theirs = Label::parse(self.fetch(Folder::Snapshots, &manifest)?);
+        // The hash covers only the archive, so a doubted manifest that fits it can still be wrong.
+        let has_other_text = |own: &Label| theirs.as_ref().is_some_and(|it| fits_stored(it) && it.text != own.text);
+        if own.as_ref().is_some_and(|own| fits_stored(own) && !has_other_text(own)) {
             return Ok(Outcome::Intact);
         }
-        let theirs = Label::parse(self.fetch(Folder::Snapshots, &manifest)?);
         let mut files = Parcel::new();
         let marks = item.marks.iter().map(|mark| (Folder::Snapshots, mark));
         for (folder, name) in marks.chain(item.failure.iter().map(|failure| (Folder::Drills, failure))) {
@@ -223,18 +228,21 @@ impl<'a> Courier<'a> {
                 self.withdraw(item, &manifest)?;
                 parcel.extend(files.into_iter().chain([(Folder::Snapshots, manifest, theirs.text)]));
             }
-            // A manifest of the copy outranks that of the original, which may have been overwritten since.
-            (Some(label), _) | (None, Some(label)) => {
-                // A broken archive may still be the best that is left, so it goes only for an intact one.
-                if stored.is_some() {
-                    self.stream(&item.backup, &label, &mut std::io::sink())?;
-                }
+            (None, Some(label)) if stored.is_none() => {
                 self.withdraw(item, item.archive())?;
                 self.move_archive(item, &label, files, parcel)?;
             }
             (None, None) => {
                 let file = self.original.dir(Folder::Snapshots).join(&manifest);
                 return Err(Stop::corrupt(&file, "it is not a valid manifest"));
+            }
+            // A broken archive may still be the best that is left, so it goes only for an intact one.
+            (own, theirs) => {
+                let (size, hash) = self.stream(&item.backup, &mut std::io::sink())?;
+                let label = theirs.into_iter().chain(own).find(|label| label.fits(size, &hash));
+                let label = label.ok_or_else(|| Stop::changed(&item.backup))?;
+                self.withdraw(item, item.archive())?;
+                self.move_archive(item, &label, files, parcel)?;
             }
         }
         Ok(if stored.is_some() { Outcome::Repaired } else { Outcome::Copied })
@@ -243,8 +251,10 @@ impl<'a> Courier<'a> {
     /// Deletes a broken file of a backup, and then the verdicts about it. So a kill leaves neither a corrupt backup without
     /// its verdict, nor a good one with it.
     fn withdraw(&self, item: &BackupItem, name: &str) -> Result<()> {
-        if self.copy.find(Folder::Snapshots, name).is_some() {
-            self.copy.dir(Folder::Snapshots).delete(name)?;
+        for name in [name, &MarkKind::InvalidManifest.file_name(&item.backup.name)] {
+            if self.copy.find(Folder::Snapshots, name).is_some() {
+                self.copy.dir(Folder::Snapshots).delete(name)?;
+            }
         }
         self.copy.repository.drills.delete_all(item.verdicts.iter().cloned())
     }
@@ -269,7 +279,8 @@ impl<'a> Courier<'a> {
         self.copy.dir(Folder::Snapshots).ensure()?;
         let mut stop = None;
         let produce = |out: &mut dyn Write| {
-            self.stream(backup, label, out).map_err(|reason| {
+            let checked = self.stream(backup, out).and_then(|(size, hash)| check_archive(backup, label, size, &hash));
+            checked.map_err(|reason| {
                 stop = Some(reason);
                 Error::Interrupted
             })
@@ -284,8 +295,8 @@ impl<'a> Courier<'a> {
         }
     }
 
-    /// Writes the archive of the original to `out`, and checks it.
-    fn stream(&self, backup: &StoredBackup, label: &Label, out: &mut dyn Write) -> Step<()> {
+    /// Writes the archive of the original to `out`. Returns its size and its hash.
+    fn stream(&self, backup: &StoredBackup, out: &mut dyn Write) -> Step<(u64, String)> {
         let (mut size, mut is_own_fault) = (0, false);
         let hash = read_hashed(&backup.location, |chunk, _| {
             size += chunk.len() as u64;
@@ -293,7 +304,7 @@ impl<'a> Courier<'a> {
             written.and_then(|()| self.advance(chunk.len() as u64)).inspect_err(|_| is_own_fault = true)
         });
         let hash = hash.map_err(|error| if is_own_fault { Stop::Run(error) } else { Stop::reading(error) })?;
-        check_archive(backup, label, size, &hash)
+        Ok((size, hash))
     }
 
     fn move_change(&self, file: &ChangeFileName, parcel: &mut Parcel) -> Step<Outcome> {
@@ -325,8 +336,5 @@ impl<'a> Courier<'a> {
 }
 
 fn check_archive(backup: &StoredBackup, label: &Label, size: u64, hash: &str) -> Step<()> {
-    if label.fits(size, hash) {
-        return Ok(());
-    }
-    Err(Stop::corrupt(&backup.location, "the file differs from the one that the backup wrote"))
+    if label.fits(size, hash) { Ok(()) } else { Err(Stop::changed(backup)) }
 }

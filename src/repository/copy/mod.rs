@@ -6,6 +6,8 @@
 //! | module | job |
 //! |---|---|
 //! | `stock` | lists the files of one side |
+//! | `other_cluster` | refuses the repository of another cluster |
+//! | `timelines` | keeps the newest timeline the newest one |
 //! | `plan` | chooses the files that the copy needs |
 //! | `tampering` | notices a wiped original, and backups with a false time |
 //! | `courier` | moves the files, and checks each on its way |
@@ -14,10 +16,13 @@
 //! The exception is the failed drill of a new backup.
 
 mod courier;
+mod other_cluster;
 mod plan;
 mod stock;
 mod tampering;
+mod timelines;
 
 pub use self::courier::{Courier, Outcome};
+pub use self::other_cluster::refuse_other_cluster;
 pub use self::plan::{BackupItem, Item, Plan, Policy};
 pub use self::stock::Stock;

@@ -4,13 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::stock::{Folder, Stock};
 use super::tampering;
+use super::timelines::{Renumbering, renumber};
 use crate::base::error::Result;
 use crate::base::progress::Progress;
 use crate::repository::catalog::{Catalog, manifest_name, parse_stamped_name};
 use crate::repository::changes::{ChangeFileList, ChangeFileName, hash_name};
 use crate::repository::drill::DrillFiles;
+use crate::repository::history::HistoryFile;
 use crate::repository::marks::{HoldReason, Mark, MarkKind};
-use crate::repository::timeline::{BackupProblem, MAX_CLOCK_DIFFERENCE, Timeline};
+use crate::repository::policy::pass_on;
+use crate::repository::timeline::{Among, BackupProblem, COMPARED_BACKUPS, Fact, MAX_CLOCK_DIFFERENCE, Timeline};
 use crate::repository::{AlertId, Budget, Repository, Sighting, StoredBackup, Survey, is_refusal};
 use crate::storage::ListedFile;
 use crate::storage::encryption::Identities;
@@ -65,12 +68,10 @@ impl Item {
         }
     }
 
-    /// Returns the time of a backup.
-    pub fn backup_time(&self) -> Option<u64> {
-        match self {
-            Self::Backup(item) => Some(item.backup.created_at),
-            _ => None,
-        }
+    /// Returns what an operator accepts to do without a backup that the original can't read.
+    pub fn unreadable_sighting(&self) -> Option<Sighting> {
+        let Self::Backup(item) = self else { return None };
+        Some(AlertId::BackupUnreadable.sighting(&item.backup.name, item.backup.created_at))
     }
 
     /// Returns its size in bytes.
@@ -86,8 +87,10 @@ impl Item {
 /// The work of one round, in the order in which it must be done.
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// The file name of a hold, if the original looks tampered with.
-    pub(super) hold: Option<String>,
+    /// The file names of the marks that `copy` writes itself: those of the original's policy, and a hold if the original
+    /// looks tampered with.
+    pub(super) own_marks: Vec<String>,
+    pub(super) renumbering: Option<Renumbering>,
     /// The marks and histories. They protect older backups, so they must exist before a new one is listed.
     pub marks: Vec<Item>,
     /// The backups, newest first.
@@ -99,11 +102,6 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Returns whether a new backup does not fit those of the copy.
-    pub fn is_suspect(&self) -> bool {
-        self.hold.is_some()
-    }
-
     /// Compares two listings. Without a `policy`, everything is wanted. `refused` has the names of the items that the
     /// original can't deliver, so that others take their place.
     pub fn make(
@@ -119,9 +117,13 @@ impl Plan {
         own.timeline_mut().add_changes(copy.change_files(), None);
         own.use_hashes();
         let mut theirs = original.catalog();
-        let is_encrypted = theirs.backups.last().is_some_and(|newest| newest.encrypted);
-        let both = sides.join(&mut theirs);
-        let (broken, new) = sides.find_backups(&theirs.backups, &mut own)?;
+        let mut source = Survey::of_listing(&original.repository, original.catalog(), &identities, now, progress);
+        source.timeline_mut().add_changes(original.change_files(), None);
+        let is_encrypted = source.ask(|it| it.newest(Among::All).is_some_and(|newest| it.stored(newest).encrypted))?;
+        let renumbering = renumber(&mut source, &mut own)?;
+        let mut both = sides.join(&mut theirs);
+        both.histories.extend(renumbering.iter().map(|it| HistoryFile::new(&it.decision.entry, it.time)));
+        let (mut broken, new) = sides.find_backups(&theirs.backups, &mut own)?;
         let changes = sides.find_changes(&mut own)?;
         let mut wanted = Wanted { backups: new, changes, histories: BTreeSet::new() };
         if let Some(policy) = policy {
@@ -129,12 +131,16 @@ impl Plan {
             let repository = Repository { changes: original.repository.changes.clone(), ..copy.repository.clone() };
             let mut survey = Survey::of_listing(&repository, both, &identities, now, progress);
             survey.timeline_mut().add_changes(original.change_files(), None);
+            sides.drop_old_verdicts(&wanted.backups, &own, &mut survey)?;
             wanted.narrow(&mut survey, policy, copy)?;
         }
         let is_unknown = |backup: &&StoredBackup| copy.find(Folder::Snapshots, &manifest_name(&backup.name)).is_none();
         let unknown: Vec<_> = wanted.backups.iter().copied().filter(is_unknown).collect();
         let hold = if unknown.is_empty() { None } else { tampering::find_hold(original, copy, &mut own, &unknown)? };
         let failures = sides.find_failures(&wanted.backups)?;
+        // Bytes that the original itself calls corrupt repair nothing.
+        let condemned = sides.find_failures(&broken)?;
+        broken.retain(|backup| !condemned.contains_key(&backup.name));
         let describe = |backup: &&StoredBackup| {
             let (marks, verdicts) = (sides.find_own_marks(backup), own.drill_files().failures_of(&backup.name));
             let failure = failures.get(&backup.name).cloned();
@@ -142,7 +148,8 @@ impl Plan {
         };
         let changes = wanted.changes.iter().map(|(name, size)| Item::Change { name: *name, size: *size });
         Ok(Self {
-            hold,
+            own_marks: hold.into_iter().chain(pass_on(&theirs.marks, own.timeline().marks())).collect(),
+            renumbering,
             marks: sides.find_marks(&wanted),
             backups: broken.iter().chain(&wanted.backups).rev().map(describe).collect(),
             changes: changes.chain(sides.find_reverts(&wanted)).collect(),
@@ -201,12 +208,17 @@ impl Sides<'_> {
         both.marks.extend(select_marks(&theirs.marks));
         both.marks.sort_by(|a, b| (a.place, &a.file_name).cmp(&(b.place, &b.file_name)));
         both.marks.dedup();
-        // An operator can do without these, so their defects must not fail each run.
-        let alerts = [AlertId::BackupNotRestorable, AlertId::BackupIncomplete, AlertId::BackupUnreadable];
+        // An operator can do without these, so their defects must not fail each run. A defect that was accepted only in the
+        // copy is still repaired.
+        let alerts = [
+            (AlertId::BackupNotRestorable, &theirs.marks),
+            (AlertId::BackupIncomplete, &theirs.marks),
+            (AlertId::BackupUnreadable, &both.marks),
+        ];
         let has_acceptances = both.marks.iter().any(|mark| mark.kind == MarkKind::Acceptance);
         let is_given_up = |backup: &StoredBackup| {
             has_acceptances
-                && alerts.iter().any(|id| id.sighting(&backup.name, backup.created_at).is_accepted(&both.marks))
+                && alerts.iter().any(|(id, marks)| id.sighting(&backup.name, backup.created_at).is_accepted(marks))
         };
         theirs.backups.retain(|backup| !self.refused.contains_key(&backup.name) && !is_given_up(backup));
         let pinned: BTreeSet<_> = theirs.backups.iter().filter(|it| it.pinned).map(|it| &it.name).collect();
@@ -228,23 +240,40 @@ impl Sides<'_> {
         own.ask(|timeline| timeline.drills().len())?;
         let timeline = own.timeline();
         let positions: BTreeMap<_, _> = timeline.positions().map(|it| (timeline.stored(it).name.clone(), it)).collect();
-        let (mut broken, mut new) = (Vec::new(), Vec::new());
-        for backup in theirs {
-            let Some(&position) = positions.get(&backup.name) else {
-                new.push(backup);
-                continue;
+        let (shared, new): (Vec<_>, Vec<_>) = theirs.iter().partition(|backup| positions.contains_key(&backup.name));
+        // A drill can fail for a lasting reason. To read all such backups in each run would cost ever more.
+        let drills = own.drill_files();
+        let with_verdict: BTreeSet<_> =
+            shared.iter().map(|it| &it.name).filter(|name| drills.has_mark_of(name)).collect();
+        let broken = own.ask(|timeline| {
+            let newest = timeline.newest(Among::All);
+            let is_broken = |backup: &&StoredBackup| {
+                let Some(&position) = positions.get(&backup.name) else { return false };
+                let is_suspect = newest == Some(position) || with_verdict.contains(&backup.name);
+                // If only the sizes differ, it may be the original that has changed.
+                let differs = timeline.stored(position).size != backup.size
+                    || self.differs(Folder::Snapshots, &manifest_name(&backup.name));
+                let is_read = position + COMPARED_BACKUPS >= positions.len()
+                    || timeline.marks_of(&backup.name).any(|mark| mark.kind == MarkKind::InvalidManifest);
+                (is_suspect && timeline.is_marked(position))
+                    || (differs && timeline.problem(position).is_some())
+                    || (is_read && timeline.has_doubtful_manifest(position))
             };
-            let differs = own.timeline().stored(position).size != backup.size
-                || self.differs(Folder::Snapshots, &manifest_name(&backup.name));
-            // A drill can fail for a lasting reason. To read all such backups in each run would cost ever more.
-            let is_suspect = own.timeline().is_marked(position)
-                && (position + 1 == positions.len() || own.drill_files().has_mark_of(&backup.name));
-            // If only the sizes differ, it may be the original that has changed.
-            if is_suspect || (differs && own.ask(|it| it.problem(position))?.is_some()) {
-                broken.push(backup);
-            }
-        }
+            shared.iter().copied().filter(is_broken).collect()
+        })?;
         Ok((broken, new))
+    }
+
+    /// Lets the retention count the `new` backups that the copy has once deleted as corrupt. That verdict was about its own
+    /// bytes, unless the original has it too.
+    fn drop_old_verdicts(&self, new: &[&StoredBackup], own: &Survey<'_>, both: &mut Survey<'_>) -> Result<()> {
+        let mut deleted: Vec<_> = new.iter().copied().filter(|it| own.drill_files().has_mark_of(&it.name)).collect();
+        let condemned = self.find_failures(&deleted)?;
+        deleted.retain(|backup| !condemned.contains_key(&backup.name));
+        let mut drills = own.timeline().drills().to_vec();
+        drills.retain(|drill| deleted.iter().all(|backup| drill.backup.as_ref() != Some(&backup.name)));
+        both.learn([Fact::Drills(0, drills)]);
+        Ok(())
     }
 
     /// Returns the result for each `new` backup whose last drill has failed. The original can't condemn an older one.
@@ -336,6 +365,10 @@ fn select_marks(marks: &[Mark]) -> Vec<Mark> {
     let tampered: &str = HoldReason::OriginalTampered.into();
     let is_copied = |mark: &&Mark| match mark.kind {
         MarkKind::Event | MarkKind::Reported | MarkKind::Shown | MarkKind::Pin | MarkKind::NoQuorum => false,
+        // These describe only their own repository. The policy travels under another name.
+        MarkKind::InvalidManifest | MarkKind::Role | MarkKind::Policy | MarkKind::OriginalPolicy | MarkKind::Ended => {
+            false
+        }
         MarkKind::Held(HoldReason::OriginalTampered) => {
             !Sighting::new(tampered, mark.backup_name(), mark.place.0).is_accepted(marks)
         }

@@ -5,7 +5,7 @@ use crate::base::error::Result;
 use crate::repository::catalog::Catalog;
 use crate::repository::changes::{CHANGES_DIR, HASH_DIR, ListedChangeFile};
 use crate::repository::drill::DRILL_DIR;
-use crate::repository::{Repository, SNAPSHOT_DIR, is_refusal, reverts};
+use crate::repository::{Repository, SNAPSHOT_DIR, is_refusal, reverts, role};
 use crate::storage::{Dir, ListedFile};
 
 /// A directory of a repository.
@@ -59,15 +59,15 @@ impl Stock {
         !self.catalog.backups.is_empty()
     }
 
+    /// Returns whether the repository is marked as a copy.
+    pub fn is_copy(&self) -> bool {
+        role::is_copy(&self.catalog.marks)
+    }
+
     /// Returns whether a backup is in both repositories.
     pub fn shares_backup(&self, other: &Self) -> bool {
         let is_there = |name: &str| other.find(Folder::Snapshots, name).is_some();
         self.catalog.backups.iter().any(|backup| backup.location.file_name().is_some_and(is_there))
-    }
-
-    /// Returns the time of the newest backup that is not from the future.
-    pub fn newest_time(&self, now: u64) -> Option<u64> {
-        self.catalog.backups.iter().map(|backup| backup.created_at).filter(|time| *time <= now).max()
     }
 
     /// Returns whether the repository has the main file of an item, whole or not.

@@ -133,6 +133,13 @@ pub struct HistoryFile {
 }
 
 impl HistoryFile {
+    /// Returns the file of an entry. `time` is when the cluster was first seen.
+    pub(super) fn new(entry: &HistoryEntry, time: u64) -> Self {
+        let History { name: id, number, .. } = entry.history;
+        let file_name = format!("{}.{id}-{number}", new_backup_name(time, entry.revision));
+        Self { id, number, place: (time, entry.revision), file_name }
+    }
+
     /// Returns `None` for the names of other files.
     pub(super) fn parse(file_name: &str) -> Option<Self> {
         let (name, extension) = file_name.split_once('.')?;
@@ -148,7 +155,7 @@ impl Repository {
         if !needs_file {
             return Ok(());
         }
-        let name = format!("{}.{}-{}", new_backup_name(time, entry.revision), entry.history.name, entry.history.number);
+        let name = HistoryFile::new(entry, time).file_name;
         let text =
             serde_json::to_vec_pretty(entry).map_err(|error| Error::io("writing", Path::new(&name))(error.into()));
         self.snapshots.ensure()?;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bbolt::Defect;
 use serde::Serialize;
 
-use super::{MAX_CLOCK_DIFFERENCE, Timeline, Want};
+use super::{MAX_CLOCK_DIFFERENCE, Timeline, Want, differ};
 use crate::base::error::Error;
 use crate::base::facts::known_cluster;
 use crate::base::option::command;
@@ -213,6 +213,17 @@ impl Timeline {
             Some(ManifestFacts::Invalid) => true,
             _ => false,
         }
+    }
+
+    /// Returns whether the manifest of a backup can't be parsed.
+    pub fn has_invalid_manifest(&self, backup: usize) -> bool {
+        matches!(self.manifest(backup), Some(ManifestFacts::Invalid))
+    }
+
+    /// Returns whether a manifest contradicts its archive's size, its name or itself.
+    pub fn has_doubtful_manifest(&self, backup: usize) -> bool {
+        let cluster = self.entry(backup).map(|entry| entry.history.cluster_id.as_str());
+        self.is_incomplete(backup) || self.corruption(backup).is_some() || differ(cluster, self.backup_cluster(backup))
     }
 
     /// Returns why a backup is not good.

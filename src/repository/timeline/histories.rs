@@ -49,6 +49,19 @@ pub struct HistorySpan {
     pub parent_revision: Option<i64>,
 }
 
+/// The history of the newest backup that has one.
+#[derive(Debug, Clone, Copy)]
+pub struct NewestHistory {
+    /// Its id.
+    pub id: HistoryId,
+    /// Its last stored revision.
+    pub last_revision: i64,
+    /// The latest time of its files.
+    pub saved_at: u64,
+    /// True if an older history has a later backup.
+    pub is_doubtful: bool,
+}
+
 impl Timeline {
     /// Adds the history files of the repository.
     pub fn add_history_files(&mut self, mut files: Vec<HistoryFile>) {
@@ -77,6 +90,44 @@ impl Timeline {
     /// Returns the highest number of all histories, or 0.
     pub fn newest_number(&self) -> u64 {
         self.numbers.values().copied().max().unwrap_or_default()
+    }
+
+    /// Returns the highest number of all other histories, or 0.
+    pub fn highest_number_except(&self, id: HistoryId) -> u64 {
+        self.numbers.iter().filter(|(other, _)| **other != id).map(|(_, number)| *number).max().unwrap_or_default()
+    }
+
+    /// Returns what `copy` compares between two repositories.
+    pub fn newest_history(&self) -> Option<NewestHistory> {
+        let first = self.backups.len().saturating_sub(MAX_READ);
+        // The search stops at an unread manifest, so that the older ones are not read.
+        let may_have_one =
+            |backup| backup >= first && (self.manifest(backup).is_none() || self.entry(backup).is_some());
+        let backup = self.newest_of(may_have_one)?;
+        let id = self.history_of(backup.into())?;
+        let times = self.backups_of(id).into_iter().chain([backup]).map(|one| self.stored(one).created_at);
+        let times = times.chain(self.recordings_of(id).map(|one| one.last.last_arrival));
+        Some(NewestHistory {
+            id,
+            last_revision: self.last_revision_of(id).unwrap_or_default().max(self.stored(backup).revision),
+            saved_at: times.max()?,
+            is_doubtful: self.later_rival(&Plan::whole(backup)).is_some(),
+        })
+    }
+
+    /// Returns the last stored revision of a history.
+    pub fn last_revision_of(&self, id: HistoryId) -> Option<i64> {
+        let backups = self.backups_of(id).into_iter().map(|backup| self.stored(backup).revision);
+        backups.chain(self.recordings_of(id).map(|one| one.last.last_revision)).max()
+    }
+
+    /// Returns the entry and the time of the first backup of a history since a time, or else of its last one.
+    pub fn first_entry_since(&self, id: HistoryId, since: u64) -> Option<(HistoryEntry, u64)> {
+        let mut backups = self.positions().rev().take(MAX_READ).chain(self.backups_of(id)).collect::<Vec<_>>();
+        backups.retain(|backup| self.history_of((*backup).into()) == Some(id));
+        let later = backups.iter().filter(|backup| self.stored(**backup).created_at >= since);
+        let backup = *later.min().or(backups.iter().max())?;
+        Some((self.entry(backup)?.clone(), self.stored(backup).created_at))
     }
 
     pub(super) fn entry(&self, backup: usize) -> Option<&HistoryEntry> {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Among, Timeline};
 use crate::repository::marks::{HoldReason, Mark, MarkKind};
+use crate::repository::role;
 
 /// Number of the newest holds that count for each reason.
 const NEWEST_HOLDS: usize = 3;
@@ -64,7 +65,9 @@ impl Timeline {
         let is_left = |mark: &Mark| self.find_backup(mark.backup_name()).is_none();
         self.marks.iter().filter(move |mark| match mark.kind {
             MarkKind::Reset | MarkKind::Accepted | MarkKind::Lost | MarkKind::Repaired => is_first(mark) && !has_loss,
-            MarkKind::Held(_) | MarkKind::WritesLost => is_left(mark),
+            MarkKind::Held(_) | MarkKind::WritesLost | MarkKind::InvalidManifest => is_left(mark),
+            MarkKind::Role => role::is_repeated(mark, &self.marks),
+            MarkKind::Policy | MarkKind::OriginalPolicy | MarkKind::Ended => false,
             // An event that outlived its receipt would be reported again.
             MarkKind::Reported | MarkKind::Shown => !self.marks.iter().any(|event| mark.is_receipt_of(event)),
             MarkKind::Event => is_left(mark) && !mark.awaits_job(&self.marks),

@@ -73,7 +73,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use self::backups::{BackupProblem, ManifestFacts};
 pub(super) use self::clusters::COMPARED_BACKUPS;
 pub use self::clusters::{Origin, Rivals};
-pub use self::histories::HistorySpan;
+pub use self::histories::{HistorySpan, NewestHistory};
 pub(crate) use self::latest::RESTORE_VERB;
 pub use self::ranges::{DamagedFile, Gap, Range, Span};
 pub use self::recorder::{Base, OpenRecording, Presence};
@@ -91,7 +91,7 @@ use super::foreign::Contents;
 use super::history::{HistoryFile, HistoryId};
 use super::marks::{Loss, Mark};
 use super::tail::Tail;
-use super::{Budget, DrillResult, StoredBackup};
+use super::{Budget, DrillResult, KeepRules, StoredBackup, policy, role};
 use crate::base::error::{Error, Result};
 use crate::base::option::Choice;
 use crate::storage::Location;
@@ -362,6 +362,21 @@ impl Timeline {
     /// Limits the change files that are read to check one piece of advice.
     pub fn set_advice_budget(&mut self, budget: Budget) {
         self.advice_budget = budget;
+    }
+
+    /// Returns the marks, except those for which a listed backup has a field.
+    pub fn marks(&self) -> &[Mark] {
+        &self.marks
+    }
+
+    /// Returns whether the repository is marked as a copy.
+    pub fn is_copy(&self) -> bool {
+        role::is_copy(&self.marks)
+    }
+
+    /// Returns what the policies keep that have pruned the repository, or `None` if it has stored none.
+    pub fn stored_policy(&self) -> Option<KeepRules> {
+        policy::stored_policy(&self.marks)
     }
 
     /// Returns the time at which the repository was listed.

@@ -92,7 +92,8 @@ impl Timeline {
         let last_shared = new.history.parent.map_or(1, |parent| parent.revision);
         last_shared < old.revision
             && old.history.cluster_id == new.history.cluster_id
-            && self.is_newer(after, before) == Some(true)
+            // `copy` can have raised a number since, only because the original had begun again.
+            && new.history.number > old.history.number
             && !self.is_restored_since(before, after)
     }
 

@@ -182,7 +182,7 @@ fn prune_of_a_copy_keeps_the_parts_of_merged_files() {
     let saves_parts = |seed: &u64| {
         let (world, product) = (World::generate(*seed, Writers::Present), Product::new());
         world.scene.files.write(&product.repository());
-        let (in_copy, in_original) = (product.count_pruned_files(true), product.count_pruned_files(false));
+        let (in_original, in_copy) = (product.count_pruned_files(false), product.count_pruned_files(true));
         in_copy == Some(0) && in_original > Some(0)
     };
     assert!(seeds().iter().any(saves_parts));

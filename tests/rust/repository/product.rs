@@ -214,7 +214,10 @@ impl Product {
     /// Prunes with the key, and keeps all backups. Returns the number of change files that would go.
     pub(crate) fn count_pruned_files(&self, is_copy: bool) -> Option<usize> {
         let (rules, identities) = (KeepRules { last: 1000, ..KeepRules::default() }, self.identities.clone());
-        let options = PruneOptions { rules, identities, dry_run: true, is_copy, ..PruneOptions::default() };
+        if is_copy {
+            self.open().mark_as_copy(TODAY).unwrap();
+        }
+        let options = PruneOptions { rules, identities, dry_run: true, ..PruneOptions::default() };
         // A merged file must be some minutes old by the clock of the file system.
         let later = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 3600;
         prune(&self.open(), &options, later, &NoProgress).ok().map(|report| report.change_files)

@@ -203,7 +203,7 @@ class Upkeep:
         failures: list[FailedStep] = []
         name = None if report.backup is None else _name_backup(report.backup)
         with noting_failure("prune", failures):
-            task = prune_task(self._store, self._settings.retention, confirmed=name, is_copy=is_copy)
+            task = prune_task(self._store, self._settings.retention, confirmed=name)
             report = replace(report, prune=await run(task))
         return replace(report, failed_steps=tuple(failures))
 

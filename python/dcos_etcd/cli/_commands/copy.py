@@ -46,6 +46,11 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     )
     shared.add_identity_flag(parser)
     add_encryption_flag(parser)
+    parser.add_argument(
+        "--allow-other-cluster",
+        action="store_true",
+        help="write to a copy whose backups are of a cluster with other members; pass it once after a rebuild",
+    )
     job_flags = _job.add_job_flags(
         parser,
         "The copy is checked after each run. With a --keep flag, it gets only the backups that it would keep, and the "
@@ -108,7 +113,8 @@ def _create_step(flags: argparse.Namespace) -> CopyJob:
 
     variables = read_variables if are_files(flags.from_env_file) else cache(read_variables)
     drill = DrillSettings(list(map(os.fspath, flags.identity or ())), flags.encryption_config) if flags.drill else None
-    return CopyJob(flags.original, flags.path, variables, _job.read_job_flags(flags), drill, flags.progress)
+    job = _job.read_job_flags(flags)
+    return CopyJob(flags.original, flags.path, variables, job, drill, flags.progress, flags.allow_other_cluster)
 
 
 @with_ping

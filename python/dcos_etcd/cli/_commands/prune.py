@@ -1,6 +1,7 @@
 """The command `dcos-etcdctl prune`: deletes old backups in a repository."""
 
 import argparse
+from functools import partial
 
 from dcos_etcd._commands.prune import prune_task
 from dcos_etcd._commands.retention import Retention
@@ -16,20 +17,27 @@ from dcos_etcd.cli._repository import open_repository
 def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_repository(parser)
     add_keep_flags(parser)
+    parser.add_argument(
+        "--accept",
+        metavar="CODE",
+        action="append",
+        default=[],
+        help="with shorter-policy, these rules replace those that have pruned the repository before",
+    )
     shared.add_identity_flag(parser)
     shared.add_output_flags(parser, "table", "json")
 
 
 def _run(flags: argparse.Namespace) -> int:
     path, retention = open_repository(flags.path).path, Retention(*read_keep_flags(flags).values())
-    shown = None
+    prune, shown = partial(prune_task, path, retention, identity=flags.identity, accept=flags.accept), None
     if not flags.yes:
-        plan = prune_task(path, retention, identity=flags.identity, dry_run=True).run()
+        plan = prune(dry_run=True).run()
         print_result(plan, flags.write_out, is_asked=flags.ask)
         shown = plan._list_deleted()
         if not (confirm(flags, has_work=bool(shown)) and shown):
             return DONE
-    print_result(prune_task(path, retention, identity=flags.identity, shown=shown).run(), flags.write_out)
+    print_result(prune(shown=shown).run(), flags.write_out)
     return DONE
 
 

@@ -12,7 +12,7 @@ use super::life::{COPY, Life, ORIGINAL, Serial};
 const GREEN_IS_NEWEST: &str = "if check is green, restore gives the newest saved data";
 const ONE_CHOICE: &str = "all commands choose the same data, or stop";
 const GREEN_COPY_IS_NEWEST: &str = "a green copy restores the newest data of both sides";
-const ORIGINAL_STAYS: &str = "copy prunes no repository into which a job writes";
+pub(super) const ORIGINAL_STAYS: &str = "copy prunes no repository into which a job writes";
 pub(super) const OTHER_CLUSTER_STAYS: &str = "copy changes no repository of another cluster";
 const POLICY_HOLDS: &str = "no unattended run deletes what an earlier policy keeps";
 const COPY_IS_REPAIRED: &str = "after verify and copy, each kept backup is as intact as in the original";
@@ -77,9 +77,7 @@ impl Life {
         self.expect(is_newest, GREEN_COPY_IS_NEWEST, || format!("#{newest:?}: {restored:?}"));
     }
 
-    pub(super) fn check_deletions(&mut self, site: usize, before: &[String], deleted: &[String], is_copy: bool) {
-        let has_job = self.sites[site].has_job;
-        self.expect(deleted.is_empty() || !(is_copy && has_job), ORIGINAL_STAYS, || format!("{deleted:?}"));
+    pub(super) fn check_deletions(&mut self, site: usize, before: &[String], deleted: &[String]) {
         let kept = self.sites[site].policies.iter().flat_map(|policy| self.kept_by(*policy, before));
         let lost: Vec<_> = kept.filter(|name| deleted.contains(name) && !self.harmed.contains(name)).collect();
         self.expect(lost.is_empty(), POLICY_HOLDS, || format!("{lost:?}"));

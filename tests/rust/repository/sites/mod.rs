@@ -17,17 +17,6 @@ use crate::seeds;
 /// Of this many lives, one has no fault at all.
 const HEALTHY_EVERY: u64 = 5;
 
-/// The invariants that the product still breaks.
-const KNOWN_FAULTS: &[&str] = &[
-    "if check is green, restore gives the newest saved data",
-    "a green copy restores the newest data of both sides",
-    "copy prunes no repository into which a job writes",
-    "copy changes no repository of another cluster",
-    "no unattended run deletes what an earlier policy keeps",
-    "after verify and copy, each kept backup is as intact as in the original",
-    "a healthy life stays green",
-];
-
 #[test]
 fn the_invariants_hold_after_each_operation() {
     let mut failed = BTreeMap::<_, Vec<_>>::new();
@@ -36,7 +25,6 @@ fn the_invariants_hold_after_each_operation() {
         for _ in 0..life.dice.number(8..=20) {
             life.step();
         }
-        life.faults.retain(|invariant, _| !KNOWN_FAULTS.contains(invariant));
         if life.faults.is_empty() {
             continue;
         }

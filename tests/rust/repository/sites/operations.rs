@@ -7,9 +7,10 @@ use dcos_etcd::commands::accept::{Acceptances, accept};
 use dcos_etcd::commands::copy::{CopyOptions, copy};
 use dcos_etcd::commands::list::ListOptions;
 use dcos_etcd::commands::prune::{KeepRules, PruneOptions, prune};
+use dcos_etcd::repository::IS_COPY;
 use dcos_etcd::repository::history::HistoryId;
 
-use super::invariants::{ADVICE_ENDS_ALERT, OTHER_CLUSTER_STAYS, TORN_LISTING_IS_QUIET};
+use super::invariants::{ADVICE_ENDS_ALERT, ORIGINAL_STAYS, OTHER_CLUSTER_STAYS, TORN_LISTING_IS_QUIET};
 use super::life::{COPY, DAY, HOUR, Life, ORIGINAL, OTHER_CLUSTER};
 use super::site::Site;
 use super::torn;
@@ -31,12 +32,14 @@ const ORDINARY: [(usize, Operation); 6] = [
     }),
 ];
 
-const TROUBLES: [(usize, Operation); 12] = [
+const TROUBLES: [(usize, Operation); 14] = [
     (3, Life::lose_repository),
     (3, Life::copy_back),
     (1, Life::merge_by_hand),
     (1, |life| _ = life.run_job(COPY)),
     (1, Life::shorten_policy),
+    (1, Life::adopt_policy),
+    (1, Life::mark_copy),
     (2, Life::set_clock_back),
     (1, Life::back_up_corrupt_member),
     (3, Life::corrupt_file),
@@ -76,8 +79,8 @@ impl Life {
         }
     }
 
-    /// Prunes without a person.
-    fn prune(&mut self, site: usize, options: &PruneOptions) {
+    /// Prunes without a person. Returns whether a backup was deleted.
+    fn prune(&mut self, site: usize, options: &PruneOptions) -> bool {
         let before = self.sites[site].backups();
         let result = prune(&self.sites[site].open(), options, self.seconds(), &NoProgress);
         let after = self.sites[site].backups();
@@ -89,23 +92,62 @@ impl Life {
                 result.as_ref().err()
             ));
         }
-        self.check_deletions(site, &before, &deleted, options.is_copy);
+        self.check_deletions(site, &before, &deleted);
         if result.is_ok() {
             self.sites[site].policies.push(options.rules);
+        }
+        !deleted.is_empty()
+    }
+
+    /// Runs the command that a job with shorter flags prints.
+    fn adopt_policy(&mut self) {
+        let site = self.pick_site();
+        let (repository, rules, now) = (self.sites[site].open(), self.policies[site], self.seconds());
+        let run = |adopts, dry_run| {
+            prune(&repository, &PruneOptions { rules, adopts, dry_run, ..Default::default() }, now, &NoProgress)
+        };
+        if run(true, false).is_ok() {
+            let warnings = run(false, true).unwrap().warnings;
+            self.expect(warnings.iter().all(|it| it.id.name() != "shorter-policy"), ADVICE_ENDS_ALERT, String::new);
+            self.sites[site].policies = vec![rules];
+            self.sites[COPY].carried.clear();
+            self.tell(&format!("{} adopts {}", self.sites[site].name(), describe(rules)));
+            self.check_site(site);
+        }
+    }
+
+    /// Runs the command that `copy` prints for a target without a mark.
+    fn mark_copy(&mut self) {
+        let (repository, names) = (self.sites[COPY].open(), vec![IS_COPY.to_owned()]);
+        let acceptances = Acceptances { names, ..Acceptances::default() };
+        if accept(&repository, &acceptances, &ListOptions::default(), self.seconds(), &NoProgress).is_ok() {
+            self.sites[COPY].has_job = false;
+            self.tell("the copy is marked");
+            let options = CopyOptions { dry_run: true, allow_other_cluster: true, ..CopyOptions::default() };
+            let plan = copy(&self.sites[ORIGINAL].open(), &repository, options, self.seconds(), &NoProgress);
+            self.expect(plan.map_or(true, |it| it.follows_original), ADVICE_ENDS_ALERT, String::new);
         }
     }
 
     /// Runs the job that copies. Returns whether the transfer has succeeded.
     fn run_copy(&mut self, from: usize, to: usize, rules: KeepRules) -> bool {
-        let options = CopyOptions { rules, is_known: self.sites[to].is_noted, ..CopyOptions::default() };
+        let options = CopyOptions { rules, ..CopyOptions::default() };
         let (source, target) = (self.sites[from].open(), self.sites[to].open());
         let result = copy(&source, &target, options, self.seconds(), &NoProgress);
         let outcome = result.as_ref().map(|it| (&it.backups, &it.repaired, &it.missed)).map_err(ToString::to_string);
         self.tell(&format!("copy to {} with {}: {outcome:?}", self.sites[to].name(), describe(rules)));
         let Ok(report) = result else { return false };
-        self.sites[to].is_noted |= report.follows_original;
+        self.sites[to].is_unverified |= self.sites[from].is_unverified;
+        match (from, to, report.follows_original) {
+            (ORIGINAL, COPY, true) if self.sites[from].has_job => {
+                self.sites[to].carried = self.sites[from].policies.clone()
+            }
+            (COPY, ORIGINAL, false) => self.sites[to].policies.extend(self.sites[from].carried.clone()),
+            _ => {}
+        }
         if report.follows_original && report.missed.is_empty() && rules != KeepRules::default() {
-            self.prune(to, &PruneOptions { rules, is_copy: true, ..PruneOptions::default() });
+            let has_deleted = self.prune(to, &PruneOptions { rules, ..PruneOptions::default() });
+            self.expect(!(has_deleted && self.sites[to].has_job), ORIGINAL_STAYS, String::new);
         }
         if to != OTHER_CLUSTER && self.check_site(to) && report.missed.is_empty() {
             self.check_green_copy(from, to);

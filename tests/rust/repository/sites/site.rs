@@ -40,15 +40,15 @@ pub(super) struct Site {
     pub(super) has_job: bool,
     /// True if a file was harmed that no `verify --all` has read since.
     pub(super) is_unverified: bool,
+    /// In a copy, the policies of its original.
+    pub(super) carried: Vec<KeepRules>,
     /// The policies that have pruned this repository, and that nobody has given up.
     pub(super) policies: Vec<KeepRules>,
-    /// True if a note in the home directory says that this is a copy.
-    pub(super) is_noted: bool,
 }
 
 impl Site {
     pub(super) fn new(path: PathBuf) -> Self {
-        Self { path, has_job: false, is_unverified: false, policies: Vec::new(), is_noted: false }
+        Self { path, has_job: false, is_unverified: false, carried: Vec::new(), policies: Vec::new() }
     }
 
     pub(super) fn name(&self) -> String {

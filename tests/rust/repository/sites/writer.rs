@@ -59,6 +59,8 @@ impl Life {
             repository.add_history(decision, self.seconds()).unwrap();
         }
         review.protect(&repository, &name).unwrap();
+        let past = (sight != Sight::WriteOnly).then(|| Past::read(&repository, self.seconds()).unwrap());
+        repository.mark_as_original(&name, past.as_ref()).unwrap();
         if sight == Sight::WithoutQuorum {
             repository.add_mark(&name, MarkKind::NoQuorum).unwrap();
         }

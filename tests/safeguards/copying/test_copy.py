@@ -2,44 +2,39 @@
 
 import json
 import os
+import re
 import shlex
 import shutil
 from datetime import timedelta
 from pathlib import Path
-from unittest import mock
 
 import pytest
 
 import dcos_etcd
-from dcos_etcd._commands.job import upkeep
 from dcos_etcd.testing import Cluster
-from safeguards.copies import ENCRYPT, NEWEST_ONLY, Copy, back_up, corrupt, redate
-from safeguards.jobs import Site
+from safeguards.copies import ENCRYPT, NAMES, NEWEST_ONLY, back_up, corrupt, redate
 from support.command_line import call_main
 from support.etcd.flags import QUICK_START
-from support.etcd.gateway import connect, delete_op, put_op
+from support.etcd.gateway import connect, delete_op
 from support.kubernetes.sealed import KEY, NEW, OLD, seal, write_config
 from support.stores.age import KEYS
 from support.stores.corruption import manifest_of
 from support.stores.fake_backups import add_drill_result
-from support.stores.http_server import FixedAnswerServer
 from support.waiting import wait_for_next_second
 
-NAMES = [b"/app/%02d" % number for number in range(40)]
+
+def change_digit(field):
+    def flip(found):
+        return found[1] + (b"1" if found[2] == b"0" else b"0")
+
+    return lambda text: re.sub(rb'(\n  "%s": ")(.)' % field, flip, text)
 
 
-@pytest.fixture
-def site(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    with Cluster(1, extra_args=QUICK_START) as cluster:
-        connect(cluster).transact([put_op(name, b"value") for name in NAMES])
-        yield Site(cluster, tmp_path / "original")
-
-
-@pytest.fixture
-def copy(site, tmp_path):
-    with FixedAnswerServer() as service:
-        yield Copy(site.path, tmp_path / "second", service)
+MANIFEST_FAULTS = {
+    "manifest of zeros": lambda text: bytes(len(text)),
+    "other hash in the manifest": change_digit(b"sha256"),
+    "other cluster in the manifest": change_digit(b"cluster_id"),
+}
 
 
 def grow(site):
@@ -110,7 +105,9 @@ def test_a_corrupt_backup_is_not_copied_and_replaces_no_good_one(site, copy, is_
 
 
 @pytest.mark.parametrize("is_large", [False, True])
-@pytest.mark.parametrize("fault", ["cut archive", "cut manifest", "no archive", "no manifest", "flipped bit"])
+@pytest.mark.parametrize(
+    "fault", ["cut archive", "cut manifest", "no archive", "no manifest", "flipped bit", *MANIFEST_FAULTS]
+)
 def test_a_broken_backup_is_repaired(site, copy, fault, is_large):
     if is_large:
         grow(site)
@@ -122,6 +119,9 @@ def test_a_broken_backup_is_repaired(site, copy, fault, is_large):
     if fault == "flipped bit":
         corrupt(file)
         assert call_main("verify", copy.path, "--all").returncode == 1
+    elif fault in MANIFEST_FAULTS:
+        file.write_bytes(MANIFEST_FAULTS[fault](file.read_bytes()))
+        call_main("verify", copy.path, "--all", copy.key)
     elif fault.startswith("cut"):
         os.truncate(file, 200)
     else:
@@ -130,6 +130,39 @@ def test_a_broken_backup_is_repaired(site, copy, fault, is_large):
     assert (copy.run(keep=()), copy.read_files()) == ([], whole)
     assert copy.report["repaired"] + copy.report["backups"] == [name]
     assert call_main("verify", copy.path, "--all").returncode == 0
+
+
+def test_an_old_manifest_is_repaired_once_verify_has_found_it(site, copy):
+    name, *_ = [dcos_etcd.backup(f"{site.path}/", **site.cluster.access).path.name.partition(".")[0] for _ in range(18)]
+    assert copy.run(keep=()) == []
+    manifest = copy.path / f"snapshots/{name}.json"
+    intact = manifest.read_bytes()
+    manifest.write_bytes(bytes(len(intact)))
+
+    assert call_main("verify", copy.path, "--all").returncode == 1
+
+    assert (copy.run(keep=()), manifest.read_bytes()) == ([], intact)
+
+
+def test_a_backup_that_was_deleted_as_corrupt_comes_back(site, copy):
+    keep, old, new = ["--keep-daily=14"], back_up(site), back_up(site)
+    assert copy.run(keep=keep) == []
+    corrupt(copy.path / "snapshots" / old.path.name)
+    assert call_main("verify", copy.path, "--all").returncode == 1
+    assert (call_main("prune", copy.path, *keep, "--yes").returncode, copy.names()) == (0, [new.name])
+
+    assert (copy.run(keep=keep), copy.names()) == ([], [old.name, new.name])
+
+
+def test_a_flipped_bit_in_the_header_of_the_encryption_is_found_by_the_drill_and_repaired(site, copy):
+    backup = back_up(site)
+    assert copy.run() == []
+    own = copy.path / "snapshots" / backup.path.name
+    own.write_bytes(own.read_bytes().replace(b"-> X25519 ", b"-> X25518 ", 1))
+
+    assert "drill-failed" in copy.run("--drill", copy.key)
+
+    assert (copy.run("--drill", copy.key), copy.report["repaired"]) == ([], [backup.name])
 
 
 def test_a_broken_backup_stays_unless_the_original_is_intact(site, copy):
@@ -194,7 +227,7 @@ def test_a_wiped_and_refilled_original_stops_the_pruning(site, copy, sign):
         if sign != "first backup":
             back_up(site)
         back_up(site, *NEWEST_ONLY)
-        assert "original-tampered" in copy.run()
+        assert "original-tampered" in copy.run(*["--allow-other-cluster"] * (sign == "other cluster"))
         newest = back_up(site, *NEWEST_ONLY)
 
     assert ("original-tampered" in copy.run(), copy.names()[0], len(copy.names())) == (True, good.name, 3)
@@ -242,50 +275,6 @@ def test_a_restore_after_a_wipe_offers_the_recorded_changes(site, copy):
         dcos_etcd.restore(copy.path, data_dir="restored")
 
 
-@pytest.mark.parametrize("is_current", [False, True])
-def test_swapped_paths_do_not_prune_the_original(site, copy, is_current):
-    for _ in range(2):
-        back_up(site)
-    assert copy.run(keep=()) == []
-    wait_for_next_second()
-    back_up(site)
-    if is_current:
-        assert copy.run(keep=()) == []
-
-    for _ in range(2):
-        done = call_main("copy", copy.path, site.path, *NEWEST_ONLY)
-        assert (done.returncode, "order of the two paths" in done.stderr) == (int(not is_current), not is_current)
-        assert ("is not pruned until a run brings it a newer backup" in done.stderr) == is_current
-
-    assert len(site.repository.list().snapshots) == 3
-
-
-def test_an_original_that_has_lost_its_newest_backup_is_no_failure_of_the_copy(site, copy):
-    first = back_up(site)
-    wait_for_next_second()
-    second = back_up(site)
-    assert copy.run(keep=()) == []
-    for file in site.path.glob(f"snapshots/{second.name}*"):
-        file.unlink()
-
-    assert "not pruned" not in copy.log
-    assert (copy.run("--strict"), copy.names()) == ([], [first.name, second.name])
-    assert "not pruned: check whether the original has lost backups" in copy.log
-    assert (copy.run(keep=()), "not pruned" in copy.log) == ([], False)
-
-
-def test_the_repository_of_another_cluster_is_not_taken_for_a_copy(site, copy):
-    with Cluster(1, extra_args=QUICK_START) as other:
-        dcos_etcd.backup(f"{copy.path}/", **other.access)
-    before = copy.read_files()
-    back_up(site)
-
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match="belongs to another cluster"):
-        dcos_etcd.copy(site.path, copy.path, keep_last=1)
-
-    assert copy.read_files() == before
-
-
 def test_a_wipe_is_noticed_if_the_manifests_have_no_comparison(site, copy):
     good = back_up(site)
     assert copy.run() == []
@@ -321,16 +310,6 @@ def test_a_backup_that_has_failed_its_drill_replaces_no_good_one(site, copy):
     assert (problems[good.name], problems[bad.name], problems.get(old.name)) == (None, "not-restorable", None)
 
 
-def test_a_copy_is_pruned_as_a_copy(site, copy):
-    """A merged file takes ten minutes to replace its parts. So a test of the core shows the effect."""
-    back_up(site)
-
-    with mock.patch.object(upkeep, "prune_task", wraps=upkeep.prune_task) as prune:
-        assert copy.run() == []
-
-    assert prune.call_args.kwargs["is_copy"]
-
-
 def test_a_backdated_backup_stops_the_pruning(site, copy):
     keep = ["--keep-yearly=2", "--keep-within=0"]
     yearly = redate(site, back_up(site), 2019)
@@ -349,19 +328,6 @@ def test_a_longer_retention_fetches_old_backups_without_an_alarm(site, copy):
     assert (copy.run(), copy.names()) == ([], [newest.name])
 
     assert (copy.run(keep=["--keep-yearly=2"]), copy.names()) == ([], [old, newest.name])
-
-
-def test_a_vanished_copy_is_not_begun_again(site, copy, tmp_path):
-    back_up(site)
-    assert copy.run() == []
-    copy.path.rename(tmp_path / "unmounted")
-
-    assert [copy.run()[0], copy.run()[0], copy.path.exists()] == ["copy-failed", "copy-failed", False]
-
-    program, note = shlex.split(copy.log.rpartition("run: ")[2].splitlines()[0])
-    assert program == "rm"
-    Path(note).unlink()
-    assert copy.run() == []
 
 
 def test_an_original_whose_archives_were_renamed_has_no_backup(site, copy):
