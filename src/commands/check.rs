@@ -108,6 +108,7 @@ pub fn check(
     if let Some(newest) = &check.newest {
         check.alarms.extend(identity_alarm(newest, &options.identities)?);
     }
+    check.warnings.push_each(WarningId::Store, repository.warn_about_mount());
     Ok(check)
 }
 

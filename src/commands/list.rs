@@ -58,6 +58,7 @@ pub fn list(repository: &Repository, options: &ListOptions, now: u64, progress: 
     for backup in listing.snapshots.iter_mut().filter(|backup| backup.pinned) {
         backup.pin_reason = repository.read_reason(&backup.name)?;
     }
+    listing.warnings.push_each(WarningId::Store, repository.warn_about_mount());
     Ok(listing)
 }
 

@@ -97,7 +97,7 @@ pub use self::survey::{Budget, Survey, is_refusal};
 pub use self::timeline::LATEST;
 use crate::base::error::{Error, Result};
 use crate::snapshot::file::member_dir;
-use crate::storage::disk::check_source_mounted;
+use crate::storage::disk::{check_mounted, warn_about_mount};
 use crate::storage::{Dir, Location};
 
 /// Directory of the archives and their manifests.
@@ -165,9 +165,14 @@ impl Repository {
         find(archive).or_else(|| find(&Location::local(archive.as_local()?.canonicalize().ok()?)))
     }
 
-    /// Returns an error if this is a local directory on a disk that is not mounted. Each listing begins here.
-    fn check_mounted(&self) -> Result<()> {
-        self.location.as_local().map_or(Ok(()), check_source_mounted)
+    /// Fails if this is a local directory that is missing or empty because its disk is not mounted.
+    pub fn check_mounted(&self) -> Result<()> {
+        self.location.as_local().map_or(Ok(()), check_mounted)
+    }
+
+    /// Returns a warning if this directory has files, although its disk is not mounted.
+    pub fn warn_about_mount(&self) -> Option<String> {
+        warn_about_mount(self.location.as_local()?)
     }
 
     fn catalog(&self) -> Result<Catalog> {
@@ -177,11 +182,11 @@ impl Repository {
             let message = "it is one file and not a repository; pass its directory, or check it with 'verify'";
             return Err(Error::io("listing", path)(std::io::Error::new(std::io::ErrorKind::NotADirectory, message)));
         }
-        self.check_mounted()?;
         let files = self.snapshots.list()?;
         if files.is_empty()
             && let Some(path) = self.location.as_local()
         {
+            check_mounted(path)?;
             fs::read_dir(path).map_err(Error::io("opening", path))?;
         }
         let mut catalog = Catalog::new(&files, |name| self.snapshots.join(name));

@@ -8,7 +8,7 @@ use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::storage::Location;
-use crate::storage::disk::check_source_mounted;
+use crate::storage::disk::check_mounted;
 use crate::storage::encryption::Identities;
 
 /// Returns the archive that `REPO/NAME` means. Any other location is returned as it is, without a request. The name of
@@ -18,7 +18,7 @@ use crate::storage::encryption::Identities;
 /// [`Error::Io`] if the location has the name of a backup, but is neither a file nor a backup of its directory, or if it
 /// is missing because its disk is not mounted.
 pub fn resolve_name(location: Location) -> Result<Location> {
-    location.as_local().filter(|path| !path.exists()).map_or(Ok(()), check_source_mounted)?;
+    location.as_local().filter(|path| !path.exists()).map_or(Ok(()), check_mounted)?;
     let name = location.file_name().filter(|name| parse_backup_name(name).is_some());
     let Some((name, dir)) = name.zip(location.parent()) else { return Ok(location) };
     if location.ends_with_slash() || location.as_local().is_some_and(|path| path.symlink_metadata().is_ok()) {

@@ -77,10 +77,12 @@ impl Dir {
     ///
     /// Each write begins here, so a disk that is unmounted under a running service is noticed too.
     pub fn ensure(&self) -> Result<()> {
-        self.0.check_mounted()?;
         match self.0.place() {
             Place::Local(path) => {
                 let is_new = !path.exists();
+                if is_new && let Some(repository) = path.parent() {
+                    super::disk::check_mounted(repository)?;
+                }
                 create_all(path)?;
                 if is_new && let Ok(created) = PinnedDir::open(path) {
                     hand_over(created.file(), path);

@@ -56,10 +56,10 @@ impl Location {
         }
     }
 
-    /// Returns the warnings about the meaning of a URL, and about checks of uploads that the credentials did not permit.
+    /// Returns the warnings about an unmounted disk, about the meaning of a URL, and about checks of uploads that the credentials did not permit.
     pub fn warnings(&self) -> Vec<String> {
         match self.place() {
-            Place::Local(_) => Vec::new(),
+            Place::Local(path) => Vec::from_iter(super::disk::warn_about_mount(path)),
             #[cfg(feature = "client")]
             Place::Remote(remote) => remote.warnings(),
         }
@@ -68,7 +68,7 @@ impl Location {
     /// Removes and returns the [`Self::warnings`].
     #[cfg(feature = "client")]
     pub fn take_warnings(&self) -> Vec<String> {
-        self.as_remote().map_or_default(Remote::take_warnings)
+        self.as_remote().map_or_else(|| self.warnings(), Remote::take_warnings)
     }
 
     /// Returns the location of a path on this machine, even if it looks like a URL.
@@ -78,11 +78,6 @@ impl Location {
             #[cfg(feature = "client")]
             remote: None,
         }
-    }
-
-    /// Returns an error if this is a local path on a disk that is not mounted.
-    pub fn check_mounted(&self) -> crate::base::error::Result<()> {
-        self.as_local().map_or(Ok(()), super::disk::check_mounted)
     }
 
     /// Returns the location of `name` in this directory.

@@ -21,10 +21,9 @@ impl PendingFile {
     /// Creates a local file, or starts to upload an object.
     ///
     /// # Errors
-    /// [`Error::ArchiveExists`]; [`Error::Io`] for a missing disk, directory, bucket or permission;
+    /// [`Error::ArchiveExists`]; [`Error::Io`] for a missing directory, bucket or permission;
     /// [`Error::InvalidArgument`] for the URL of a bucket.
     pub fn create(location: &Location) -> Result<Self> {
-        location.check_mounted()?;
         Self::start(location, false)
     }
 
@@ -46,7 +45,6 @@ impl PendingFile {
 
     /// Returns the errors of [`Self::create`], and writes nothing. The right to write to a store is not checked.
     pub fn check(location: &Location) -> Result<()> {
-        location.check_mounted()?;
         location.as_remote().map_or_else(|| check_new_file(&location.to_path()), ObjectUpload::check_name)
     }
 

@@ -62,18 +62,15 @@ def run(words, *arguments, **options):
         "backup disk/etcd/",
         "backup disk --keep-last=1",
         "backup disk/etcd/ --dry-run",
-        "backup disk/a.tar.zst",
-        "backup disk/a.tar.zst --dry-run",
         "record disk/etcd/",
         "copy {} disk/etcd/",
         "copy {} disk/etcd/ --dry-run",
-        "export {} disk/a.db",
         "restore {} --data-dir=disk",
         "restore {} --data-dir=disk/etcd --dry-run",
         "restore {} --data-dir=data --wal-dir=disk/wal",
     ],
 )
-def test_no_command_writes_to_the_mount_point(member, original, command):
+def test_no_repository_or_data_directory_begins_in_the_mount_point(member, original, command):
     flags = cluster_flags(member.access) if command.startswith(("backup", "record")) else []
 
     done = run([*command.format(original).split(), *flags])
@@ -110,14 +107,33 @@ def test_only_a_missing_disk_of_the_path_counts(original, line, prepare, path, i
 @pytest.mark.parametrize(
     "command", ["list disk/etcd/", "check disk/etcd", "restore disk/etcd --data-dir=data", "copy disk/etcd/ other/"]
 )
-def test_no_command_reads_a_repository_in_the_mount_point(original, command, has_stray):
+def test_only_a_repository_that_is_missing_in_the_mount_point_is_refused(original, command, has_stray):
     if has_stray:
         shutil.copytree(original, "disk/etcd")
 
     done = run(command.split())
 
     text = " ".join((done.stdout + done.stderr).split())
-    assert (done.returncode, REFUSAL in text, "move them out" in text) == (1, True, has_stray), text
+    assert done.returncode == int(not has_stray), text
+    assert REFUSAL in text or command.startswith("copy"), text
+
+
+@pytest.mark.parametrize("command", ["backup disk/a.tar.zst", "export {} disk/a.db", "backup disk/etcd/"])
+def test_a_stale_line_only_warns_where_nothing_begins(member, original, command):
+    shutil.copytree(original, "disk/etcd")
+    flags = cluster_flags(member.access) if command.startswith("backup") else []
+
+    done = run([*command.format(original).split(), *flags])
+
+    assert (done.returncode, REFUSAL in " ".join(done.stderr.split())) == (0, True), done.stderr
+
+
+def test_a_share_that_is_mounted_below_a_missing_disk_gets_backups(member):
+    done = run(
+        ["backup", "disk/share/etcd/", *cluster_flags(member.access)], prepare=f"mkdir disk/share && {MOUNT} disk/share"
+    )
+
+    assert (done.returncode, "not mounted" in done.stderr) == (0, False), done.stderr
 
 
 def test_a_stray_backup_can_be_restored_by_its_path(original):
@@ -135,9 +151,10 @@ def test_a_recorder_waits_for_a_disk_that_goes_missing(member):
         try:
             wait_until(lambda: list(Path("disk").glob("etcd/snapshots/*.json")))
             Path("fstab").write_text(f"/dev/sdz {Path.cwd()}/disk ext4 defaults\n")
+            Path("disk/etcd").rename("unmounted")
             revision = member.put("key", "without a disk")
             wait_until(lambda: REFUSAL in log.read_text())
-            Path("fstab").write_text("")
+            Path("unmounted").rename("disk/etcd")
         finally:
             recorder.terminate()
 

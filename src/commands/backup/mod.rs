@@ -400,7 +400,7 @@ fn choose_destination(
     if options.format.is_none_or(SnapshotFileFormat::is_indexed)
         && let Some(repository) = Repository::detect(location)
     {
-        location.check_mounted()?;
+        repository.check_mounted()?;
         let format = options.format.unwrap_or(SnapshotFileFormat { codec: Codec::Zstd, is_tar: true });
         return Ok((format, Some(repository)));
     }

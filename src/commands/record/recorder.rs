@@ -96,8 +96,8 @@ impl Recorder {
         let recipients = Recipients::parse(&options.backup.recipients)?;
         let connector = EndpointConnector::new(&options.backup.access)?.require_leader();
         let is_encrypted = !recipients.is_empty();
-        location.check_mounted()?;
         let repository = Repository::open(location);
+        repository.check_mounted()?;
         if options.backup.lacks_recipient() && repository.is_encrypted().map_err(explain_denied_listing)? {
             return Err(repository.plaintext_error());
         }

@@ -64,21 +64,20 @@ pub fn find_unmounted(path: &Path) -> Option<Volume> {
     })
 }
 
-/// Returns an error if `path` belongs on a volume that is not mounted.
-pub fn check_mounted(path: &Path) -> Result<()> {
-    find_unmounted(path).map_or(Ok(()), |volume| Err(Error::io("writing to", path)(io::Error::other(volume.explain()))))
+/// Fails if a directory is missing or empty because its volume is not mounted, so that no repository and no data directory
+/// begins there. One that has files passes: a stale line must not lock anybody out of the only backups.
+pub fn check_mounted(dir: &Path) -> Result<()> {
+    let has_files = || fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some());
+    match find_unmounted(dir).filter(|_| !has_files()) {
+        Some(volume) => Err(Error::io("opening", dir)(io::Error::new(io::ErrorKind::NotFound, volume.explain()))),
+        None => Ok(()),
+    }
 }
 
-/// Does the same as [`check_mounted`] before a read. Backups in the mount point are not those of the disk, so they must
-/// not pass for the newest ones.
-pub fn check_source_mounted(path: &Path) -> Result<()> {
-    let Some(volume) = find_unmounted(path) else { return Ok(()) };
-    let mut message = volume.explain();
-    if fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some()) {
-        message += ". The files that are there now are on another disk. To use them, move them out of the mount point, or \
-                    pass the path of one backup file";
-    }
-    Err(Error::io("opening", path)(io::Error::other(message)))
+/// Returns a warning if `path` belongs on a volume that is not mounted.
+pub fn warn_about_mount(path: &Path) -> Option<String> {
+    let volume = find_unmounted(path)?;
+    Some(format!("{} may not be the one that you mean, because {}", path.display(), volume.explain()))
 }
 
 /// Follows the symbolic links in an absolute path. A link to an unmounted disk is broken, so `canonicalize` would fail.

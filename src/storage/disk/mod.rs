@@ -35,7 +35,7 @@ mod sync;
 mod temp_files;
 
 pub use dir_destination::{DirDestination, is_in_temp_dir, list_content, lock_dir, remove_leftovers};
-pub use fstab::{Volume, check_mounted, check_source_mounted, find_unmounted};
+pub use fstab::{Volume, check_mounted, find_unmounted, warn_about_mount};
 pub use new_file::{NewFile, check_writable};
 pub use pinned_dir::{PinnedDir, open_in, open_trusted};
 pub use private_dir::create_all;
