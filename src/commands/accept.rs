@@ -33,12 +33,13 @@ pub fn accept(
         return Ok(Vec::new());
     }
     let mut survey = Survey::new(repository, &options.identities, now, progress)?;
-    let resets = survey.ask(Timeline::resets)?;
+    let resets = survey.ask(|timeline| timeline.health().resets())?;
     let timeline = survey.timeline();
-    let resets: Vec<_> = resets.iter().map(|reset| timeline.reset_name(*reset)).collect();
-    let is_reset = |name: &&String| resets.contains(&name.as_str()) || timeline.is_accepted(name);
+    let health = timeline.health();
+    let resets: Vec<_> = resets.iter().map(|reset| health.reset_name(*reset)).collect();
+    let is_reset = |name: &&String| resets.contains(&name.as_str()) || timeline.health().is_accepted(name);
     let (mut reset_names, mut other_names): (Vec<_>, Vec<_>) = acceptances.names.iter().partition(is_reset);
-    reset_names.retain(|name| !timeline.is_accepted(name));
+    reset_names.retain(|name| !timeline.health().is_accepted(name));
     if let Some(name) = reset_names.first().filter(|_| timeline.is_foreign()) {
         return Err(Error::invalid_argument(format!(
             "{ACCEPT} {name}: nothing is written next to the backups of another tool. Move the backups before the reset \
@@ -51,7 +52,7 @@ pub fn accept(
             format!("{ACCEPT} {IS_COPY}: {} has no backup of dcos-etcdctl; check the path", repository.location());
         return Err(Error::invalid_argument(message));
     }
-    other_names.retain(|name| !Sighting::parse(name).is_some_and(|sighting| timeline.has_accepted(&sighting)));
+    other_names.retain(|name| !Sighting::parse(name).is_some_and(|sighting| timeline.health().has_accepted(&sighting)));
     if !other_names.is_empty() {
         let open = check(repository, options, MaxAges::default(), now, progress)?.acceptable;
         let mut seen = other_names.iter().filter(|name| !is_missed_backup(name, timeline));

@@ -56,7 +56,11 @@ impl Alarm {
 
     /// Creates an alert that an operator can accept, or `None` if that was done. `message` ends with the condition for that.
     fn acceptable(id: AlertId, message: &str, sighting: Sighting, timeline: &Timeline) -> Option<Self> {
-        (!timeline.has_accepted(&sighting)).then(|| Self { id, message: message.to_owned(), sighting: Some(sighting) })
+        (!timeline.health().has_accepted(&sighting)).then(|| Self {
+            id,
+            message: message.to_owned(),
+            sighting: Some(sighting),
+        })
     }
 }
 
@@ -65,7 +69,7 @@ fn add_commands(alarms: &mut [Alarm], timeline: &Timeline) {
     let open: Vec<_> = alarms.iter().filter_map(|alarm| Some((alarm.id, alarm.sighting.clone()?))).collect();
     for alarm in alarms.iter_mut().filter(|alarm| alarm.sighting.is_some()) {
         let alike = open.iter().filter(|(id, _)| *id == alarm.id).map(|(_, sighting)| sighting);
-        alarm.message += &timeline.advise_acceptance(alike);
+        alarm.message += &timeline.health().advise_acceptance(alike);
     }
 }
 
@@ -122,9 +126,9 @@ fn judge(timeline: &Timeline, max_ages: MaxAges) -> Check {
     alarms.extend(age_alarm(timeline, newest, max_ages.data));
     alarms.extend(max_ages.drill.and_then(|max_age| drill_alarm(timeline, last_drill, max_age)));
     alarms.extend(change_alarms(timeline));
-    alarms.extend(timeline.reset_alarm().map(|message| Alarm::new(AlertId::ClusterReset, message)));
-    alarms.extend(timeline.rivals().and_then(|rivals| cluster_alarm(timeline, &rivals)));
-    let rivals = newest.and_then(|newest| timeline.warn_about_rivals(newest));
+    alarms.extend(timeline.health().reset_alarm().map(|message| Alarm::new(AlertId::ClusterReset, message)));
+    alarms.extend(timeline.health().rivals().and_then(|rivals| cluster_alarm(timeline, &rivals)));
+    let rivals = newest.and_then(|newest| timeline.health().warn_about_rivals(newest));
     alarms.extend(rivals.map(|message| Alarm::new(AlertId::SecondCluster, message)));
     alarms.extend(newest.and_then(|newest| unchecked_alarm(timeline, newest)));
     if alarms.iter().all(|alarm| alarm.id.is_about_age()) {
@@ -148,7 +152,7 @@ fn judge(timeline: &Timeline, max_ages: MaxAges) -> Check {
             max_ages.data.is_some()
                 && foreign.is_some_and(|backup| timeline.stored(backup).time_source == TimeSource::Modified),
         ),
-        ("clusters", foreign.is_some_and(|backup| !timeline.knows_clusters(backup))),
+        ("clusters", foreign.is_some_and(|backup| !timeline.health().knows_clusters(backup))),
         ("change-data", has_changes),
         ("change-files", timeline.unchecked_files() > 0),
         ("recording", has_changes && !timeline.is_foreign() && timeline.saved_until().is_none()),
@@ -163,7 +167,7 @@ fn judge(timeline: &Timeline, max_ages: MaxAges) -> Check {
         warnings.push(WarningId::NoQuorum, message);
     }
     let mut acceptable: Vec<_> = alarms.iter().filter_map(|alarm| alarm.sighting.clone()).collect();
-    for state in timeline.open_states() {
+    for state in timeline.health().open_states() {
         warnings.extend([state.warning]);
         acceptable.push(state.sighting);
     }
@@ -183,10 +187,11 @@ fn judge(timeline: &Timeline, max_ages: MaxAges) -> Check {
 /// Returns an alarm if a restore refuses the newest data, so that a green check always means that it does not.
 fn refusal_alarm(timeline: &Timeline) -> Option<Alarm> {
     // The first backup of a new recording may still be running, and a wiped original has a warning that fails the check.
-    if timeline.newest_baseless().is_some() || timeline.tampering_warning().is_some() {
+    if timeline.newest_baseless().is_some() || timeline.health().tampering_warning().is_some() {
         return None;
     }
-    let error = timeline.select_newest().and_then(|plan| timeline.require_newest(&plan, "restore with")).err()?;
+    let error =
+        timeline.select_newest().and_then(|plan| timeline.adviser().require_newest(&plan, "restore with")).err()?;
     Some(Alarm::new(AlertId::RestoreRefused, format!("a restore of the newest data would stop: {error}")))
 }
 

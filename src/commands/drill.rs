@@ -196,11 +196,11 @@ fn choose(timeline: &Timeline, repository: &Location, selection: Selection, rand
 /// Plans the data that a restore takes by default. An error means that no drill is possible, so that no result is stored.
 fn plan_newest(timeline: &Timeline, repository: &Location) -> Result<DrillPlan> {
     let (plan, moment) = (timeline.select_newest()?, DrillPlan::of(repository));
-    timeline.require_no_reset(&plan, "pass")?;
-    timeline.require_no_doubt(&plan, "pass")?;
-    if let Some(shortfall) = timeline.shortfall(&plan) {
+    timeline.adviser().require_no_reset(&plan, "pass")?;
+    timeline.adviser().require_no_doubt(&plan, "pass")?;
+    if let Some(shortfall) = timeline.adviser().shortfall(&plan) {
         let revision = shortfall.revision;
-        return match timeline.refuse_shortfall(shortfall, "pass") {
+        return match timeline.adviser().refuse_shortfall(shortfall, "pass") {
             error if error.is_damage() => Ok(DrillPlan { revision, failure: Some(error.to_string()), ..moment }),
             // A missing file may still be written or copied, and the alert of a stored failure would outlast that.
             error => Err(error),
@@ -213,7 +213,7 @@ fn plan_newest(timeline: &Timeline, repository: &Location) -> Result<DrillPlan> 
     // The time chooses the timeline. The restore looks only at the files up to it.
     let at = Some(timeline.fixed_time(&plan)).filter(|at| unreached.is_none() && !is_future(*at, timeline.now()));
     let hides_reset = timeline.last_incr().is_some() && at.is_some_and(|at| timeline.is_before_reset(at));
-    let warnings = Vec::from_iter(hides_reset.then(|| timeline.reset_alarm()).flatten());
+    let warnings = Vec::from_iter(hides_reset.then(|| timeline.health().reset_alarm()).flatten());
     Ok(DrillPlan { at, revision: Some(revision), is_recorded: true, warnings, ..moment })
 }
 
@@ -225,12 +225,16 @@ fn plan_backup(timeline: &Timeline, repository: &Location, plan: Plan) -> Result
         let message = format!(
             "the newest backup {} was not tested, because its archive or its manifest is incomplete. {}",
             stored.name,
-            timeline.advise_instead_of(plan.backup, None)
+            timeline.adviser().advise_instead_of(plan.backup, None)
         );
         return Err(Error::NeedsChoice { path: repository.to_path(), message });
     }
     require_readable(timeline, plan.backup)?;
-    let doubts = timeline.warn_about_reset(&plan, "pass").into_iter().chain(timeline.warn_about_sharing(plan.backup));
+    let doubts = timeline
+        .health()
+        .warn_about_reset(&plan, "pass")
+        .into_iter()
+        .chain(timeline.health().warn_about_sharing(plan.backup));
     let warnings = plan.warnings.into_iter().chain(doubts).collect();
     Ok(DrillPlan { backup: Some(stored.name.clone()), warnings, ..DrillPlan::of(&stored.location) })
 }

@@ -79,11 +79,11 @@ pub(super) fn survey<'a>(
 
 fn describe(timeline: &Timeline) -> Listing {
     // The files of older backups are checked only if a range begins with them.
-    let rivals = timeline.newest(Among::Good).and_then(|newest| timeline.warn_about_rivals(newest));
-    let rivals = rivals.or_else(|| timeline.sharing_warning());
+    let rivals = timeline.newest(Among::Good).and_then(|newest| timeline.health().warn_about_rivals(newest));
+    let rivals = rivals.or_else(|| timeline.health().sharing_warning());
     let hint = timeline.hint().map(|hint| format!("there is no backup at this path. {hint}"));
     let mut snapshots = timeline.all_backups();
-    for (held, reasons) in timeline.holds() {
+    for (held, reasons) in timeline.health().holds() {
         if let Some(backup) = snapshots.iter_mut().find(|backup| backup.name == timeline.stored(held).name) {
             backup.set_holds(reasons);
         }
@@ -91,9 +91,9 @@ fn describe(timeline: &Timeline) -> Listing {
     let mut warnings = Warnings::default();
     warnings.push_each(WarningId::FilesUnlisted, timeline.remarks().to_vec());
     warnings.push_each(WarningId::SecondCluster, rivals);
-    warnings.push_each(WarningId::ClusterReset, timeline.reset_alarm());
+    warnings.push_each(WarningId::ClusterReset, timeline.health().reset_alarm());
     warnings.push_each(WarningId::OtherBackups, hint);
-    warnings.extend(timeline.open_states().map(|state| state.warning));
+    warnings.extend(timeline.health().open_states().map(|state| state.warning));
     Listing {
         snapshots,
         drills: timeline.drills().to_vec(),

@@ -158,7 +158,9 @@ fn search<'a, T>(
         // A slow store must not delay the report of a restore that is finished.
         let looked = is_member.then(|| search.look_for_other_data());
         let guard = match search.planned().filter(|_| is_guarded && request.selection.is_latest()) {
-            Some((survey, plan)) => survey.ask(|timeline| timeline.guard_keys(plan, request.policy.verb()))?,
+            Some((survey, plan)) => {
+                survey.ask(|timeline| timeline.adviser().guard_keys(plan, request.policy.verb()))?
+            }
             None => None,
         };
         match search.open().and_then(|source| {
@@ -185,8 +187,8 @@ fn search<'a, T>(
 fn explain_reset(search: &mut Search<'_>, request: Request<'_>, progress: &dyn Progress) -> Option<String> {
     let explain = |survey: &mut Survey<'_>, backup| {
         // After a failed read, the names of the files still show a reset.
-        let asked = survey.ask(|timeline| timeline.explain_resets(backup, "pass"));
-        asked.unwrap_or_else(|_| survey.timeline().explain_resets(backup, "pass"))
+        let asked = survey.ask(|timeline| timeline.health().explain_resets(backup, "pass"));
+        asked.unwrap_or_else(|_| survey.timeline().health().explain_resets(backup, "pass"))
     };
     if let Some((survey, plan)) = search.planned() {
         return explain(survey, plan.backup);
@@ -245,8 +247,8 @@ fn begin<'a>(request: &mut Request<'a>, progress: &'a dyn Progress) -> Result<Se
     let mut search = Search::new(location, selection, identities, progress)?;
     request.selection = search.selection();
     match (search.survey().map(Survey::timeline_mut), policy) {
-        (Some(timeline), Policy::Read) if location.as_local().is_none() => timeline.set_advice_budget(Budget::SMALL),
-        (Some(timeline), Policy::Check) => timeline.offer_paths(),
+        (Some(timeline), Policy::Read) if location.as_local().is_none() => timeline.wording.budget = Budget::SMALL,
+        (Some(timeline), Policy::Check) => timeline.wording.has_flags = false,
         (Some(timeline), Policy::Cluster) if request.selection.is_latest() => timeline.skip_bad_backups(),
         _ => {}
     }
@@ -264,7 +266,7 @@ fn highest_revision(
         let path = survey.repository().location().to_path();
         let waiting = match policy {
             Policy::Member { peers: Some(peers), .. } => {
-                survey.ask(|timeline| timeline.waiting_origin(peers.own_urls)).ok().flatten()
+                survey.ask(|timeline| timeline.health().waiting_origin(peers.own_urls)).ok().flatten()
             }
             _ => None,
         };
@@ -294,8 +296,11 @@ fn review(survey: &mut Survey<'_>, plan: &mut Plan, request: Request<'_>) -> Res
     let (selection, verb) = (request.selection, request.policy.verb());
     if selection.is_latest() {
         survey.ask(|timeline| match request.policy {
-            Policy::Cluster => timeline.require_no_doubt(plan, verb).and_then(|()| timeline.require_whole(plan, verb)),
-            _ => timeline.require_newest(plan, verb),
+            Policy::Cluster => timeline
+                .adviser()
+                .require_no_doubt(plan, verb)
+                .and_then(|()| timeline.adviser().require_whole(plan, verb)),
+            _ => timeline.adviser().require_newest(plan, verb),
         })??;
     }
     match request.policy {
@@ -309,19 +314,19 @@ fn review(survey: &mut Survey<'_>, plan: &mut Plan, request: Request<'_>) -> Res
             if (selection.is_latest() && plan.changes.is_some()) || (peers.is_age && selection.revision.is_none()) {
                 let fixed = match selection.time() {
                     Some(at) => format!("{REPEAT} {}", AT.text(&format_rfc3339(at))),
-                    None => survey.ask(|timeline| timeline.advise_fixed(plan, REPEAT))?,
+                    None => survey.ask(|timeline| timeline.adviser().advise_fixed(plan, REPEAT))?,
                 };
                 warnings.push(format!(
                     "this command can choose other data when it runs again, and members with different data form no \
                      cluster: {fixed}"
                 ));
             }
-            Ok((warnings, survey.ask(|timeline| timeline.history_time(plan))?))
+            Ok((warnings, survey.ask(|timeline| timeline.adviser().history_time(plan))?))
         }
         Policy::Cluster => {
             let mut warnings = Vec::from_iter(review_backup(survey, plan, selection)?);
             if selection.is_latest() {
-                warnings.extend(survey.ask(|timeline| timeline.warn_about_restore(plan))?);
+                warnings.extend(survey.ask(|timeline| timeline.health().warn_about_restore(plan))?);
             }
             Ok((warnings, Some(survey.ask(|timeline| timeline.fixed_time(plan))?)))
         }
@@ -358,7 +363,7 @@ fn review_backup(survey: &mut Survey<'_>, plan: &Plan, selection: Selection) -> 
 /// members, and that still waits for this one. This member can join it only with the data that they have restored.
 fn join_waiting_cluster(survey: &mut Survey<'_>, plan: &mut Plan, peers: Peers<'_>) {
     // A manifest that can't be read gives a warning later.
-    let Ok(Some(origin)) = survey.ask(|timeline| timeline.waiting_origin(peers.own_urls)) else { return };
+    let Ok(Some(origin)) = survey.ask(|timeline| timeline.health().waiting_origin(peers.own_urls)) else { return };
     let Origin { backup, cluster_id } = origin;
     let recorded = survey.ask(|timeline| timeline.plan_end(backup)).ok().filter(|end| end.changes.is_some());
     let (timeline, repository) = (survey.timeline(), survey.repository());

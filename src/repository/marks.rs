@@ -200,8 +200,13 @@ impl Mark {
             }
             MarkKind::Held(HoldReason::KeysDeleted) => linked.is_none_or(|count| count.parse::<u64>().is_ok()),
             MarkKind::WritesLost => linked.is_some_and(|revision| revision.parse::<i64>().is_ok()),
-            MarkKind::Event | MarkKind::Reported | MarkKind::Shown | MarkKind::Acceptance => linked.is_some(),
-            MarkKind::Role | MarkKind::Policy | MarkKind::OriginalPolicy => linked.is_some(),
+            MarkKind::Event
+            | MarkKind::Reported
+            | MarkKind::Shown
+            | MarkKind::Acceptance
+            | MarkKind::Role
+            | MarkKind::Policy
+            | MarkKind::OriginalPolicy => linked.is_some(),
             _ => linked.is_none(),
         };
         is_valid.then(|| Self { kind, place, file_name: file_name.to_owned(), linked: linked.map(str::to_owned) })

@@ -74,7 +74,8 @@ impl Repository {
         let mut survey = Survey::of_catalog(self, &identities, now_seconds(), &NoProgress)?;
         let listed = survey.ask(|timeline| describe(timeline, name))?;
         let has_files = listed.as_ref().is_some_and(|backup| backup.holds.iter().any(|reason| reason.is_for_files()));
-        let replaced = if has_files { survey.ask(Timeline::replaced_file_marks)? } else { Vec::new() };
+        let replaced =
+            if has_files { survey.ask(|timeline| timeline.health().replaced_file_marks())? } else { Vec::new() };
         let marks: Vec<_> = survey.timeline().marks_of(name).collect();
         let is_left = pin.is_none() && marks.iter().any(|mark| mark.kind == MarkKind::Pin);
         let unlisted = survey.timeline().unlisted().iter().any(|it| it.name == *name && it.pinned && pin.is_none());
@@ -113,6 +114,6 @@ fn describe(timeline: &Timeline, name: &str) -> Option<StoredBackup> {
     let backup = timeline.find_backup(name)?;
     let _wanted = timeline.is_good(backup);
     let mut described = timeline.described(backup);
-    described.set_holds(timeline.holds().remove(&backup).unwrap_or_default());
+    described.set_holds(timeline.health().holds().remove(&backup).unwrap_or_default());
     Some(described)
 }

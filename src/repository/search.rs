@@ -111,7 +111,7 @@ impl<'a> Search<'a> {
             let survey = survey.ok().filter(|survey| survey.timeline().has_changes_before(u64::MAX));
             search.base = survey.as_ref().and_then(|survey| survey.timeline().find_archive(&name));
             search.survey = survey.filter(|_| search.base.is_some());
-            search.survey.iter_mut().for_each(|survey| survey.timeline_mut().name_in_advice());
+            search.survey.iter_mut().for_each(|survey| survey.timeline_mut().wording.names_repository = true);
         }
         Ok(search)
     }
@@ -121,7 +121,7 @@ impl<'a> Search<'a> {
         if let Some(at) = self.selection.time() {
             survey.reach_back(at)?;
         }
-        survey.timeline_mut().set_choice(self.selection.choice);
+        survey.timeline_mut().wording.choice = self.selection.choice;
         Ok(survey)
     }
 
@@ -289,14 +289,14 @@ impl<'a> Search<'a> {
         };
         self.sharing = survey.sharing(Some(plan.backup));
         // The backups can show a reset even if the changes can't be read.
-        changes.and(survey.ask(|timeline| timeline.warn_about_reset(plan, ""))).map(drop)
+        changes.and(survey.ask(|timeline| timeline.health().warn_about_reset(plan, ""))).map(drop)
     }
 
     /// Returns the warnings that the last source follows a reset, or that two clusters share its repository.
     pub(super) fn warn_about_risks(&self, verb: &str) -> Vec<String> {
         let Some((survey, plan)) = self.survey.as_ref().zip(self.plan.as_ref()) else { return Vec::new() };
         let sharing = self.sharing.as_ref().map(|sharing| sharing.warning.clone());
-        survey.timeline().warn_about_reset(plan, verb).into_iter().chain(sharing).collect()
+        survey.timeline().health().warn_about_reset(plan, verb).into_iter().chain(sharing).collect()
     }
 
     /// Returns the other warnings about the last source, which ends at `revision`. Reads no file. `looked` is the result of
@@ -320,7 +320,7 @@ impl<'a> Search<'a> {
             Ok(()) => Vec::new(),
         };
         warnings.extend(plan.warnings.iter().cloned());
-        warnings.extend(timeline.warn_about_avoided_files(plan));
+        warnings.extend(timeline.adviser().warn_about_avoided_files(plan));
         warnings
     }
 
@@ -334,7 +334,7 @@ impl<'a> Search<'a> {
 pub(super) fn advise_instead_of(survey: &mut Survey<'_>, bad: usize, at: Option<u64>) -> String {
     // Without the change files, an older backup can still be named.
     let _ = survey.add_changes();
-    let advice = survey.ask(|timeline| timeline.advise_instead_of(bad, at));
+    let advice = survey.ask(|timeline| timeline.adviser().advise_instead_of(bad, at));
     advice.unwrap_or_else(|error| format!("The search for an older good backup has failed: {error}"))
 }
 
@@ -382,7 +382,7 @@ pub fn newest_archive(location: &Location, identities: &Identities, progress: &d
         warnings.extend(location.warnings());
         return Ok(Archive { location: location.clone(), warnings, advice: None });
     };
-    let reset = survey.ask(|timeline| timeline.warn_about_reset(plan, "pass"))?;
+    let reset = survey.ask(|timeline| timeline.health().warn_about_reset(plan, "pass"))?;
     plan.warnings.extend(reset);
     plan.warnings.extend(survey.warn_about_sharing(Some(plan.backup)));
     let timeline = survey.timeline();

@@ -272,7 +272,7 @@ impl<'a> Survey<'a> {
     /// Returns [`Timeline::sharing`] likewise. A failed read must not prevent a restore, so it gives a warning too.
     pub(super) fn sharing(&mut self, backup: Option<usize>) -> Option<Sharing> {
         let backup = backup.or(self.timeline.positions().next_back())?;
-        self.ask(|timeline| timeline.sharing(backup)).unwrap_or_else(|error| {
+        self.ask(|timeline| timeline.health().sharing(backup)).unwrap_or_else(|error| {
             Some(Sharing::unknown(format!("can't check whether a second cluster uses this repository: {error}")))
         })
     }

@@ -8,7 +8,6 @@ use crate::base::progress::NoProgress;
 use crate::base::warning::{Warning, WarningId};
 use crate::client::Connection;
 use crate::repository::marks::MarkKind;
-use crate::repository::timeline::Timeline;
 use crate::repository::{Admission, Repository, Survey, backup_name};
 use crate::snapshot::file::Manifest;
 use crate::storage::encryption::Identities;
@@ -46,17 +45,17 @@ impl ResetCheck {
             let identities = Identities::default();
             let mut survey = Survey::of_own(repository, &identities, now_seconds(), &NoProgress)?;
             if let Some(backup) = survey.timeline().find_backup(&name) {
-                for reset in survey.ask(|timeline| timeline.unmarked_repairs(backup))? {
+                for reset in survey.ask(|timeline| timeline.health().unmarked_repairs(backup))? {
                     repository.link_mark(&name, MarkKind::Repaired, &reset)?;
                 }
             }
             // A fall stays in the names for as long as its backups do. That is no reason to list all changes each time.
-            if !self.has_new_history && survey.ask(Timeline::reset_alarm)?.is_none() {
+            if !self.has_new_history && survey.ask(|timeline| timeline.health().reset_alarm())?.is_none() {
                 return Ok(None);
             }
             // The old data ends with the last recorded change, and not with the last backup.
             let listed = survey.add_changes();
-            let alarm = survey.ask(Timeline::reset_alarm)?;
+            let alarm = survey.ask(|timeline| timeline.health().reset_alarm())?;
             if alarm.is_some() { Ok(alarm) } else { listed.map(|()| None) }
         };
         match (self.may_follow_reset || self.has_new_history).then(explain)? {

@@ -3,7 +3,6 @@
 use crate::base::clock::now_seconds;
 use crate::base::progress::NoProgress;
 use crate::base::warning::Warnings;
-use crate::repository::timeline::Timeline;
 use crate::repository::{Repository, Survey};
 use crate::storage::encryption::Identities;
 
@@ -13,7 +12,7 @@ use crate::storage::encryption::Identities;
 pub(super) fn add(repository: &Repository, warnings: &mut Warnings) {
     let identities = Identities::default();
     let survey = Survey::of_catalog(repository, &identities, now_seconds(), &NoProgress);
-    let states = survey.and_then(|mut survey| survey.ask(Timeline::states));
+    let states = survey.and_then(|mut survey| survey.ask(|timeline| timeline.health().states()));
     let states = states.inspect_err(|error| log::info!("the older backups were not read: {error}")).unwrap_or_default();
     for state in &states {
         warnings.remove(state.warning.id);

@@ -55,7 +55,6 @@ pub use self::versions::Versions;
 use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::repository::KeyHash;
-use crate::repository::timeline::Timeline;
 pub use crate::repository::timeline::Window;
 use crate::snapshot::schema::KeyVersion;
 use crate::storage::Location;
@@ -251,7 +250,7 @@ pub fn log(
     (log.gaps, log.damaged) = source.list_flaws(window);
     match &mut source {
         Source::Recorded { survey, notes, .. } => {
-            let reset = survey.ask(Timeline::reset_alarm)?;
+            let reset = survey.ask(|timeline| timeline.health().reset_alarm())?;
             let sharing = survey.warn_about_sharing(None);
             let timeline = survey.timeline();
             (log.is_recorded, log.warnings) = (true, timeline.remarks().to_vec());

@@ -32,7 +32,7 @@ pub(super) fn find_distant(timeline: &Timeline, options: &PruneOptions) -> Vec<u
     let mut distant: Vec<_> =
         timeline.positions().filter(|backup| timeline.stored(*backup).created_at < start).collect();
     if !distant.is_empty() {
-        let held = timeline.holds();
+        let held = timeline.health().holds();
         let is_explained = |backup: &usize| timeline.stored(*backup).pinned || held.contains_key(backup);
         distant.retain(|backup| !is_explained(backup) && timeline.described(*backup).problem.is_none());
     }

@@ -123,8 +123,8 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     let Findings { mut warnings, hopeless, fallbacks } =
         timed!("checking the newest backup", check_newest(survey, &rules))?;
     // Any of the older backups may be the one to restore, and the later ones have the only copy of the new writes.
-    let reset = survey.ask(Timeline::reset_alarm)?;
-    let tampering = survey.ask(Timeline::tampering_warning)?;
+    let reset = survey.ask(|timeline| timeline.health().reset_alarm())?;
+    let tampering = survey.ask(|timeline| timeline.health().tampering_warning())?;
     let freeze = reset.as_ref().map(|_| "open-reset").or(tampering.as_ref().map(|_| "open-tampering"));
     warnings.push_each(WarningId::ClusterReset, reset);
     warnings.extend(tampering);
@@ -240,9 +240,9 @@ fn check_newest(survey: &mut Survey<'_>, rules: &KeepRules) -> Result<Findings> 
         check_group(survey, &backups, 0, rules, &mut findings)?;
     }
     // No later backup replaces a held one, or those before it.
-    for (held, reasons) in survey.ask(Timeline::holds)? {
+    for (held, reasons) in survey.ask(|timeline| timeline.health().holds())? {
         // Each run deletes some older backup. Only a reset is worth a download each time.
-        let kept = survey.ask(|timeline| timeline.last_good(held))?.unwrap_or(held);
+        let kept = survey.ask(|timeline| timeline.health().last_good(held))?.unwrap_or(held);
         let first = if reasons.contains(&HoldReason::BeforeReset) { 0 } else { kept.saturating_sub(1) };
         let earlier: Vec<_> = (0..=held).collect();
         check_group(survey, &earlier, first, rules, &mut findings)?;
@@ -332,7 +332,7 @@ fn apply_rules(timeline: &Timeline, rules: &KeepRules) -> Vec<PruneDecision> {
         [Among::All, Among::Good, Among::GoodWithQuorum].into_iter().filter_map(|among| timeline.newest(among));
     newest.for_each(|backup| add(backup, "newest-history"));
     // The backups of a clone must not use up the rules either, or they would replace those of its original.
-    for clone in timeline.possible_clones() {
+    for clone in timeline.health().possible_clones() {
         let is_other = |(position, backup): &(usize, StoredBackup)| {
             !backup.without_quorum && timeline.backup_cluster(*position) != Some(clone.as_str())
         };
@@ -340,17 +340,17 @@ fn apply_rules(timeline: &Timeline, rules: &KeepRules) -> Vec<PruneDecision> {
         let wanted = positions.into_iter().zip(rules.reasons(&others)).filter(|(_, reasons)| !reasons.is_empty());
         wanted.for_each(|(backup, _)| add(backup, "second-cluster"));
     }
-    timeline.newest_of_rivals().into_iter().for_each(|backup| add(backup, "second-cluster"));
+    timeline.health().newest_of_rivals().into_iter().for_each(|backup| add(backup, "second-cluster"));
     timeline.last_of_stale_clusters().into_iter().for_each(|backup| add(backup, "second-cluster"));
-    for (held, reasons) in timeline.holds() {
+    for (held, reasons) in timeline.health().holds() {
         let reasons: Vec<_> = reasons.into_iter().rev().map(Into::into).collect();
-        timeline.last_good(held).into_iter().chain([held]).for_each(|backup| add_all(backup, &reasons));
+        timeline.health().last_good(held).into_iter().chain([held]).for_each(|backup| add_all(backup, &reasons));
     }
     let mut add = |backup, reason| add_all(backup, &[reason]);
-    let displaced = timeline.newest(Among::All).map(|newest| timeline.last_of_displaced(newest));
+    let displaced = timeline.newest(Among::All).map(|newest| timeline.health().last_of_displaced(newest));
     displaced.into_iter().flatten().for_each(|backup| add(backup, "second-cluster"));
     // Its manifest shows what has happened.
-    timeline.open_resets().into_iter().for_each(|reset| add(reset.after, "after-reset"));
+    timeline.health().open_resets().into_iter().for_each(|reset| add(reset.after, "after-reset"));
     // Another program may still copy an incomplete archive.
     for (backup, _) in backups.iter().enumerate().filter(|(_, one)| one.problem == Some(BackupProblem::Incomplete)) {
         add(backup, "incomplete");
@@ -430,7 +430,7 @@ fn delete(survey: &Survey<'_>, report: &PruneReport, files: &[ChangeFileName]) -
         timeline.now(),
     )?;
     repository.delete_backups(&backups)?;
-    timeline.unneeded_marks().try_for_each(|mark| repository.delete_mark(mark))?;
+    timeline.health().unneeded_marks().try_for_each(|mark| repository.delete_mark(mark))?;
     repository.changes().delete_files(files)?;
     // Another user may have made their folder, and a note that stays does no harm.
     if let Err(error) = repository.delete_reverts(|time| timeline.has_changes_before(time + 1)) {

@@ -142,7 +142,7 @@ pub(super) fn check(
     })?;
     let recorded = recorded.filter(|_| rival.is_some());
     let refusal = recorded.and_then(|cluster| repository.admission(false).check_cluster(cluster, || true).err());
-    let is_exposed = lacks_recipient && survey.timeline().is_encrypted();
+    let is_exposed = lacks_recipient && survey.timeline().health().is_encrypted();
     let refusal = refusal.or_else(|| is_exposed.then(|| repository.plaintext_error()));
     Ok(Findings { bases, rival, refusal, is_superseded: is_superseded(&mut survey, open.history, &open.cluster_id)? })
 }

@@ -118,7 +118,7 @@ fn verify_newest(survey: &mut Survey<'_>, report: &mut Verification) -> Result<(
     let judge = |timeline: &Timeline| {
         let plan = timeline.select_newest()?;
         timeline.want_changes(&plan);
-        timeline.require_newest(&plan, "restore with")
+        timeline.adviser().require_newest(&plan, "restore with")
     };
     let is_refused = |verdict: &Result<Result<()>>| matches!(verdict, Ok(Err(_)));
     let verdict = survey.add_changes().and_then(|()| survey.confirmed(|survey| survey.ask(judge), is_refused));

@@ -334,7 +334,7 @@ impl Sides<'_> {
         marks.extend(offered);
         let mut timeline = Timeline::new(self.copy.repository.location.clone(), backups, self.now);
         timeline.add_marks(marks);
-        for name in timeline.unneeded_marks().map(|mark| &mark.file_name).chain(&wanted.histories) {
+        for name in timeline.health().unneeded_marks().map(|mark| &mark.file_name).chain(&wanted.histories) {
             names.remove(name);
         }
         self.find_notes(Folder::Snapshots, |name| names.contains(name))
@@ -364,11 +364,17 @@ impl Sides<'_> {
 fn select_marks(marks: &[Mark]) -> Vec<Mark> {
     let tampered: &str = HoldReason::OriginalTampered.into();
     let is_copied = |mark: &&Mark| match mark.kind {
-        MarkKind::Event | MarkKind::Reported | MarkKind::Shown | MarkKind::Pin | MarkKind::NoQuorum => false,
-        // These describe only their own repository. The policy travels under another name.
-        MarkKind::InvalidManifest | MarkKind::Role | MarkKind::Policy | MarkKind::OriginalPolicy | MarkKind::Ended => {
-            false
-        }
+        // These describe only their own repository, or travel with their backup. The policy travels under another name.
+        MarkKind::Event
+        | MarkKind::Reported
+        | MarkKind::Shown
+        | MarkKind::Pin
+        | MarkKind::NoQuorum
+        | MarkKind::InvalidManifest
+        | MarkKind::Role
+        | MarkKind::Policy
+        | MarkKind::OriginalPolicy
+        | MarkKind::Ended => false,
         MarkKind::Held(HoldReason::OriginalTampered) => {
             !Sighting::new(tampered, mark.backup_name(), mark.place.0).is_accepted(marks)
         }

@@ -4,7 +4,7 @@ use super::bases::Fit;
 use super::histories::Same;
 use super::recording::Recording;
 use super::revision::{Claim, History, Query, Way};
-use super::{BackupProblem, Holder, Plan, Timeline};
+use super::{Adviser, BackupProblem, Holder, Plan};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::Error;
 use crate::base::option::join;
@@ -36,18 +36,11 @@ impl Address {
     }
 }
 
-impl Timeline {
-    /// Returns the time at which the cluster had the revision, or at which its backup was taken.
-    fn time_of(&self, way: Way<'_>, revision: i64) -> u64 {
-        let stored = self.stored(way.backup);
-        let recording = way.recording.filter(|_| stored.revision < revision);
-        recording.map_or(stored.created_at, |recording| self.arrival_second(recording, revision))
-    }
-
+impl Adviser<'_> {
     /// Wants the change files of a way, so that no damaged one is recommended.
     fn vouch_for(&self, way: Way<'_>, revision: i64) {
         let files = way.recording.map(|recording| recording.files_with(self.stored(way.backup).revision + 1, revision));
-        let mut budget = self.advice_budget;
+        let mut budget = self.wording.budget;
         for file in files.unwrap_or_default().iter().rev() {
             if !budget.spend(self.files.get(file).map_or(0, |entry| entry.listed.size)) {
                 break;
@@ -57,8 +50,8 @@ impl Timeline {
     }
 
     fn revision_flag(&self, revision: i64) -> String {
-        let option = self.choice.revision.number(revision);
-        if self.names_repository { join(&[&self.repository, &option]) } else { option }
+        let option = self.wording.choice.revision.number(revision);
+        if self.wording.names_repository { join(&[&self.repository, &option]) } else { option }
     }
 
     pub(super) fn address(&self, way: Way<'_>, revision: i64) -> Address {
@@ -73,9 +66,9 @@ impl Timeline {
             found.backup == way.backup && !found.recording.zip(way.recording).is_some_and(differs)
         };
         if found.is_some_and(is_same) {
-            Address::Flags(join(&[&self.revision_flag(revision), &self.choice.at.text(&format_rfc3339(time))]))
+            Address::Flags(join(&[&self.revision_flag(revision), &self.wording.choice.at.text(&format_rfc3339(time))]))
         } else {
-            Address::Backup(join(&[&self.quoted_path(way.backup), &self.choice.revision.number(revision)]))
+            Address::Backup(join(&[&self.quoted_path(way.backup), &self.wording.choice.revision.number(revision)]))
         }
     }
 
@@ -84,17 +77,12 @@ impl Timeline {
         let id = self.history_of(way.backup.into())?;
         self.vouch_for(way, revision);
         let (found, is_ambiguous) = self.resolve(Query { history: Some(id), ..Query::new(revision, None) })?;
-        let flags = join(&[&self.revision_flag(revision), &self.choice.at.text(&id.to_string())]);
+        let flags = join(&[&self.revision_flag(revision), &self.wording.choice.at.text(&id.to_string())]);
         (found.backup == way.backup && !is_ambiguous).then_some(Address::Flags(flags))
     }
 
     fn quoted_path(&self, backup: usize) -> String {
         self.stored(backup).location.quoted()
-    }
-
-    fn way_of(&self, plan: &Plan) -> Way<'_> {
-        let id = plan.changes.as_ref().map(|changes| changes.recording);
-        Way { backup: plan.backup, recording: self.recordings.iter().find(|recording| Some(recording.last.id) == id) }
     }
 
     /// Returns how to get the data of a plan again at any later time. `verb` begins the text.
@@ -108,21 +96,8 @@ impl Timeline {
 
     /// Returns the value of `--at` that gives the changes of a plan together with its revision, if there is one.
     pub fn history_time(&self, plan: &Plan) -> Option<u64> {
-        let revision = plan.revision.filter(|_| plan.changes.is_some() && !self.names_repository)?;
+        let revision = plan.revision.filter(|_| plan.changes.is_some() && !self.wording.names_repository)?;
         matches!(self.address(self.way_of(plan), revision), Address::Flags(_)).then(|| self.fixed_time(plan))
-    }
-
-    /// Returns the time that chooses the history of a plan, together with its revision.
-    pub fn fixed_time(&self, plan: &Plan) -> u64 {
-        self.time_of(self.way_of(plan), plan.revision.unwrap_or_default())
-    }
-
-    /// Returns a time at which the cluster had the data of a plan, if one is known.
-    pub fn data_time(&self, plan: &Plan) -> Option<u64> {
-        let stored = self.stored(plan.backup);
-        let is_whole = plan.revision.is_none_or(|revision| revision == stored.revision);
-        let is_dated = stored.time_source == TimeSource::Name && !stored.without_quorum;
-        (plan.changes.is_some() || (is_whole && is_dated)).then(|| self.fixed_time(plan))
     }
 
     /// Returns the flags for a revision of the history at `at`, and the time of the revision if the flags lack it.
@@ -341,7 +316,7 @@ impl Timeline {
         {
             let message = format!(
                 "revision {revision} is later than {}: pass only one of them",
-                self.choice.at.text(&format_rfc3339(at))
+                self.wording.choice.at.text(&format_rfc3339(at))
             );
             return Error::RevisionNotRestorable { reason: message.clone(), message, cause: Box::new(future) };
         }
@@ -389,7 +364,7 @@ impl Timeline {
 
     /// Refuses a time for which the recording has no base.
     pub(super) fn refuse_baseless(&self, revision: i64, at: u64) -> Error {
-        let flag = self.choice.at;
+        let flag = self.wording.choice.at;
         if self.find_flaw(revision).is_some() {
             return self.refuse_revision(Query::new(revision, Some(at)), &[]);
         }
@@ -408,7 +383,7 @@ impl Timeline {
 
     /// Refuses a time at which the cluster may have had a later revision than `known`.
     pub(super) fn refuse_time(&self, known: i64, at: u64, flaw: Option<&Error>) -> Error {
-        let argument = self.choice.at;
+        let argument = self.wording.choice.at;
         let time = format_rfc3339(at);
         let advice = self.advise_last_known(known, at, "for the last known data before this time, or a later time");
         match flaw {
@@ -427,27 +402,13 @@ impl Timeline {
 
     /// Refuses a time around which the clock of the recorder was set back.
     pub(super) fn refuse_clock(&self, known: i64, at: u64) -> Error {
-        let argument = self.choice.at;
+        let argument = self.wording.choice.at;
         Error::invalid_argument(format!(
             "{argument}: the clock was set back while the changes were recorded, so it is not certain which revision the \
              cluster had at {}: {}",
             format_rfc3339(at),
             self.advise_last_known(known, at, "for the last known data before this, or a higher revision")
         ))
-    }
-
-    /// Returns why a backup should not be restored.
-    pub fn objection(&self, backup: usize) -> Option<&'static str> {
-        match self.problem(backup)? {
-            BackupProblem::Incomplete => Some("its archive or its manifest is incomplete"),
-            // Its restore fails with the cause, unless a flag such as `--compact` gets around it.
-            BackupProblem::NotRestorable if self.is_foreign() => self.skips_bad.then_some("it is corrupt"),
-            BackupProblem::NotRestorable => match self.last_drill(backup) {
-                Some(drill) if drill.failure.is_some() && drill.members > 0 => Some("its last test restore has failed"),
-                _ => Some("it is corrupt"),
-            },
-            BackupProblem::FromFuture | BackupProblem::Unreadable => None,
-        }
     }
 
     /// Names the data that can be restored instead of a bad backup.

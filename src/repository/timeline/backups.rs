@@ -15,7 +15,7 @@ use crate::base::option::command;
 use crate::repository::continuity::Continuity;
 use crate::repository::expected::Expected;
 use crate::repository::manifest::Hashes;
-use crate::repository::marks::MarkKind;
+use crate::repository::marks::{Mark, MarkKind};
 use crate::repository::{DrillResult, StoredBackup, StoredManifest};
 use crate::snapshot::file::Verdict;
 
@@ -307,5 +307,24 @@ impl Timeline {
             archive.location.quoted(),
             archive.name
         ))
+    }
+
+    /// Returns the marks of the backup with this name, except those for which a listed backup has a field.
+    pub fn marks_of(&self, name: &str) -> impl Iterator<Item = &Mark> {
+        self.marks.iter().filter(move |mark| mark.backup_name() == name)
+    }
+
+    /// Returns why a backup should not be restored.
+    pub fn objection(&self, backup: usize) -> Option<&'static str> {
+        match self.problem(backup)? {
+            BackupProblem::Incomplete => Some("its archive or its manifest is incomplete"),
+            // Its restore fails with the cause, unless a flag such as `--compact` gets around it.
+            BackupProblem::NotRestorable if self.is_foreign() => self.skips_bad.then_some("it is corrupt"),
+            BackupProblem::NotRestorable => match self.last_drill(backup) {
+                Some(drill) if drill.failure.is_some() && drill.members > 0 => Some("its last test restore has failed"),
+                _ => Some("it is corrupt"),
+            },
+            BackupProblem::FromFuture | BackupProblem::Unreadable => None,
+        }
     }
 }

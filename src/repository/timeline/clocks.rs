@@ -4,7 +4,7 @@ use super::bases::Fit;
 use super::histories::Same;
 use super::recording::Recording;
 use super::revision::Claim;
-use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline};
+use super::{Health, MAX_CLOCK_DIFFERENCE, Plan};
 use crate::base::clock::format_rfc3339;
 use crate::base::option::REVISION;
 use crate::repository::changes::ChangeFileName;
@@ -30,7 +30,7 @@ enum Source<'a> {
     File(&'a ChangeFileName),
 }
 
-impl Timeline {
+impl Health<'_> {
     /// Returns a warning if the repository shows that the clock of the recorder, or another one, was wrong.
     /// `revision` has arrived in the second `since`.
     pub(super) fn warn_about_clock(

@@ -5,9 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::bases::Fit;
-use super::revision::Way;
-use super::{Plan, Timeline, differ};
+use super::{Health, Plan, differ};
 use crate::base::clock::format_rfc3339;
 use crate::repository::continuity::Continuity;
 use crate::repository::{AlertId, Sighting};
@@ -63,7 +61,7 @@ pub struct Origin {
     pub cluster_id: String,
 }
 
-impl Timeline {
+impl Health<'_> {
     /// Returns the last backup before the newest cluster, if this cluster is new and still waits for a member with one
     /// of these peer URLs.
     pub fn waiting_origin(&self, peer_urls: &[String]) -> Option<Origin> {
@@ -91,18 +89,8 @@ impl Timeline {
              after a restore, or two clusters share the repository. For the last data of the other cluster, {}",
             format_rfc3339(self.stored(backup).created_at),
             self.backup_cluster(backup)?,
-            self.advise_fixed(&other, "pass")
+            self.adviser().advise_fixed(&other, "pass")
         ))
-    }
-
-    /// Plans a backup together with the last recording to which it fits.
-    pub fn plan_end(&self, backup: usize) -> Plan {
-        let revision = self.stored(backup).revision;
-        let mut recordings = self.recordings.iter().filter(|one| one.last.last_revision > revision);
-        match recordings.rfind(|recording| self.fit(backup, recording) >= Fit::Equal) {
-            Some(recording) => self.plan(Way { backup, recording: Some(recording) }, recording.last.last_revision),
-            None => Plan { backup, revision: None, changes: None, warnings: Vec::new() },
-        }
     }
 
     /// Returns the newest good backup of each of the [`Self::rivals`].

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Among, Timeline};
+use super::{Among, Health};
 use crate::repository::Danger;
 use crate::repository::inventory::{Files, Gap, MAX_MACHINES};
 use crate::repository::marks::{HoldReason, Mark, MarkKind};
@@ -10,7 +10,7 @@ use crate::repository::marks::{HoldReason, Mark, MarkKind};
 /// Number of backups among which the newest checked one is searched.
 const MAX_UNCHECKED: usize = 100;
 
-impl Timeline {
+impl Health<'_> {
     /// Returns the backups whose marks for their files still count, newest first. Their number has no limit, because
     /// each has something that no other one has.
     pub(super) fn file_holds(&self) -> Vec<(usize, HoldReason, Gap)> {

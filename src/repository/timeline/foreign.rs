@@ -111,15 +111,15 @@ impl Timeline {
     /// # Errors
     /// [`Error::InvalidArgument`] if several clusters use the directory, and the errors of `check_order`.
     pub fn review_foreign(&self, mut plan: Plan, at: Option<u64>) -> Result<Plan> {
-        let flag = self.choice.at;
+        let flag = self.wording.choice.at;
         if !self.is_foreign() {
             return Ok(plan);
         }
-        self.check_series(plan.backup, at)?;
+        self.health().check_series(plan.backup, at)?;
         if plan.revision.is_none() {
             self.check_order(plan.backup)?;
         }
-        plan.warnings.extend(self.warn_about_series(plan.backup, at));
+        plan.warnings.extend(self.health().warn_about_series(plan.backup, at));
         plan.warnings.extend(self.warn_about_fall(&plan, at));
         plan.warnings.extend(self.warn_about_time(&plan, at));
         if self.is_stand_in {
@@ -193,7 +193,7 @@ impl Timeline {
 
     /// Returns a warning if the choice rests on a time that can be wrong.
     fn warn_about_time(&self, plan: &Plan, at: Option<u64>) -> Option<String> {
-        let flag = self.choice.at;
+        let flag = self.wording.choice.at;
         let stored = self.stored(plan.backup);
         let (name, time) = (&stored.name, format_rfc3339(stored.created_at));
         match stored.time_source {
@@ -220,7 +220,8 @@ impl Timeline {
 
     /// Names the backup before a damaged one of another tool, which has not been read.
     pub fn advise_older(&self, bad: usize) -> Option<String> {
-        let is_candidate = |older: &usize| self.backups[*older].flaw.is_none() && !self.is_stranger(bad, *older);
+        let is_candidate =
+            |older: &usize| self.backups[*older].flaw.is_none() && !self.health().is_stranger(bad, *older);
         // Another series may be of another cluster.
         let older = self.newest_first(None).into_iter().skip_while(|one| *one != bad).skip(1);
         let mut older: Vec<_> = older.filter(is_candidate).collect();

@@ -134,11 +134,11 @@ impl Timeline {
             loss: None,
         };
         let (reset, all) = (to_reset(&(after, fall)), resets.iter().map(to_reset).collect::<Vec<_>>());
-        let way_back = self.advise_reset(reset, older.find(|one| self.problem(*one).is_none()), "pass");
-        let message = self.describe_reset(reset, &all, &way_back);
+        let way_back = self.health().advise_reset(reset, older.find(|one| self.problem(*one).is_none()), "pass");
+        let message = self.health().describe_reset(reset, &all, &way_back);
         let newest = self.positions().rfind(|one| self.full_name(*one).is_some()).unwrap_or(after);
         let way_on = if fall.repeats {
-            self.advise_fixed(&self.plan_end(newest), "pass")
+            self.adviser().advise_fixed(&self.plan_end(newest), "pass")
         } else {
             format!("pass {} instead of the repository", self.stored(newest).location.quoted())
         };
@@ -151,7 +151,7 @@ impl Timeline {
     /// a restore.
     pub(super) fn warn_about_fall(&self, plan: &Plan, at: Option<u64>) -> Option<String> {
         // The user has chosen the history with the path of a backup.
-        if self.names_repository {
+        if self.wording.names_repository {
             return None;
         }
         self.explain_gardener_reset(at).or_else(|| {

@@ -275,7 +275,7 @@ impl Timeline {
     /// [`Error::InvalidArgument`] if the repository has no backup of it, and those of [`Self::plan_revision`].
     pub fn plan_history(&self, id: HistoryId, revision: Option<i64>) -> Result<Plan> {
         let Some(backup) = self.backups_of(id).pop() else {
-            let (at, repository) = (self.choice.at, &self.repository);
+            let (at, repository) = (self.wording.choice.at, &self.repository);
             let message = format!("{at}: {repository} has no backup of {id}; 'dcos-etcdctl list' shows its timelines");
             return Err(Error::invalid_argument(message));
         };

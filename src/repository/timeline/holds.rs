@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Among, Timeline};
+use super::{Among, Health};
 use crate::repository::marks::{HoldReason, Mark, MarkKind};
 use crate::repository::role;
 
@@ -17,7 +17,7 @@ const WORST_HOLDS: usize = 2;
 /// Number of backups among which the last one with a sample is searched.
 const MAX_UNSAMPLED: usize = 32;
 
-impl Timeline {
+impl Health<'_> {
     /// Returns the held backups with their reasons.
     pub fn holds(&self) -> BTreeMap<usize, BTreeSet<HoldReason>> {
         let marked = HoldReason::MARKED.into_iter().filter(|reason| !reason.is_for_files());
@@ -67,14 +67,15 @@ impl Timeline {
             MarkKind::Reset | MarkKind::Accepted | MarkKind::Lost | MarkKind::Repaired => is_first(mark) && !has_loss,
             MarkKind::Held(_) | MarkKind::WritesLost | MarkKind::InvalidManifest => is_left(mark),
             MarkKind::Role => role::is_repeated(mark, &self.marks),
-            MarkKind::Policy | MarkKind::OriginalPolicy | MarkKind::Ended => false,
             // An event that outlived its receipt would be reported again.
             MarkKind::Reported | MarkKind::Shown => !self.marks.iter().any(|event| mark.is_receipt_of(event)),
             MarkKind::Event => is_left(mark) && !mark.awaits_job(&self.marks),
             MarkKind::NoQuorum => true,
             MarkKind::Acceptance if mark.allows_plaintext() => is_left(mark),
-            // A pin is the only trace of a backup that had to stay. An accepted danger can last longer than any backup.
-            MarkKind::Pin | MarkKind::Acceptance => false,
+            // A pin is the only trace of a backup that had to stay. An accepted danger or a policy can last longer than any backup.
+            MarkKind::Pin | MarkKind::Acceptance | MarkKind::Policy | MarkKind::OriginalPolicy | MarkKind::Ended => {
+                false
+            }
         })
     }
 

@@ -31,7 +31,7 @@ impl Timeline {
     /// that can be restored.
     pub(super) fn require_incrs(&self, plan: &Plan) -> Result<()> {
         match self.last_incr().filter(|file| file.last_revision > self.last_revision(plan)) {
-            Some(file) => Err(self.refuse_revision(Query::new(file.last_revision, None), &[])),
+            Some(file) => Err(self.adviser().refuse_revision(Query::new(file.last_revision, None), &[])),
             None => Ok(()),
         }
     }

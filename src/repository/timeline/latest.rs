@@ -1,12 +1,13 @@
 //! Finds the newest data that can be restored, and warns about changes that may be newer.
 
-use super::bases::ROUNDING;
+use super::bases::{Fit, ROUNDING};
 use super::histories::Same;
 use super::recording::Recording;
 use super::revision::{Claim, Query, Way};
 use super::{Plan, Timeline};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::Result;
+use crate::repository::foreign::TimeSource;
 
 /// Begins the advice of `restore`.
 pub(crate) const RESTORE_VERB: &str = "restore every member with";
@@ -90,7 +91,7 @@ impl Timeline {
     /// begins the advice, as in `restore every member with`.
     pub fn warn_about_other_changes(&self, revision: i64, verb: &str) -> Vec<String> {
         // The advice needs `--revision`.
-        let Some(backup) = self.backup_at(None).filter(|_| self.choice_has_flags) else {
+        let Some(backup) = self.backup_at(None).filter(|_| self.wording.has_flags) else {
             return Vec::from_iter(self.lost_backup());
         };
         let newer = self.newer_changes(backup);
@@ -104,12 +105,12 @@ impl Timeline {
             } else {
                 ("before this backup", "Unless the cluster was restored in between")
             };
-            let named = is_apart.then(|| self.address_history(way, last)).flatten();
+            let named = is_apart.then(|| self.adviser().address_history(way, last)).flatten();
             format!(
                 "this backup ends at revision {revision}, but changes were recorded up to revision {last} ({}), \
                  {order}. {condition}, {}",
                 format_rfc3339(recording.last.last_arrival),
-                named.unwrap_or_else(|| self.address(way, last)).advice_with(verb)
+                named.unwrap_or_else(|| self.adviser().address(way, last)).advice_with(verb)
             )
         }));
         warnings.extend(other_history);
@@ -130,7 +131,45 @@ impl Timeline {
              to revision {last} ({}). For that one, {}",
             self.stored(backup).name,
             format_rfc3339(recording.last.last_arrival),
-            self.address_history(way, last).unwrap_or_else(|| self.address(way, last)).advice_with(verb)
+            self.adviser()
+                .address_history(way, last)
+                .unwrap_or_else(|| self.adviser().address(way, last))
+                .advice_with(verb)
         ))
+    }
+
+    /// Plans a backup together with the last recording to which it fits.
+    pub fn plan_end(&self, backup: usize) -> Plan {
+        let revision = self.stored(backup).revision;
+        let mut recordings = self.recordings.iter().filter(|one| one.last.last_revision > revision);
+        match recordings.rfind(|recording| self.fit(backup, recording) >= Fit::Equal) {
+            Some(recording) => self.plan(Way { backup, recording: Some(recording) }, recording.last.last_revision),
+            None => Plan { backup, revision: None, changes: None, warnings: Vec::new() },
+        }
+    }
+
+    /// Returns the time at which the cluster had the revision, or at which its backup was taken.
+    pub(super) fn time_of(&self, way: Way<'_>, revision: i64) -> u64 {
+        let stored = self.stored(way.backup);
+        let recording = way.recording.filter(|_| stored.revision < revision);
+        recording.map_or(stored.created_at, |recording| self.arrival_second(recording, revision))
+    }
+
+    pub(super) fn way_of(&self, plan: &Plan) -> Way<'_> {
+        let id = plan.changes.as_ref().map(|changes| changes.recording);
+        Way { backup: plan.backup, recording: self.recordings.iter().find(|recording| Some(recording.last.id) == id) }
+    }
+
+    /// Returns the time that chooses the history of a plan, together with its revision.
+    pub fn fixed_time(&self, plan: &Plan) -> u64 {
+        self.time_of(self.way_of(plan), plan.revision.unwrap_or_default())
+    }
+
+    /// Returns a time at which the cluster had the data of a plan, if one is known.
+    pub fn data_time(&self, plan: &Plan) -> Option<u64> {
+        let stored = self.stored(plan.backup);
+        let is_whole = plan.revision.is_none_or(|revision| revision == stored.revision);
+        let is_dated = stored.time_source == TimeSource::Name && !stored.without_quorum;
+        (plan.changes.is_some() || (is_whole && is_dated)).then(|| self.fixed_time(plan))
     }
 }

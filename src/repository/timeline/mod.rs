@@ -15,25 +15,35 @@
 //! | `guess` | The same question, for files without a stored history |
 //! | `bases` | To which backups can these changes be added? |
 //! | `revision`, `time`, `latest` | Which files give the data of a revision, of a time, or the newest data? |
-//! | `refusals` | Is the newest data cut short, or does it follow a reset? What can be chosen instead? |
 //! | `ranges` | Which revisions and times can be restored? |
-//! | `advice` | Which flags choose this data? What can be restored instead? |
-//! | `clocks` | Do the times of the files contradict each other? |
-//! | `clusters` | Do two clusters share the repository? |
-//! | `resets` | Has the cluster lost its data, and which backup is the last one before that? |
-//! | `reset_guesses` | The same question, for backups whose keys were not compared |
-//! | `holds` | Which backups stay, because later ones may not replace them? |
-//! | `states` | Which dangers are still there, and which were accepted? |
-//! | `files` | Which backup is the last with an included file or a needed key? |
 //! | `ancestry` | Which older data has led to that of a backup? |
 //! | `foreign` | Which revisions and times do the backups of other tools have? |
-//! | `series` | Are they of one cluster? |
 //! | `gardener` | Which `Full` file has the newest data, and why has a later one a lower revision? |
 //! | `incrs` | Does the data reach the last `Incr` file of Gardener? |
-//! | `sharing` | May a chosen backup be of the wrong cluster? |
 //! | `recorder` | Where does a recorder continue, and does it need a backup? |
 //! | `window` | Which change files have a span of time, and what do they lack? |
 //! | `needed` | Which change files can be deleted? |
+//!
+//! The view [`Health`] judges the repository:
+//!
+//! | module | question |
+//! |---|---|
+//! | `states` | Which dangers are still there, and which were accepted? |
+//! | `holds` | Which backups stay, because later ones may not replace them? |
+//! | `resets` | Has the cluster lost its data, and which backup is the last one before that? |
+//! | `reset_guesses` | The same question, for backups whose keys were not compared |
+//! | `clocks` | Do the times of the files contradict each other? |
+//! | `clusters` | Do two clusters share the repository? |
+//! | `sharing` | May a chosen backup be of the wrong cluster? |
+//! | `files` | Which backup is the last with an included file or a needed key? |
+//! | `series` | Are they of one cluster? |
+//!
+//! The view [`Adviser`] words advice and refusals:
+//!
+//! | module | question |
+//! |---|---|
+//! | `advice` | Which flags choose this data? What can be restored instead? |
+//! | `refusals` | Is the newest data cut short, or does it follow a reset? What can be chosen instead? |
 
 #![expect(clippy::indexing_slicing, reason = "the position of a backup always comes from the same timeline")]
 
@@ -65,6 +75,7 @@ mod series;
 mod sharing;
 mod states;
 mod time;
+mod views;
 mod window;
 
 use std::cell::RefCell;
@@ -84,6 +95,7 @@ pub use self::resets::Reset;
 pub use self::select::Among;
 pub use self::sharing::Sharing;
 pub use self::states::State;
+pub use self::views::{Adviser, Health, Wording};
 pub use self::window::{Excerpt, Window};
 use super::changes::gardener::Order;
 use super::changes::{ChangeFileId, ChangeFileList, ChangeFileName, ListedChangeFile, RecordingStatus};
@@ -91,9 +103,8 @@ use super::foreign::Contents;
 use super::history::{HistoryFile, HistoryId};
 use super::marks::{Loss, Mark};
 use super::tail::Tail;
-use super::{Budget, DrillResult, KeepRules, StoredBackup, policy, role};
+use super::{DrillResult, KeepRules, StoredBackup, policy, role};
 use crate::base::error::{Error, Result};
-use crate::base::option::Choice;
 use crate::storage::Location;
 
 /// The time that chooses the newest data that can be restored: the default, `--at now` and `--revision latest`.
@@ -104,7 +115,6 @@ pub(super) const MAX_CLOCK_DIFFERENCE: u64 = 10 * 60;
 
 /// What is known about a repository at one moment. All times are Unix times in seconds.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent choices of the command")]
 pub struct Timeline {
     repository: Location,
     now: u64,
@@ -146,16 +156,10 @@ pub struct Timeline {
     tails: BTreeMap<(Holder, i64), Result<Tail>>,
     /// Why the changes of a recording could not be added to a backup.
     mismatches: BTreeMap<(usize, ChangeFileId), Error>,
-    /// The options that advice names.
-    choice: Choice,
-    /// False if the command lacks these options, so that a refusal must name paths.
-    choice_has_flags: bool,
-    /// True if advice must name the repository, because the user has passed the path of a backup.
-    names_repository: bool,
+    /// How its refusals and warnings are worded.
+    pub(super) wording: Wording,
     /// True if the newest data is searched only among the backups without an objection.
     skips_bad: bool,
-    /// Limit for the change files that are read to check one piece of advice.
-    advice_budget: Budget,
     wants: RefCell<BTreeSet<Want>>,
 }
 
@@ -313,11 +317,8 @@ impl Timeline {
             drills_since: u64::MAX,
             tails: BTreeMap::new(),
             mismatches: BTreeMap::new(),
-            choice: Choice::ONLY,
-            choice_has_flags: true,
-            names_repository: false,
+            wording: Wording::default(),
             skips_bad: false,
-            advice_budget: Budget::USUAL,
             wants: RefCell::default(),
         }
     }
@@ -344,24 +345,14 @@ impl Timeline {
         has_missed
     }
 
-    /// Lets advice name the flags of one side of `diff`, such as `--revision-a`.
-    pub fn set_choice(&mut self, choice: Choice) {
-        self.choice = choice;
+    /// Returns the view that judges the repository.
+    pub fn health(&self) -> Health<'_> {
+        Health(self)
     }
 
-    /// Lets refusals name the paths of backups, for a command without `--at` and `--revision`.
-    pub fn offer_paths(&mut self) {
-        self.choice_has_flags = false;
-    }
-
-    /// Lets advice name the repository together with its flags.
-    pub fn name_in_advice(&mut self) {
-        self.names_repository = true;
-    }
-
-    /// Limits the change files that are read to check one piece of advice.
-    pub fn set_advice_budget(&mut self, budget: Budget) {
-        self.advice_budget = budget;
+    /// Returns the view that words advice and refusals.
+    pub fn adviser(&self) -> Adviser<'_> {
+        Adviser(self)
     }
 
     /// Returns the marks, except those for which a listed backup has a field.
@@ -555,6 +546,11 @@ impl Timeline {
             self.want(Want::Tail(key.0, revision));
         }
         tail
+    }
+
+    /// Adds the marks of the repository.
+    pub fn add_marks(&mut self, marks: Vec<Mark>) {
+        (self.losses, self.marks) = (Loss::find_all(&marks), marks);
     }
 }
 

@@ -184,7 +184,8 @@ impl Timeline {
     /// Returns the time until which all changes are saved. This is the time in the status of the recorder, unless the
     /// newest change files were lost. Returns `None` once the end of the recording was accepted.
     pub fn saved_until(&self) -> Option<u64> {
-        let status = self.status.filter(|_| self.recording_end().is_some_and(|end| !self.has_accepted(&end)))?;
+        let status =
+            self.status.filter(|_| self.recording_end().is_some_and(|end| !self.health().has_accepted(&end)))?;
         if self.has_reached(status.last_revision) {
             return Some(status.saved_until);
         }

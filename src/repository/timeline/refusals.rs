@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use std::path::PathBuf;
 
 use super::advice::Address;
-use super::{Among, FileState, Plan, Timeline};
+use super::{Adviser, Among, FileState, Plan};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
 use crate::base::option::command;
@@ -64,14 +64,14 @@ impl KeyGuard {
     }
 }
 
-impl Timeline {
+impl Adviser<'_> {
     /// Returns the guard for the plan of the newest data, if it adds changes to a backup with many keys.
     pub fn guard_keys(&self, plan: &Plan, verb: &str) -> Option<KeyGuard> {
         let continuity = plan.changes.as_ref().and_then(|_| self.continuity(plan.backup))?;
         let lasting = continuity.lasting_count().filter(|count| *count >= FEW_KEYS)?;
         // Only the last file is needed, for the time. The restore reads the others anyway.
         let time = format_rfc3339(self.fixed_time(plan));
-        let after = self.guess(|| self.advise_fixed(plan, if self.choice_has_flags { verb } else { "restore with" }));
+        let after = self.guess(|| self.advise_fixed(plan, if self.wording.has_flags { verb } else { "restore with" }));
         let choices = format!(
             "{}. {}. For the data after the deletion ({time}, revision {}), {after}",
             self.offer_plan("the data before the deletion", &Plan::whole(plan.backup), verb),
@@ -98,7 +98,7 @@ impl Timeline {
 
     /// Checks that no other data may be newer than that of the plan, or truer.
     pub fn require_no_doubt(&self, plan: &Plan, verb: &str) -> Result<()> {
-        self.require_no_wipe(plan, verb)?;
+        self.health().require_no_wipe(plan, verb)?;
         let Some(rival) = self.later_rival(plan) else { return Ok(()) };
         let message = format!(
             "it is not certain which data is the newest: one timeline of the cluster counts as the last, but another one \
@@ -202,7 +202,7 @@ impl Timeline {
         }
         let mut sentences = vec![format!("the newest data of {} is cut short: {reason}", self.repository)];
         if let Some(good) = self.newest(Among::Good) {
-            let end = Some(self.plan_end(good)).filter(|end| end.changes.is_some() && self.choice_has_flags);
+            let end = Some(self.plan_end(good)).filter(|end| end.changes.is_some() && self.wording.has_flags);
             sentences.extend(end.map(|end| self.offer_plan("the newest data that is left", &end, verb)));
             sentences.push(self.offer_plan("the newest good backup", &Plan::whole(good), verb));
         }
@@ -227,14 +227,18 @@ impl Timeline {
     fn offer_resets(&self, plan: &Plan, verb: &str) -> Option<String> {
         // Recorded changes can carry an older backup across the deletion of all keys, and so can a clock that was set back.
         let newest = self.positions().next_back().filter(|last| !self.are_apart(*last, plan.backup));
-        let (worst, resets) = self.resets_before(newest.unwrap_or(plan.backup))?;
-        let last = resets.last().copied().filter(|last| self.last_good(last.before) != self.last_good(worst.before));
+        let (worst, resets) = self.health().resets_before(newest.unwrap_or(plan.backup))?;
+        let last = resets
+            .last()
+            .copied()
+            .filter(|last| self.health().last_good(last.before) != self.health().last_good(worst.before));
         let mut sentences = Vec::new();
         for (name, reset) in [("the data before the reset", Some(worst)), ("the data before the last reset", last)] {
-            let Some((reset, good)) = reset.and_then(|reset| Some((reset, self.last_good(reset.before)?))) else {
+            let Some((reset, good)) = reset.and_then(|reset| Some((reset, self.health().last_good(reset.before)?)))
+            else {
                 continue;
             };
-            let before = self.plan_before(reset, good);
+            let before = self.health().plan_before(reset, good);
             sentences.push(self.offer_plan(name, &before, verb));
             if before.revision.is_none() && self.plan_end(good).revision.is_some() {
                 sentences.push(self.advise_log());
@@ -245,12 +249,12 @@ impl Timeline {
         }
         // The files that were read for the advice can have turned out to be corrupt.
         sentences.push(self.offer_plan("the data after the reset", self.plan_latest().as_ref().unwrap_or(plan), verb));
-        Some(self.describe_reset(worst, &resets, &sentences.join(". ")))
+        Some(self.health().describe_reset(worst, &resets, &sentences.join(". ")))
     }
 
     /// Describes one choice, with the flags that give its data at any later time.
     fn offer_plan(&self, name: &str, plan: &Plan, verb: &str) -> String {
-        if plan.changes.is_none() || !self.choice_has_flags {
+        if plan.changes.is_none() || !self.wording.has_flags {
             let advice = self.address_backup(plan.backup).advice_with(verb);
             return format!("For {name} ({}), {advice}", self.describe_backup(plan.backup));
         }
@@ -278,8 +282,8 @@ impl Timeline {
     /// The name of another tool's backup can look like a time, so its path is used.
     fn address_backup(&self, backup: usize) -> Address {
         let stored = self.stored(backup);
-        if self.choice_has_flags && stored.tool.is_none() {
-            Address::Flags(self.choice.at.text(&stored.name))
+        if self.wording.has_flags && stored.tool.is_none() {
+            Address::Flags(self.wording.choice.at.text(&stored.name))
         } else {
             Address::Backup(stored.location.quoted())
         }

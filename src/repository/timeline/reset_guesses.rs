@@ -10,7 +10,7 @@ use super::bases::Fit;
 use super::foreign::DAY;
 use super::histories::Same;
 use super::recording::Recording;
-use super::{MAX_CLOCK_DIFFERENCE, Reset, Timeline, differ};
+use super::{Health, MAX_CLOCK_DIFFERENCE, Reset, differ};
 use crate::repository::changes::GapReason;
 use crate::repository::cluster_check::may_overlap;
 use crate::repository::foreign::{TimeSource, Tool};
@@ -22,7 +22,7 @@ const MAX_EARLIER: usize = 16;
 /// Factor by which a file of another tool must be smaller than the one before it, so that their revisions are read.
 const MIN_SHRINKING: u64 = 4;
 
-impl Timeline {
+impl Health<'_> {
     /// Returns the resets that were not accepted, oldest first.
     pub(super) fn guess_resets(&self) -> Vec<Reset> {
         if self.is_foreign() {

@@ -3,12 +3,12 @@
 //! The backups after a reset are newer, but may be worthless. So a reset is reported, and the last backup before it is kept,
 //! until the data is back or an operator accepts the reset.
 
-use super::{Plan, Timeline, differ};
+use super::{Health, Plan, differ};
 use crate::base::clock::format_rfc3339;
 use crate::base::option::command;
 use crate::repository::catalog::parse_backup_name;
 use crate::repository::continuity::Course;
-use crate::repository::marks::{Loss, Mark, MarkKind};
+use crate::repository::marks::{Loss, MarkKind};
 
 /// A loss of data between two backups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,17 +23,7 @@ pub struct Reset {
     pub(super) loss: Option<usize>,
 }
 
-impl Timeline {
-    /// Adds the marks of the repository.
-    pub fn add_marks(&mut self, marks: Vec<Mark>) {
-        (self.losses, self.marks) = (Loss::find_all(&marks), marks);
-    }
-
-    /// Returns the marks of the backup with this name, except those for which a listed backup has a field.
-    pub fn marks_of(&self, name: &str) -> impl Iterator<Item = &Mark> {
-        self.marks.iter().filter(move |mark| mark.backup_name() == name)
-    }
-
+impl Health<'_> {
     /// Returns whether the reset before the backup with this name was accepted.
     pub fn is_accepted(&self, name: &str) -> bool {
         self.marks_of(name).any(|mark| mark.kind == MarkKind::Accepted)
@@ -81,7 +71,7 @@ impl Timeline {
     /// Returns a warning if the data of a plan follows a reset. `verb` begins the advice.
     pub fn warn_about_reset(&self, plan: &Plan, verb: &str) -> Option<String> {
         // The user has chosen the history with the path of a backup.
-        (!self.names_repository).then(|| self.explain_resets(plan.backup, verb))?
+        (!self.wording.names_repository).then(|| self.explain_resets(plan.backup, verb))?
     }
 
     /// Returns what `backup` has decided about the data since the backup before.
@@ -158,7 +148,7 @@ impl Timeline {
     pub(super) fn advise_reset(&self, reset: Reset, last: Option<usize>, verb: &str) -> String {
         let Some(last) = last else { return "There is no good backup from before that".to_owned() };
         let plan = self.plan_before(reset, last);
-        let (name, advice) = (&self.stored(last).name, self.advise_fixed(&plan, verb));
+        let (name, advice) = (&self.stored(last).name, self.adviser().advise_fixed(&plan, verb));
         if self.is_bypassed(reset) {
             return format!(
                 "But it continues an earlier timeline, which the backup {name} had left. So that backup may be \

@@ -82,12 +82,12 @@ impl Timeline {
         let histories = self.histories(query, None);
         let chosen = histories.split_first().filter(|(newest, _)| !self.is_abandoned(newest, query));
         let Some((way, others)) = chosen.and_then(|(newest, others)| Some((self.way(newest, query)?, others))) else {
-            return Err(self.refuse_revision(query, &histories));
+            return Err(self.adviser().refuse_revision(query, &histories));
         };
         let mut plan = self.plan(way, query.revision);
         if query.base.is_none() {
-            plan.warnings.extend(self.warn_about_histories(way, others, query));
-            plan.warnings.extend(self.warn_about_unread_history(way, query));
+            plan.warnings.extend(self.adviser().warn_about_histories(way, others, query));
+            plan.warnings.extend(self.adviser().warn_about_unread_history(way, query));
         }
         Ok(plan)
     }
@@ -97,7 +97,7 @@ impl Timeline {
         let histories = self.histories(query, None);
         let newest = histories.first().filter(|newest| !self.is_abandoned(newest, query))?;
         let way = self.way(newest, query)?;
-        Some((way, histories.len() > 1 || self.find_reuse(way, query).is_some()))
+        Some((way, histories.len() > 1 || self.adviser().find_reuse(way, query).is_some()))
     }
 
     pub(super) fn plan(&self, way: Way<'_>, revision: i64) -> Plan {

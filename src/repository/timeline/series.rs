@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Timeline;
+use super::Health;
 use crate::base::error::{Error, Result};
 use crate::repository::foreign::{TimeSource, Tool};
 
@@ -28,7 +28,7 @@ struct Neighbors {
     unknown: Vec<usize>,
 }
 
-impl Timeline {
+impl Health<'_> {
     fn neighbors(&self, backup: usize, at: Option<u64>) -> Neighbors {
         let mut found = Neighbors::default();
         if !self.is_foreign() {

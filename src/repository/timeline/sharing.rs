@@ -3,7 +3,7 @@
 //! A clone has the keys of its original, so nothing shows which of the two is wanted. Until the original writes again, a
 //! clone also looks like a cluster that was rebuilt on other hosts. That doubt raises no alert, and ends by itself.
 
-use super::{COMPARED_BACKUPS, Rivals, Timeline, differ};
+use super::{COMPARED_BACKUPS, Health, Rivals, differ};
 use crate::base::facts::Member;
 
 /// Seconds for which a new cluster must have written alone until it counts as a replacement. The pauses between earlier
@@ -40,7 +40,7 @@ impl Sharing {
     }
 }
 
-impl Timeline {
+impl Health<'_> {
     /// Returns the warning of [`Self::sharing`].
     pub fn warn_about_sharing(&self, chosen: usize) -> Option<String> {
         self.sharing(chosen).map(|sharing| sharing.warning)
@@ -49,7 +49,7 @@ impl Timeline {
     /// Returns `Some` if the backup `chosen` may be of the wrong cluster.
     pub fn sharing(&self, chosen: usize) -> Option<Sharing> {
         // The user has chosen the cluster with the path of a backup. The backups of other tools have their own rule.
-        if self.names_repository || self.is_foreign() {
+        if self.wording.names_repository || self.is_foreign() {
             return None;
         }
         let newest = self.positions().next_back()?;

@@ -2,7 +2,7 @@
 //!
 //! `backup`, `check` and `list` all report these, so a restart or another machine sees the same dangers.
 
-use super::{Among, Plan, Timeline};
+use super::{Among, Health, Plan};
 use crate::base::error::{Error, Result};
 use crate::base::option::command;
 use crate::base::warning::{Warning, WarningId};
@@ -22,7 +22,7 @@ pub struct State {
     pub is_accepted: bool,
 }
 
-impl Timeline {
+impl Health<'_> {
     /// Returns all states, including the accepted ones.
     pub fn states(&self) -> Vec<State> {
         if self.is_foreign() {
@@ -43,7 +43,7 @@ impl Timeline {
     }
 
     /// Returns the states that are reported.
-    pub fn open_states(&self) -> impl Iterator<Item = State> {
+    pub fn open_states(&self) -> impl Iterator<Item = State> + use<> {
         self.states().into_iter().filter(|state| !state.is_accepted)
     }
 
@@ -132,15 +132,15 @@ impl Timeline {
         let recorded = Some(self.plan_end(held)).filter(|end| end.changes.is_some()).map(|end| {
             format!(
                 " For the changes that were recorded after it too, a mistake included, {}.",
-                self.advise_fixed(&end, verb)
+                self.adviser().advise_fixed(&end, verb)
             )
         });
         let message = format!(
             "the original of this copy may have been wiped, so its newest data may be wrong. For the last backup before \
              that, {}.{} For the newest data, {}",
-            self.advise_fixed(&Plan::whole(held), verb),
+            self.adviser().advise_fixed(&Plan::whole(held), verb),
             recorded.unwrap_or_default(),
-            self.advise_fixed(plan, verb)
+            self.adviser().advise_fixed(plan, verb)
         );
         Err(Error::NeedsChoice { path: self.repository.to_path(), message })
     }

@@ -63,7 +63,7 @@ impl Timeline {
             plan.backup = self.whole_twin(plan.backup).unwrap_or(plan.backup);
         }
         if plan.warnings.is_empty() {
-            plan.warnings.extend(self.warn_about_stamps(&plan, at));
+            plan.warnings.extend(self.health().warn_about_stamps(&plan, at));
         }
         Ok(plan)
     }
@@ -110,7 +110,7 @@ impl Timeline {
                 let Reading { recording, revision, .. } = *reading;
                 let known = Known { revision, since: self.since(reading), holder: recording.into() };
                 let warning = self.check_gap(known, Some(reading), at)?;
-                let way = self.way_at(reading, at).ok_or_else(|| self.refuse_baseless(revision, at))?;
+                let way = self.way_at(reading, at).ok_or_else(|| self.adviser().refuse_baseless(revision, at))?;
                 let mut plan = self.plan_reading(reading, way, at);
                 plan.warnings.extend(warning);
                 Ok(plan)
@@ -221,7 +221,13 @@ impl Timeline {
         plan.warnings.extend(self.warn_about_rival(|| self.cluster(recording), recording.first.first_arrival, at));
         plan.warnings.extend(self.warn_about_unread_rival(recording, at));
         let Reading { revision, .. } = *reading;
-        plan.warnings.extend(self.warn_about_clock(recording, revision, self.since(reading), at, reading.is_proven()));
+        plan.warnings.extend(self.health().warn_about_clock(
+            recording,
+            revision,
+            self.since(reading),
+            at,
+            reading.is_proven(),
+        ));
         plan
     }
 
@@ -264,7 +270,7 @@ impl Timeline {
         let (rival, way) = waiting.or(recorded)?;
         let advice = way.filter(|(way, _)| !self.is_incomplete(way.backup)).map_or_else(
             || "The other one has no backup for this time".to_owned(),
-            |(way, revision)| format!("For the other one, {}", self.address(way, revision).advice()),
+            |(way, revision)| format!("For the other one, {}", self.adviser().address(way, revision).advice()),
         );
         Some(format!(
             "two clusters were recorded in this repository at this time: {} and {}. {lead} the first. {advice}",
@@ -284,11 +290,13 @@ impl Timeline {
         // A recorder that is restarted while it catches up has several doubts about one time.
         let is_missed = |doubt: &Doubt| (doubt.from..=doubt.until).contains(&at) && known.revision < doubt.after;
         match doubt {
-            Some((_, doubt)) if doubt.cause == Cause::ClockSetBack => return Err(self.refuse_clock(known.revision, at)),
+            Some((_, doubt)) if doubt.cause == Cause::ClockSetBack => {
+                return Err(self.adviser().refuse_clock(known.revision, at));
+            }
             // The cluster was restored after the recorder had stopped.
             Some((recording, doubt)) if known.since > recording.last.last_arrival && known.revision < doubt.before => {}
             Some((recording, _)) if self.doubts(recording).iter().any(is_missed) => {
-                return Err(self.refuse_time(known.revision, at, None));
+                return Err(self.adviser().refuse_time(known.revision, at, None));
             }
             // The backup has all changes that were missed.
             Some((recording, _)) if recording.last.last_arrival >= at => return Ok(None),
@@ -304,7 +312,7 @@ impl Timeline {
                 && !self.recordings.iter().any(has_copy)
         };
         if let Some((_, flaw)) = self.flawed_files().find(is_needed) {
-            return Err(self.refuse_time(known.revision, at, Some(flaw)));
+            return Err(self.adviser().refuse_time(known.revision, at, Some(flaw)));
         }
         let next = self.next_recording(known, at);
         if let Some(next) = next {
@@ -319,7 +327,7 @@ impl Timeline {
                 written_after.is_some_and(|time| time <= at.saturating_mul(1000) && (was_recording || time > 0));
             if is_missing || is_late {
                 let mut flaws = self.flawed_files().filter(|(flawed, _)| flawed.contains(wanted));
-                return Err(self.refuse_time(known.revision, at, flaws.next().map(|(_, flaw)| flaw)));
+                return Err(self.adviser().refuse_time(known.revision, at, flaws.next().map(|(_, flaw)| flaw)));
             }
             if file.first_revision == wanted && written_after != Some(0) {
                 return Ok(None);

@@ -140,7 +140,7 @@ impl Life {
         self.sites[to].is_unverified |= self.sites[from].is_unverified;
         match (from, to, report.follows_original) {
             (ORIGINAL, COPY, true) if self.sites[from].has_job => {
-                self.sites[to].carried = self.sites[from].policies.clone()
+                self.sites[to].carried = self.sites[from].policies.clone();
             }
             (COPY, ORIGINAL, false) => self.sites[to].policies.extend(self.sites[from].carried.clone()),
             _ => {}
