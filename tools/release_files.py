@@ -317,6 +317,20 @@ def write_copy(release: Release, repository: str) -> None:
         shutil.rmtree("original")
 
 
+def write_roles(release: Release, directory: str) -> None:
+    """Writes an original that has shortened its policy, its copy, and a second copy into which a job has written."""
+    original, copy, promoted = (f"{directory}{name}/" for name in ("original", "copy", "promoted"))
+    release.cluster.put("/app/key", "value")
+    release.run("backup", original, "--keep-yearly=5", *release.flags)
+    release.run("prune", original, "--keep-last=3", "--keep-within=0", "--accept=shorter-policy", "--yes")
+    for target in (copy, promoted):
+        release.run("copy", original, target, "--keep-last=2", "--keep-within=0")
+    for _ in range(3):
+        time.sleep(1)  # the names have whole seconds
+        for target in (original, promoted):
+            release.run("backup", target, *release.flags)
+
+
 def main(program: str, etcd_dir: str, directory: str) -> None:
     """Writes all files."""
     binaries = EtcdBinaries.find(directories=[Path(etcd_dir).absolute()])
@@ -354,6 +368,8 @@ def main(program: str, etcd_dir: str, directory: str) -> None:
         write_dangers(Release(program, cluster), "dangers/")
     with Cluster(1, binaries=binaries) as cluster:
         write_copy(Release(program, cluster), "copy/")
+    with Cluster(1, binaries=binaries) as cluster:
+        write_roles(Release(program, cluster), "roles/")
 
 
 if __name__ == "__main__":

@@ -189,3 +189,20 @@ def test_a_recorded_deletion_of_all_keys_is_not_restored(cluster, tmp_path):
     check_refused(path, [*list_commands(path)[:2], ["drill", path]], "leave 0 of 12 keys", choices)
     verified = call_main("verify", path)
     assert (verified.returncode, "leave 0 of 12 keys" in verified.stdout + verified.stderr) == (1, True)
+
+
+def test_a_clock_that_was_set_back_hides_no_newer_backup(cluster, tmp_path):
+    repository, gateway = dcos_etcd.Repository(tmp_path / "backups"), connect(cluster)
+    for value in (b"old", b"new"):
+        gateway.put(b"key", value)
+        newest = repository.backup(**cluster.access).path
+    for file in newest.parent.glob(f"{newest.name.partition('.')[0]}.*"):
+        file.rename(file.with_name(f"2020{file.name[4:]}"))
+    name = repository.list().snapshots[0].name
+
+    repository.prune(keep_last=1, keep_within=0, accept="shorter-policy")
+
+    with repository.open() as snapshot:
+        assert snapshot["key"].value == b"new"
+    assert (repository.check().newest.name, repository.drill(members=1).backup) == (name, name)
+    assert name in call_main("verify", repository.path).stdout

@@ -92,3 +92,17 @@ def test_a_revert_of_a_later_deletion_leaves_the_alert(site):
     revert(site, revision + 1)
 
     assert list_alerts(site) == ["cluster-reset"]
+
+
+@pytest.mark.parametrize("count", [10, 40])
+def test_keys_that_are_published_again_fail_one_run_and_hold_the_backup_before(site, count):
+    before = site.repository.list().snapshots[-1]
+    delete(site, "/")
+    write(site, "/other/", count)
+
+    first, second = site.back_up(), site.back_up()
+
+    assert (first.returncode, "[keys-replaced]" in first.stderr, second.returncode) == (1, True, 0)
+    site.repository.prune(keep_last=1, keep_within=0)
+    held, _ = site.repository.list().snapshots
+    assert (held.name, held.held, site.repository.check().ok) == (before.name, "keys-deleted", True)

@@ -12,6 +12,7 @@ from safeguards.copies import NEWEST_ONLY, back_up, redate
 from support.command_line import call_main, cluster_flags
 from support.etcd.flags import QUICK_START
 from support.etcd.gateway import connect
+from support.stores.object_stores import BUCKET
 from support.waiting import wait_for_next_second
 
 
@@ -196,3 +197,20 @@ def test_without_a_stored_policy_the_backups_stay_that_no_rule_reaches(site):
     )
     site.repository.prune(keep_last=1, keep_within=0, accept="shorter-policy")
     assert [backup.name for backup in site.repository.list()] == [newest.name]
+
+
+def test_an_archive_in_cold_storage_fails_the_copy_until_the_printed_command(
+    site, copy, object_store_server, monkeypatch
+):
+    for name, value in object_store_server.environment.items():
+        monkeypatch.setenv(name, value)
+    url, store = f"s3://{BUCKET}/cold-original/", object_store_server.connect()
+    old, new = (dcos_etcd.backup(url, **site.cluster.access).path.name for _ in range(2))
+    key = {"Bucket": BUCKET, "Key": f"cold-original/snapshots/{old}"}
+    store.put_object(**key, Body=store.get_object(**key)["Body"].read(), StorageClass="GLACIER")
+    keep = ["--keep-daily=14"]
+
+    assert [copy.run(keep=keep, original=url) for _ in range(2)] == [["copy-failed"]] * 2
+
+    follow(copy.log)
+    assert (copy.run(keep=keep, original=url), copy.names()) == ([], [new.partition(".")[0]])
