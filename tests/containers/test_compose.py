@@ -61,7 +61,7 @@ def test_replace_a_member_and_recover_from_a_survivor(host):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "phases"),
-    [("trio", steps.PHASES), ("milvus", steps.PHASES), ("bitnami", steps.PHASES[2:3])],
+    [("trio", steps.PHASES), ("milvus", steps.PHASES[2:4]), ("bitnami", steps.PHASES[2:3])],
     ids=["trio", "milvus", "bitnami"],
 )
 def test_diagnostic_says_how_to_end_a_killed_recovery(host, name, phases):

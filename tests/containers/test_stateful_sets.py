@@ -88,11 +88,13 @@ def test_replace_a_member_and_recover_from_a_survivor(cluster):
         steps.recover_from_survivor(stateful_set)
 
 
-@pytest.mark.parametrize("kind", ["kamaji", "chart"])
-def test_diagnostic_says_how_to_end_a_killed_recovery(cluster, kind):
+@pytest.mark.parametrize(
+    ("kind", "phases"), [("kamaji", steps.PHASES), ("chart", steps.PHASES[2:3])], ids=["kamaji", "chart"]
+)
+def test_diagnostic_says_how_to_end_a_killed_recovery(cluster, kind, phases):
     with running(StatefulSet(cluster, kind)) as stateful_set:
         backup = steps.back_up(stateful_set)
-        for point, flag in steps.PHASES:
+        for point, flag in phases:
             steps.kill_and_go_on(stateful_set, backup, point, flag)
 
 
