@@ -61,7 +61,10 @@ def refuse_loopback(fleet: Fleet, surveys: Mapping[str, Survey], urls: Mapping[s
         is_private = len(surveys) > 1 and all(map(is_loopback, url_hosts(peer_urls)))
         if is_private and not fleet.access.transport.share_network(surveys):
             source = surveys[host].setup.source
-            raise RecoveryError(f"{host} has no peer URL that the others can reach; set one in {source}")
+            raise RecoveryError(
+                f"{host} has no peer URL that the others can reach; set one in {source}. If a proxy on each host "
+                f"forwards these URLs, add {switch('skip_peer_check')}"
+            )
 
 
 def check_peers(fleet: Fleet, surveys: Mapping[str, Survey], urls: Mapping[str, tuple[str, ...]], subject: str) -> None:
