@@ -485,7 +485,7 @@ def test_our_own_backups_come_first(sample, tmp_path):
     assert f"the file {paths[1].name} is used: check that it is of this cluster" in warning
     assert [decision.backup for decision in pruned.decisions] == list(listed.snapshots)
     assert "left alone" in pruned.warnings[0]
-    assert read_tree(directory) == before
+    assert {name: state for name, state in read_tree(directory).items() if ".policy." not in name} == before
 
 
 @pytest.mark.slow

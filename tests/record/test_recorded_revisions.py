@@ -198,7 +198,7 @@ def test_restores_after_prune_has_deleted_changes(scratch: Path) -> None:
     for file in old_files:
         file.rename(file.with_name(re.sub(r"\d{8}T\d{6}", "20200101T000000", file.name)))
 
-    assert repository.prune(keep_last=1, keep_within=0).change_files == 1
+    assert repository.prune(keep_last=1, keep_within=0, accept="shorter-policy").change_files == 1
 
     assert not [*path.glob("*/20200101T*")]
     assert f" {compacted} to {last}" in str(repository.list())

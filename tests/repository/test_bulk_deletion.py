@@ -35,7 +35,7 @@ def prune(object_store, etcd_state, tmp_path):
         client.put_object(Bucket=BUCKET, Key=key, Body=path.read_bytes())
 
     def run(choose_fault):
-        methods = []
+        methods, flags = [], ("--keep-last=1", "--keep-within=0", "--accept=shorter-policy", "--yes")
 
         def count(request: str) -> str | None:
             if not request.startswith(("POST", "DELETE")) or ".deleting" in request:
@@ -44,7 +44,7 @@ def prune(object_store, etcd_state, tmp_path):
             return choose_fault(methods)
 
         with FaultyHttpProxy(object_store.endpoint, count) as proxy:
-            done = call_main("prune", url, "--keep-last=1", "--keep-within=0", "--yes", AWS_ENDPOINT_URL=proxy.url)
+            done = call_main("prune", url, *flags, AWS_ENDPOINT_URL=proxy.url)
         keys = [stored["Key"] for stored in client.list_objects_v2(Bucket=BUCKET, Prefix=f"{prefix}/")["Contents"]]
         assert dcos_etcd.verify(url).hash_checked
         return done.returncode, methods, {old[key].suffix for key in keys if key in old}
@@ -161,4 +161,5 @@ def test_repeats_a_deletion_in_azure(machine, small_cluster, tmp_path, settings,
 
     dcos_etcd.Repository(f"az://{BUCKET}/etcd/").prune(keep_last=1, keep_within=0)
 
-    assert {file.name for file in newest.path.parent.iterdir()} == {newest.path.name, f"{newest.name}.json"}
+    left = {file.name for file in newest.path.parent.iterdir() if ".policy." not in file.name}
+    assert left == {newest.path.name, f"{newest.name}.json"}

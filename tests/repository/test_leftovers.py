@@ -20,7 +20,7 @@ def url(object_store):
 
 def extensions(object_store, url):
     listed = object_store.connect().list_objects_v2(Bucket=BUCKET, Prefix=url.partition(f"{BUCKET}/")[2])
-    return sorted(stored["Key"].rpartition(".")[2] for stored in listed["Contents"])
+    return sorted(stored["Key"].rpartition(".")[2] for stored in listed["Contents"] if ".policy." not in stored["Key"])
 
 
 def add_archive(path, age, *marks):
@@ -85,7 +85,7 @@ def test_deletes_the_proof_that_a_write_only_key_has_left(tmp_path, etcd_state):
 
     repository.prune(keep_last=1)
 
-    assert set(backup.path.parent.iterdir()) == {backup.path, manifest_of(backup)}
+    assert set(backup.path.parent.glob(f"{backup.name}.*")) == {backup.path, manifest_of(backup)}
 
 
 def test_an_interrupted_prune_is_no_loss_and_the_next_one_ends_it(object_store, url, etcd_state):

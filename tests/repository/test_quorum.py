@@ -133,7 +133,8 @@ def test_it_is_pruned_with_its_mark(backups, repository_with, tmp_path):
     for _ in range(2):
         repository.prune(keep_last=1, keep_within=0)
 
-    assert {file.name.split(".")[0] for file in tmp_path.glob("repository/snapshots/*")} == {name_of(backups["later"])}
+    left = [file.name for file in tmp_path.glob("repository/snapshots/*") if ".policy." not in file.name]
+    assert {name.split(".")[0] for name in left} == {name_of(backups["later"])}
 
 
 def test_a_member_that_a_restore_has_left_behind_is_no_second_cluster(tmp_path):

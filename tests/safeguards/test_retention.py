@@ -46,7 +46,7 @@ def repository(tmp_path):
 def test_each_policy_keeps_two_days_unless_it_has_a_window(repository, tmp_path, rules, kept):
     names = [backup.name for backup in repository.list()]
 
-    repository.prune(**rules)
+    repository.prune(**rules, accept="shorter-policy")
 
     assert [backup.name for backup in repository.list()] == names[-kept:]
     assert len(list(tmp_path.glob("changes/*"))) == kept
@@ -147,11 +147,11 @@ def test_an_open_reset_keeps_all_data(tmp_path, tmp_path_factory):
     files = set(tmp_path.glob("*/*"))
     accepted = dcos_etcd.Repository(shutil.copytree(tmp_path, tmp_path_factory.mktemp("accepted") / "copy"))
 
-    report = repository.prune(keep_last=1, keep_within=0)
+    report = repository.prune(keep_last=1, keep_within=0, accept="shorter-policy")
 
     assert files <= set(tmp_path.glob("*/*"))
     assert report.decisions[0].keep == ("open-reset",)
     assert "until the reset is repaired or accepted" in str(report)
     accepted.check(accept_reset=names[3])
-    assert accepted.prune(keep_last=1, keep_within=0).change_files == 1
+    assert accepted.prune(keep_last=1, keep_within=0, accept="shorter-policy").change_files == 1
     assert [backup.name for backup in accepted.list()] == names[-1:]

@@ -65,15 +65,15 @@ pub(super) fn spare(
 
 /// Returns the warning about `count` spared backups, with the command that deletes them.
 pub(super) fn warn(count: usize, rules: KeepRules, stored: Option<KeepRules>, repository: &Location) -> Warning {
-    let backups = if count == 1 { "1 backup is".to_owned() } else { format!("{count} backups are") };
+    let backups = if count == 1 { "1 backup".to_owned() } else { format!("{count} backups") };
     let cause = stored.map_or_else(
-        || "they are much older than these flags reach, so a longer policy may have kept them".to_owned(),
-        |stored| format!("an earlier policy keeps them ({})", write_flags(stored)),
+        || "a longer policy that may have been in use, since these flags don't reach that far back".to_owned(),
+        |stored| format!("an earlier policy ({})", write_flags(stored)),
     );
     let adopt = format!("prune {} {} --accept {SHORTER_POLICY} --yes", repository.quoted(), write_flags(rules));
     let message = format!(
-        "{backups} not deleted, because {cause}. Give every job the same --keep flags. To shorten the policy and delete \
-         these backups, run: {}",
+        "'prune' keeps {backups} only for {cause}. Give every job the same --keep flags. To shorten the policy, and delete \
+         what it no longer keeps, run: {}",
         command(adopt)
     );
     Warning::new(WarningId::ShorterPolicy, message)

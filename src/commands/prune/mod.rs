@@ -110,6 +110,7 @@ struct Plan {
     files: Vec<ChangeFileName>,
     histories: Vec<HistoryFile>,
     /// False if old backups show a longer policy that is not stored. Storing the rules would let the next run delete them.
+    /// Also false without a backup of ours, because the directory may be that of another tool.
     knows_policy: bool,
 }
 
@@ -131,7 +132,10 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     let mut decisions = timed!("choosing the backups", survey.ask(|timeline| decide(timeline, &rules)))??;
     let distant = survey.ask(|timeline| earlier_policy::find_distant(timeline, options))?;
     let timeline = survey.timeline();
-    if let count @ 1.. = earlier_policy::spare(timeline, options, &distant, &mut decisions) {
+    let knows_policy = distant.is_empty() && !timeline.positions().is_empty();
+    if freeze.is_none()
+        && let count @ 1.. = earlier_policy::spare(timeline, options, &distant, &mut decisions)
+    {
         let location = survey.repository().location();
         warnings.extend([earlier_policy::warn(count, options.rules, timeline.stored_policy(), location)]);
     }
@@ -185,7 +189,7 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
         dry_run: options.dry_run,
         warnings,
     };
-    Ok(Plan { report, files, histories, knows_policy: distant.is_empty() })
+    Ok(Plan { report, files, histories, knows_policy })
 }
 
 /// Adds the warnings about files that stay. `locked` is the number of change files that could go with a private key.
