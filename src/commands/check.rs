@@ -378,7 +378,13 @@ fn explain_baseless(timeline: &Timeline) -> Option<String> {
 
 fn advise_backup(timeline: &Timeline) -> &'static str {
     // A backup of ours would hide the files of the other tool.
-    if timeline.is_foreign() { "let Gardener take a full snapshot" } else { "run your backup job" }
+    if timeline.is_foreign() {
+        "let Gardener take a full snapshot"
+    } else if timeline.is_copy() {
+        "run 'copy' from the original again"
+    } else {
+        "run your backup job"
+    }
 }
 
 fn cluster_alarm(timeline: &Timeline, rivals: &Rivals) -> Option<Alarm> {

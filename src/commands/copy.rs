@@ -157,7 +157,7 @@ fn explain(item: &Item, error: &Error, original: &Repository, target: &Repositor
     if let Some(sighting) = item.unreadable_sighting().filter(|_| !error.is_damage()) {
         let accept = command(format_args!("check {} --accept {sighting}", target.location().quoted()));
         return format!(
-            "{error}. It was not copied. If the copy has a newer backup, and can do without this one, run: {accept}"
+            "{error}. It was not copied. If the copy has a newer backup, and can do without this one, run '{accept}'"
         );
     }
     let path = original.location().quoted();

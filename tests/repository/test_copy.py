@@ -41,7 +41,7 @@ def original(member, tmp_path):
 
 
 def read_files(root):
-    files = (path for path in root.glob("[sch]*/2*") if path.is_file())
+    files = (path for path in root.glob("[sch]*/2*") if path.is_file() and ".role." not in path.name)
     return {str(path.relative_to(root)): path.read_bytes() for path in files}
 
 
@@ -190,12 +190,14 @@ def test_a_run_that_finds_nothing_new_reads_few_files(original, object_store):
     first, second, requests = f"{object_store.url}/{uuid4()}/", f"{object_store.url}/{uuid4()}/", []
     dcos_etcd.copy(original, first)
     assert len(dcos_etcd.copy(first, second).copy.backups) == 61
+    dcos_etcd.Repository(second).check(accept="is-copy")
 
     with FaultyHttpProxy(object_store.endpoint, requests.append) as proxy:
         done = call_main("copy", first, second, "--keep-last=100", AWS_ENDPOINT_URL=proxy.url)
 
     assert done.returncode == 0, done.stderr
-    assert len([request for request in requests if "list-type" not in request]) < 45
+    # The search for broken manifests, the prune and the check each read the newest 16.
+    assert len([request for request in requests if "list-type" not in request]) < 60
 
 
 def test_an_unreadable_manifest_stops_no_other_backup(member, object_store, tmp_path):

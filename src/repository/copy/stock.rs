@@ -70,6 +70,12 @@ impl Stock {
         self.catalog.backups.iter().any(|backup| backup.location.file_name().is_some_and(is_there))
     }
 
+    /// Returns whether this repository has the last backup of another one.
+    pub(super) fn has_last_of(&self, other: &Self) -> bool {
+        let name = other.catalog.backups.last().and_then(|backup| backup.location.file_name());
+        name.is_some_and(|name| self.find(Folder::Snapshots, name).is_some())
+    }
+
     /// Returns whether the repository has the main file of an item, whole or not.
     pub fn has(&self, item: &Item) -> bool {
         match item {

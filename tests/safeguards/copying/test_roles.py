@@ -18,7 +18,7 @@ from support.waiting import wait_for_next_second
 
 def follow(text):
     """Runs the command that a message ends with."""
-    *_, words = re.findall(r"(?:with|run): dcos-etcdctl (.*?)(?: \[[a-z-]+\])?$", text, re.MULTILINE)
+    *_, words = re.findall(r"(?:with: |run: |run ')dcos-etcdctl (.*?)'?(?: \[[a-z-]+\])?$", text, re.MULTILINE)
     done = call_main(*shlex.split(words))
     assert done.returncode == 0, done.stderr
 
@@ -102,6 +102,25 @@ def test_nothing_is_written_into_the_repository_of_another_cluster(site, copy, t
     assert len(copy.names()) == 2
 
 
+@pytest.mark.parametrize("has_gone_on", [False, True], ids=["successor", "clone"])
+def test_a_cluster_that_began_from_the_copy_writes_to_it_only_if_the_first_has_ended(site, copy, tmp_path, has_gone_on):
+    save(site, b"first")
+    assert copy.run(keep=()) == []
+    second = shutil.copytree(copy.path, tmp_path / "rehearsal")
+    with Cluster.restored(second, extra_args=QUICK_START) as clone:
+        for is_first in (True, False):
+            dcos_etcd.backup(f"{second}/", allow_other_cluster=True, **clone.access)
+            wait_for_next_second()
+            if is_first and has_gone_on:
+                save(site, b"later")
+                assert copy.run(keep=()) == []
+    dcos_etcd.Repository(second).prune(keep_last=2, keep_within=0)
+
+    done = [call_main("copy", *paths, "--dry-run") for paths in ((second, copy.path), (site.path, second))]
+
+    assert ["belongs to another cluster" in one.stderr for one in done] == [has_gone_on] * 2
+
+
 @pytest.fixture
 def new_original(site, copy):
     """The copy ends with a second timeline. Then the original was lost, and its job has begun it again."""
@@ -165,9 +184,9 @@ def test_a_job_with_shorter_flags_keeps_the_old_backups_until_the_printed_comman
     jobs.append(call_main("prune", site.path, *NEWEST_ONLY, "--yes"))
     site.repository.prune(keep_last=1)
 
-    assert [(job.returncode, "(--keep-yearly 20 --keep-within 2d)" in job.stdout + job.stderr) for job in jobs] == [
-        (0, True)
-    ] * 2
+    for job in jobs:
+        text = " ".join((job.stdout + job.stderr).split())
+        assert (job.returncode, "--keep-yearly 20 --keep-within 2d)" in text) == (0, True), text
     assert site.repository.list().snapshots[0].name == old
     follow(jobs[0].stderr)
     assert old not in [backup.name for backup in site.repository.list()]
@@ -205,7 +224,9 @@ def test_an_archive_in_cold_storage_fails_the_copy_until_the_printed_command(
     for name, value in object_store_server.environment.items():
         monkeypatch.setenv(name, value)
     url, store = f"s3://{BUCKET}/cold-original/", object_store_server.connect()
-    old, new = (dcos_etcd.backup(url, **site.cluster.access).path.name for _ in range(2))
+    old = dcos_etcd.backup(url, **site.cluster.access).path.name
+    wait_for_next_second()
+    new = dcos_etcd.backup(url, **site.cluster.access).path.name
     key = {"Bucket": BUCKET, "Key": f"cold-original/snapshots/{old}"}
     store.put_object(**key, Body=store.get_object(**key)["Body"].read(), StorageClass="GLACIER")
     keep = ["--keep-daily=14"]
