@@ -87,7 +87,6 @@ LOSSES = {
     "installed again": lambda site: site.install_again(),
     "emptied": lambda site: site.delete("/"),
     "emptied and written to": lambda site: (site.delete("/"), site.write("/other/", 5)),
-    "emptied and refilled": lambda site: (site.delete("/"), site.write("/other/", 30)),
     "another backup": lambda site: site.restore_another(),
     "another backup with a new id": lambda site: site.restore_another(initial_cluster_token="new", **BUMP),
 }

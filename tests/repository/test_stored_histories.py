@@ -399,7 +399,7 @@ def test_recorders_that_begin_at_once_stand_in_for_each_other(story):
     assert story.read(revision=revision) == ("last", "")
 
 
-def test_the_newest_history_needs_no_clock(forked):
+def test_the_newest_history_outlasts_a_wrong_clock_and_is_offered(forked):
     """The last backup is renamed as if the clock of its machine was years behind."""
     name = forked.repository.list().snapshots[-1].name
     for path in list(forked.path.glob(f"snapshots/{name}.*")):
@@ -407,7 +407,9 @@ def test_the_newest_history_needs_no_clock(forked):
 
     forked.repository.prune(keep_last=1, keep_within=0)
 
-    assert forked.read()[0] == "new"
+    refusal = call_main("get", forked.path, "key").stderr
+    [at] = re.findall(r"For the last timeline .*, pass --at (\S+)", refusal)
+    assert forked.read(at=at)[0] == "new"
 
 
 def test_prune_deletes_the_file_of_a_history_that_has_no_data_left(forked):

@@ -177,9 +177,10 @@ def test_keys_that_were_written_again_are_no_loss(site, names, problems):
 
 
 def test_one_command_accepts_all_resets(site):
-    for old, new in [(b"/app", b"/blue/"), (b"/blue", b"/green/")]:
-        put_keys(site.cluster, new)
-        delete_keys(site.cluster, old + b"/", old + b"0")
+    for prefix in (b"/blue/", b"/green/"):
+        site.cluster.remove_data()
+        site.cluster.start()
+        put_keys(site.cluster, prefix)
         for _ in range(2):
             assert site.run_job() == ["cluster-reset"]
     [alert] = site.repository.check().alarms

@@ -119,6 +119,7 @@ FAILS = {
     "key-missing": True,
     "key-not-included": False,
     "keys-deleted": False,
+    "keys-replaced": True,
     "mark-not-stored": False,
     "member-corrupt": True,
     "member-split": True,

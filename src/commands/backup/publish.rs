@@ -245,9 +245,10 @@ impl Publisher {
     /// Returns the warning for a new hold, unless its cause has a warning or an alert of its own.
     fn explain_hold(&self, name: &str, reason: HoldReason, is_replaced: bool) -> Option<Warning> {
         let (id, cause) = match reason {
-            HoldReason::KeysDeleted if is_replaced => {
-                (WarningId::KeysReplaced, "nearly all keys were deleted, and others were written, after")
-            }
+            HoldReason::KeysDeleted if is_replaced => (
+                WarningId::KeysReplaced,
+                "nearly all keys were replaced, which an application may have intended, after",
+            ),
             HoldReason::KeysDeleted => (WarningId::KeysDeleted, "many keys were deleted after"),
             HoldReason::YoungKeysDeleted => {
                 (WarningId::YoungKeysDeleted, "many recently created keys were deleted after")

@@ -85,7 +85,7 @@ const SITUATIONS: &[(&str, Events, Events, Verdict)] = &[
     // Losses
     ("only an old test key left", &[Create("foo"), Put("/app/", 517)], &[Delete("/")], Alert),
     ("an old test key left of 41", &[Create("foo"), Put("/app/", 40)], &[Delete("/")], Hold),
-    ("an old test key left, and refilled", OLD_KEY, &[Delete("/"), Put("/new/", 300)], Alert),
+    ("an old test key left, and refilled", OLD_KEY, &[Delete("/"), Put("/new/", 300)], Hold),
     ("import deleted", &[Put("/app/", 50)], &[Put("/import/", 400), Backup, Delete("/import/")], Note),
     ("restore drops one key", APP, &[Create("/order"), Backup, RestoreOlder(1, BUMP)], Hold),
     ("restore drops one key beside Kubernetes", MIXED, &[Create("/order"), Backup, RestoreOlder(2, BUMP)], Hold),
@@ -94,7 +94,7 @@ const SITUATIONS: &[(&str, Events, Events, Verdict)] = &[
     ("user namespaces deleted", KUBERNETES, &[Delete("/registry/user/")], Hold),
     ("Calico deleted beside Kubernetes", MIXED, &[Delete("/calico/")], Hold),
     ("keys deleted beside one below /registry/", LOOKALIKE, &[Delete("/more/")], Hold),
-    ("emptied, and half as many written", APP, &[Delete(""), Put("/new/", 160)], Alert),
+    ("emptied, and half as many written", APP, &[Delete(""), Put("/new/", 160)], Hold),
     ("mostly young keys replaced", APP, &[Put("/more/", 400), Backup, Delete(""), Put("/new/", 400)], Hold),
     ("emptied, and fewer written", APP, &[Delete(""), Put("/new/", 159)], Alert),
     ("emptied", APP, &[Delete("")], Alert),
@@ -112,7 +112,7 @@ const SITUATIONS: &[(&str, Events, Events, Verdict)] = &[
     ("values overwritten", APP, &[Put("/app/", 300)], Quiet),
     ("less than a tenth deleted", APP, &[Delete("/app/29")], Quiet),
     ("a stalled queue drained", &[Queue(90, 30)], &[Queue(0, 0)], Alert),
-    ("a stalled queue turned over", &[Queue(90, 30)], &[Queue(90, 30)], Alert),
+    ("a stalled queue turned over", &[Queue(90, 30)], &[Queue(90, 30)], Hold),
     ("60 settings published as 61", &[Put("/app/", 60)], &[Delete(""), Put("/app/", 61)], Quiet),
     ("young cluster wiped, with the same first keys", PATRONI, &[Wipe, Put("/service/", 5), Busy], Quiet),
 ];

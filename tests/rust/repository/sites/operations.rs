@@ -27,6 +27,10 @@ const ORDINARY: [(usize, Operation); 6] = [
     (2, Life::restore_cluster),
     (1, Life::tear_listing),
     (1, |life| {
+        // Only new keys in the first backup after a restore are the sign of a wrong restore, which must raise an alert.
+        if life.is_healthy {
+            life.run_job(ORIGINAL);
+        }
         life.publish_routes();
         life.tell("the application publishes its keys again");
     }),
