@@ -43,6 +43,7 @@ MIXED = sorted(RELEASES.glob("*/mixed"))
 FILES = sorted(RELEASES.glob("*/files"))
 DANGERS = sorted(RELEASES.glob("*/dangers"))
 COPIES = sorted(RELEASES.glob("*/copy"))
+ROLES = sorted(RELEASES.glob("*/roles"))
 HASHED = [path for path in REPOSITORIES if (path / "hashes").exists()]
 JOURNALS = sorted(RELEASES.glob("*/journal-*.json"))
 
@@ -101,6 +102,7 @@ def test_each_release_has_small_files():
     releases = list(FORMATS)
     for paths, first in first_releases:
         assert {path.parent.name for path in paths} == set(releases[releases.index(first) :])
+    assert ROLES
     for release in RELEASES.iterdir():
         assert sum(path.stat().st_size for path in release.rglob("*") if path.is_file()) <= 320_000, release.name
 
@@ -137,7 +139,7 @@ def test_lists_reads_and_restores_a_repository(path, tmp_path):
     assert [(drill.backup, drill.failure) for drill in listed.drills] == ([] if identity else [(drilled, None)])
     assert listed.changes_saved_until >= recorded.started_at
 
-    assert repository.prune(keep_last=1, keep_within=0).decisions[0].keep
+    assert repository.prune(keep_last=1, keep_within=0, accept="shorter-policy").decisions[0].keep
     assert dcos_etcd.verify(repository.path, identity=identity).status.revision == backup.revision
     for revision, keys in expected.items():
         with repository.open(revision=revision, identity=identity) as snapshot:
@@ -186,7 +188,7 @@ def test_pins_and_marks_keep_their_effect(path, tmp_path):
     repository = dcos_etcd.Repository(shutil.copytree(path, tmp_path / "copy"))
 
     pinned, _, good, _ = backups = repository.list().snapshots
-    repository.prune(keep_last=1, keep_within=0)
+    repository.prune(keep_last=1, keep_within=0, accept="shorter-policy")
 
     assert [(backup.pin_reason, backup.problem, backup.without_quorum) for backup in backups] == [
         ("before the upgrade", None, False),
@@ -225,7 +227,7 @@ def test_hashes_of_change_files_are_checked_without_the_key(path, tmp_path):
 def test_holds_and_a_loss_keep_their_effect(path, tmp_path):
     repository = dcos_etcd.Repository(shutil.copytree(path, tmp_path / "copy"))
 
-    repository.prune(keep_last=1, keep_within=0)
+    repository.prune(keep_last=1, keep_within=0, accept="shorter-policy")
 
     assert {file.name for file in tmp_path.glob("copy/snapshots/*")} >= {file.name for file in path.glob("snapshots/*")}
     holds = [backup.held for backup in repository.list()]
@@ -338,7 +340,7 @@ def test_a_hold_for_included_files_lasts_until_a_backup_has_files(path, is_marke
     with cluster:
         included = [saved] if has_files else []
         save(repository, recipients=read_recipients(path), include=included, allow_other_cluster=True, **cluster.access)
-    repository.prune(keep_last=1, keep_within=0)
+    repository.prune(keep_last=1, keep_within=0, accept="shorter-policy")
 
     assert [backup.held for backup in repository.list() if backup.held] == holds
     assert whole.path.exists() == bool(holds)
@@ -389,13 +391,37 @@ def test_a_copy_keeps_its_hold_after_a_wipe_and_its_consent_to_plaintext(path, t
     repository = dcos_etcd.Repository(shutil.copytree(path, tmp_path / "copy"))
     [consent] = tmp_path.glob("copy/snapshots/*.acceptance.no-encryption")
 
-    repository.prune(keep_last=1, keep_within=0)
+    repository.prune(keep_last=1, keep_within=0, accept="shorter-policy")
     [warning] = repository.check().acceptable
     consent.unlink()
 
     assert [backup.held for backup in repository.list()] == ["original-tampered", None]
     assert warning.startswith("original-tampered-")
     assert any(name.startswith("not-encrypted") for name in repository.check().acceptable)
+
+
+@pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+@pytest.mark.parametrize("path", ROLES, ids=name_of)
+def test_roles_and_policies_keep_their_effect(path, tmp_path, monkeypatch):
+    monkeypatch.chdir(shutil.copytree(path, tmp_path / "roles"))
+
+    def is_copy(name):
+        source = "copy" if name == "original" else "original"
+        return dcos_etcd.copy(source, name, dry_run=True).copy.follows_original
+
+    def find_policy(name):
+        [note] = dcos_etcd.Repository(name).prune(keep_last=1, keep_within=0, dry_run=True).notes
+        return re.search(r"\((--keep.*?) --keep-within", note.message)[1]
+
+    assert [is_copy(name) for name in ("original", "copy", "promoted")] == [False, True, False]
+    dcos_etcd.copy("original", "copy")
+    dcos_etcd.copy("copy", "refilled")
+    assert {name: find_policy(name) for name in ("original", "copy", "promoted", "refilled")} == {
+        "original": "--keep-last 3",
+        "copy": "--keep-last 2",
+        "promoted": "--keep-last 3",
+        "refilled": "--keep-last 3",
+    }
 
 
 @pytest.mark.parametrize("path", JOURNALS, ids=name_of)

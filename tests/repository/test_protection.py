@@ -180,6 +180,26 @@ def test_object_lock_keeps_what_was_pruned_and_deleted(
         assert snapshot["key"].value == b"locked"
 
 
+def test_a_locked_copy_keeps_its_policy_and_a_write_only_job_ends_its_role(store, cluster, tmp_path, monkeypatch):
+    client, original, url = store.connect(), f"{tmp_path}/original/", "s3://locked/etcd/"
+    client.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
+    lock = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}}
+    client.put_object_lock_configuration(Bucket="locked", ObjectLockConfiguration=lock)
+    monkeypatch.setenv("AWS_CHECKSUM_ALGORITHM", "sha256")
+    key = create_key(store, SECTIONS["Back up with a write-only key"][0].text.replace(BUCKET, "locked"))
+
+    def copy(count):
+        dcos_etcd.backup(original, **cluster.access)
+        done = call_main("copy", original, url, f"--keep-last={count}", "--keep-within=0")
+        return done.returncode, len(dcos_etcd.Repository(url).list().snapshots)
+
+    assert [copy(2), copy(1), copy(1)] == [(0, 1), (0, 2), (0, 2)]
+    dcos_etcd.Repository(url).prune(keep_last=1, keep_within=0, accept="shorter-policy")
+    assert copy(1) == (0, 1)
+    assert call_main("backup", url, "--no-encryption", *cluster_flags(cluster.access), **key).returncode == 0
+    assert copy(1) == (1, 3)
+
+
 @pytest.mark.parametrize("size", [10, 20_000_000])
 def test_a_write_only_key_overwrites_nothing(store: S3Server, tmp_path: Path, size: int) -> None:
     key = create_key(store, SECTIONS["Back up with a write-only key"][0].text)
