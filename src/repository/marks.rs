@@ -45,9 +45,9 @@ pub enum MarkKind {
     Acceptance,
     /// `verify` could not parse the manifest. This is no verdict: it only lets `copy` look at the backup.
     InvalidManifest,
-    /// The repository is a copy or an original, see [`role`](super::role).
+    /// The repository is a copy or an original, see the module `role`.
     Role,
-    /// The linked rules have pruned this repository, see [`policy`](super::policy).
+    /// The linked rules have pruned this repository, see the module `policy`.
     Policy,
     /// The linked rules have pruned the repository from which this one was filled.
     OriginalPolicy,

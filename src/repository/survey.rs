@@ -264,12 +264,12 @@ impl<'a> Survey<'a> {
         ))
     }
 
-    /// Returns [`Timeline::warn_about_sharing`] for a backup, or for the newest one.
+    /// Returns the warning about a second cluster for a backup, or for the newest one.
     pub fn warn_about_sharing(&mut self, backup: Option<usize>) -> Option<String> {
         self.sharing(backup).map(|sharing| sharing.warning)
     }
 
-    /// Returns [`Timeline::sharing`] likewise. A failed read must not prevent a restore, so it gives a warning too.
+    /// Returns the [`Sharing`] likewise. A failed read must not prevent a restore, so it gives a warning too.
     pub(super) fn sharing(&mut self, backup: Option<usize>) -> Option<Sharing> {
         let backup = backup.or(self.timeline.positions().next_back())?;
         self.ask(|timeline| timeline.health().sharing(backup)).unwrap_or_else(|error| {
