@@ -107,8 +107,12 @@ fn find_newest(survey: &mut Survey<'_>) -> Result<Vec<usize>> {
     let newest = survey.ask(|timeline| timeline.select(Selection::default(), None))??.backup;
     survey.use_hashes();
     // `verify_newest` reports why there is no plan.
-    let plan = survey.add_changes().and_then(|()| survey.ask(Timeline::select_newest)?);
-    let base = plan.ok().map(|plan| plan.backup).filter(|base| *base != newest);
+    let find_base = |timeline: &Timeline| {
+        let plan = timeline.select_newest().ok()?;
+        timeline.adviser().shortfall(&plan).is_none().then_some(plan.backup)
+    };
+    let base = survey.add_changes().ok().and_then(|()| survey.confirmed(|it| it.ask(find_base).ok()?, Option::is_none));
+    let base = base.filter(|base| *base != newest);
     Ok(base.into_iter().chain([newest]).collect())
 }
 

@@ -7,6 +7,7 @@
 //! are set aside before any other question is asked, because all other rules take the time of a backup for the time of
 //! its data. They are still listed and pruned, and can be restored by their paths.
 
+use super::histories::{MAX_READ, Same};
 use super::recording::Recording;
 use super::{Plan, Timeline, differ};
 use crate::repository::StoredBackup;
@@ -61,12 +62,17 @@ impl Timeline {
             return is_left_behind || (0..backup).all(|other| self.stored(other).revision > stored.revision);
         }
         let had_newer_change = |recording: &Recording| {
+            let is_later = recording.last.last_arrival >= self.stored(previous).created_at;
             recording.last.last_revision > stored.revision
-                && recording.last.last_arrival >= self.stored(previous).created_at
+                && (is_later || self.same_history(recording, previous) == Same::Yes)
                 && !self.are_apart(recording, previous)
                 && self.arrival_second(recording, stored.revision + 1) <= stored.created_at
         };
-        self.checked_revision(previous) > self.checked_revision(backup) || self.recordings.iter().any(had_newer_change)
+        // After a clock was set back, the newest data of a timeline can be before `previous`.
+        let higher = (0..previous).rev().filter(|other| self.stored(*other).revision > self.checked_revision(backup));
+        self.checked_revision(previous) > self.checked_revision(backup)
+            || self.recordings.iter().any(had_newer_change)
+            || higher.take(MAX_READ).any(|other| self.same_history(other, previous) == Same::Yes)
     }
 
     /// Returns the revision of a backup's data. On a busy cluster, it is higher than the one in the backup's name.

@@ -78,7 +78,11 @@ const NO_WRONG_DATA: [&str; 13] = [
 type Faults = BTreeMap<&'static str, String>;
 
 fn seeds() -> Vec<u64> {
-    let Ok(text) = std::env::var("DCOS_ETCD_TEST_SEEDS") else { return DEFAULT_SEEDS.chain(RARE_SEEDS).collect() };
+    choose_seeds(&RARE_SEEDS)
+}
+
+fn choose_seeds(rare: &[u64]) -> Vec<u64> {
+    let Ok(text) = std::env::var("DCOS_ETCD_TEST_SEEDS") else { return DEFAULT_SEEDS.chain(rare.to_vec()).collect() };
     let parse = |text: &str| text.parse::<u64>().unwrap();
     text.split_once("..").map_or_else(|| vec![parse(&text)], |(start, end)| (parse(start)..parse(end)).collect())
 }

@@ -7,7 +7,7 @@ use dcos_etcd::base::clock::format_rfc3339;
 use dcos_etcd::commands::prune::KeepRules;
 use dcos_etcd::repository::Policy;
 
-use super::life::{COPY, Life, ORIGINAL, Serial};
+use super::life::{COPY, HOUR, Life, ORIGINAL, Serial};
 
 const GREEN_IS_NEWEST: &str = "if check is green, restore gives the newest saved data";
 const ONE_CHOICE: &str = "all commands choose the same data, or stop";
@@ -46,6 +46,12 @@ impl Life {
         let (is_green, newest) = (verdict.problems.is_empty(), self.newest_saved(number));
         // `check` reads no archive, and says so.
         let is_newest = restored.as_ref().map_or(site.is_unverified, |it| Some(it.serial) >= newest);
+        // The backup of a new recording may still be running, so the alert about its lack comes later.
+        let awaits_backup = |error: &String| {
+            error.contains("their backup or earlier changes are missing")
+                && !site.check(self.seconds() + 2 * HOUR / 1000).problems.is_empty()
+        };
+        let is_newest = is_newest || restored.as_ref().is_err_and(awaits_backup);
         let disagreement = restored.as_ref().ok().and_then(|restored| {
             let own = (!restored.has_changes).then(|| restored.backup.clone());
             let revision = restored.has_changes.then(|| self.states[&restored.serial].revision);
