@@ -25,17 +25,23 @@ import pathlib, pytest
 def note(name):
     with open("runs.mark", "a") as file:
         file.write(name)
-@pytest.fixture
-def broken():
-    yield
-    raise OSError
 def test_first(): note("1")
-def test_ends_badly(broken): note("2")
+def test_fails(): assert note("2")
 def test_is_interrupted():
     if not pathlib.Path("once.mark").exists():
         pathlib.Path("once.mark").touch()
         raise KeyboardInterrupt
 def test_last(): note("4")
+"""
+
+SHARING = """
+import pytest
+@pytest.fixture(scope="module")
+def server():
+    yield
+    raise OSError
+def test_uses_it(server): pass
+def test_is_the_last(): pass
 """
 
 NEEDING = """
@@ -94,9 +100,37 @@ def test_an_interrupted_run_goes_on_until_a_file_changes(run_pytest, tmp_path, w
 
     # xdist counts the interrupted test as failed.
     assert read_summary(first) == (["1", "2", "1"] if workers else ["1", "1", "2"])
-    assert "the run has ended before" in first.stdout
+    assert "the run ended before they finished" in first.stdout
     assert (read_summary(second), second.returncode) == (["3", "1", "0"], 1)
     assert (ran, (tmp_path / "runs.mark").read_text()) == ("1224", "1224124")
+
+
+def test_a_shared_fixture_that_ends_badly_fails_each_run(run_pytest, tmp_path):
+    (tmp_path / "test_a.py").write_text(SHARING)
+
+    runs = [run_pytest("-p", "support.plugins.summary", "--resume") for _ in range(2)]
+
+    assert [(done.returncode, read_summary(done)) for done in runs] == [(1, ["1", "1", "0"])] * 2
+
+
+def test_a_run_during_which_a_file_changes_is_not_continued(run_pytest, tmp_path):
+    (tmp_path / "test_a.py").write_text("import pathlib\ndef test_edits(): pathlib.Path('new.txt').touch()")
+    run_pytest("-p", "support.plugins.summary", "--resume")
+    (tmp_path / "new.txt").unlink()
+
+    assert "earlier runs" not in run_pytest("-p", "support.plugins.summary", "--resume").stdout
+
+
+@pytest.mark.parametrize(
+    ("test", "status"),
+    [("def test_a(): pytest.exit('', returncode=0)", 2), ("@pytest.mark.xfail(run=False)\ndef test_a(): pass", 0)],
+)
+def test_a_test_that_pytest_has_left_out_is_not_run(run_pytest, tmp_path, test, status):
+    (tmp_path / "test_a.py").write_text(f"import pytest\n{test}")
+
+    done = run_pytest("-p", "support.plugins.summary")
+
+    assert (done.returncode, read_summary(done)) == (status, ["0", "0", "1"])
 
 
 def test_a_skipped_test_is_not_run_in_each_summary(run_pytest):

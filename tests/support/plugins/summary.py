@@ -16,6 +16,8 @@ MISSING_ETCD = re.compile(r"(no etcd \S+) in .*", re.DOTALL)
 
 DONE = ("passed", "expected failure")
 
+ENDED = "the run ended before they finished"
+
 
 def pytest_addoption(parser):
     parser.addoption("--resume", action="store_true", help="leave out the tests that have passed on this checkout")
@@ -36,6 +38,12 @@ def describe_checkout(root):
     return digest.hexdigest()[:16]
 
 
+def judge_skip(report):
+    if not hasattr(report, "wasxfail"):
+        return "not run", read_reason(report)
+    return ("not run", report.wasxfail) if "[NOTRUN]" in report.wasxfail else ("expected failure",)
+
+
 def read_reason(report):
     return MISSING_ETCD.sub(r"\1: run make etcd-binaries", report.longrepr[2]).removeprefix("Skipped: ")
 
@@ -51,6 +59,9 @@ class Summary:
         if config.getoption("resume"):
             self._file = config.cache.mkdir("results") / f"{describe_checkout(config.rootpath)}.jsonl"
             self._load()
+        # A shared fixture ends with a later test, which may not use it. So the whole file runs again.
+        again = tuple(test.partition("::")[0] + "::" for test, reason in self._reasons.items() if reason == "teardown")
+        self._results = {test: outcome for test, outcome in self._results.items() if not test.startswith(again)}
         self._earlier = {test for test, outcome in self._results.items() if outcome in DONE}
 
     def _load(self):
@@ -92,10 +103,9 @@ class Summary:
         test = report.nodeid
         if report.failed:
             self._begun[test] = ("failed",)
-            self._record(test, "failed")
+            self._record(test, "failed", report.when)
         elif report.skipped:
-            outcome = ("expected failure",) if hasattr(report, "wasxfail") else ("not run", read_reason(report))
-            self._begun.setdefault(test, outcome)
+            self._begun.setdefault(test, judge_skip(report))
         elif report.when == "call":
             self._begun.setdefault(test, ("passed",))
         if report.when == "teardown" and (outcome := self._begun.pop(test, ("failed",))) != ("failed",):
@@ -104,6 +114,13 @@ class Summary:
     def pytest_sessionfinish(self, session, exitstatus):
         if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and self._earlier:
             session.exitstatus = pytest.ExitCode.OK
+        if self._is_worker or session.config.getoption("collectonly"):
+            return
+        if exitstatus == pytest.ExitCode.OK and not self._chosen <= self._results.keys():
+            session.exitstatus = pytest.ExitCode.INTERRUPTED
+        # The results of a run during which a file has changed are those of neither state.
+        if self._file and self._file.stem != describe_checkout(session.config.rootpath):
+            self._file.unlink(missing_ok=True)
 
     @pytest.hookimpl(trylast=True)
     def pytest_terminal_summary(self, terminalreporter, config):
@@ -118,10 +135,10 @@ class Summary:
         yield f"passed:  {counts['passed']}" + f", and {counts[DONE[1]]} expected failures" * (DONE[1] in counts)
         if self._earlier:
             yield f"  {len(self._earlier)} of them in earlier runs; to repeat those, delete {self._file}"
-        yield from (f"  after a failure: {test}" for test in sorted(self._once_failed) if results[test] in DONE)
+        yield from (f"  after a failure: {test}" for test in sorted(self._once_failed) if results.get(test) in DONE)
         yield f"failed:  {counts['failed']}"
         yield from (f"  {test}" for test in sorted(results) if results[test] == "failed")
         yield f"not run: {counts['not run']}"
         unrun = (test for test, outcome in results.items() if outcome == "not run")
-        reasons = Counter(self._reasons.get(test, "the run has ended before") for test in unrun)
+        reasons = Counter(self._reasons.get(test, ENDED) for test in unrun)
         yield from (f"  {count:5} {reason}" for reason, count in reasons.most_common())
