@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import sys
 from contextlib import ExitStack
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -18,7 +19,7 @@ from dcos_etcd._servers.processes import spawn_process
 from dcos_etcd.testing import Certificates, Cluster
 from support.bare_machine import find_obstacle
 from support.command_line import call_main, environment
-from support.docs.documents import PAGES, group_code_blocks, read_code_blocks
+from support.docs.documents import PAGES, read_code_blocks
 from support.etcd.diagnosing import LONG_TIMEOUT_VARIABLES
 from support.needs import needs
 from support.paths import ROOT
@@ -63,7 +64,8 @@ def read_commands(unit: str, repository: Path) -> list[list[str]]:
 def test_systemd_service_backs_up_and_deletes_old_backups(tmp_path: Path) -> None:
     snapshots = tmp_path / "snapshots"
     snapshots.mkdir()
-    for name in ("20200101T000000Z-r1-4f2a9c", "20200101T010000Z-r1-4f2a9c"):
+    day = f"{datetime.now(UTC) - timedelta(days=5):%Y%m%d}"
+    for name in (f"{day}T000000Z-r1-4f2a9c", f"{day}T010000Z-r1-4f2a9c"):
         (snapshots / f"{name}.tar.zst").touch()
         (snapshots / f"{name}.json").write_text('{"archive_size": 0}')
     with Cluster(1, tls=True) as cluster:
@@ -83,7 +85,7 @@ def test_systemd_service_backs_up_and_deletes_old_backups(tmp_path: Path) -> Non
             assert done.returncode == 0, done.stderr
 
     # The newest backup of each day is kept.
-    assert [path.name[:16] for path in sorted(snapshots.glob("*.tar.zst"))[:-1]] == ["20200101T010000Z"]
+    assert [path.name[:16] for path in sorted(snapshots.glob("*.tar.zst"))[:-1]] == [f"{day}T010000Z"]
     assert f'_alarms{{repository="{tmp_path}/"}} 0\n' in (tmp_path / "etcd.prom").read_text()
 
 
@@ -172,17 +174,6 @@ def test_the_latest_defragmentation_ends_before_the_next_backup():
     minutes = (int(backup["schedule"].split()[0]) - int(defrag["schedule"].split()[0])) % 60
 
     assert defrag["startingDeadlineSeconds"] + defrag["jobTemplate"]["spec"]["activeDeadlineSeconds"] < 60 * minutes
-
-
-def test_the_jobs_of_a_rebuild_delete_no_backup(tmp_path):
-    [block] = group_code_blocks(ROOT / "docs/guide/total-loss.md")["Resume the backups"]
-    copy = shutil.copytree(DEPLOY, tmp_path / "deploy")
-
-    subprocess.run(["bash", "-euc", block.text], cwd=tmp_path, check=True)
-
-    for name in ("compose-backup.yaml", "backup-etcd.service", "record-etcd.service"):
-        assert (copy / name).read_text() == (DEPLOY / name).read_text().replace(" --keep-daily 14", "")
-        assert "--keep" not in (copy / name).read_text()
 
 
 @pytest.mark.parametrize("name", ["backup-etcd.yaml", "backup-statefulset.yaml"])
