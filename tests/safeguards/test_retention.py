@@ -60,6 +60,8 @@ def test_the_job_keeps_its_last_backups(single, tmp_path):
 
     assert [count_after("--keep-last=1") for _ in range(2)] == [1, 2]
     assert count_after("--keep-within=0") == 3, "without a rule, nothing is deleted"
+    assert count_after(*LAST) == 4, "the first policy had a window"
+    assert call_main("prune", tmp_path, *LAST, "--accept=shorter-policy", "--yes").returncode == 0
     assert count_after(*LAST) == 1
 
 
