@@ -290,7 +290,7 @@ def test_refuses_modification_times_that_contradict_the_revisions(form, sample, 
     assert not target.exists()
     assert (get(newest)[0], get(last_copied)[0]) == ("7", "3")
     assert get(directory, "--revision", "3")[0] == "3"
-    assert Repository(directory).check(max_age=10**10).alarms == ()
+    assert [alarm.id for alarm in Repository(directory).check(max_age=10**10).alarms] == ["restore-refused"]
     assert Repository(directory).list().snapshots[0].revision == 0  # not unpacked
 
     newest.touch()
