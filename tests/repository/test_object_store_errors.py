@@ -326,6 +326,7 @@ def test_right_result_or_error(
     with FaultyHttpProxy(object_store_server.endpoint, player.choose_fault) as proxy:
         assert run_case(None)
         successes = [run_case(case) for case in player.list_cases(player.requests, f"{command} {sample.name}")]
+    wait_until(lambda: not proxy.forwarding)
     record_property("cases", len(successes))
 
 

@@ -282,6 +282,8 @@ class FaultyHttpProxy(ThreadingHTTPServer):
         self.authorizations: list[str | None] = []
         self.forwarding: set[BaseHTTPRequestHandler] = set()
         """The handlers that wait for the store. A request takes effect there even if its client has given up."""
+        self.is_closed = False
+        """True after the `with` block. A connection that is still open then forwards nothing."""
         self.url = f"http://127.0.0.1:{self.server_port}"
         self._serving = threading.Thread(target=self.serve_forever, args=[0.01])
 
@@ -290,6 +292,7 @@ class FaultyHttpProxy(ThreadingHTTPServer):
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.is_closed = True
         self.shutdown()
         self._serving.join()
         self.server_close()
@@ -307,7 +310,10 @@ class _ProxyRequestHandler(BaseHTTPRequestHandler):
     def forward(self) -> None:
         self.server.forwarding.add(self)
         try:
-            self._forward()
+            if self.server.is_closed:
+                self.close_connection = True
+            else:
+                self._forward()
         finally:
             self.server.forwarding.remove(self)
 
