@@ -170,14 +170,14 @@ print(total, read_peak() - base)
 
 def test_memory_of_a_stream_is_limited(scratch: Path) -> None:
     path = scratch / "etcd.tar.zst"
-    make_snapshot(path, {f"large/{number}": bytes([number]) * 1_400_000 for number in range(80)})
+    make_snapshot(path, {f"large/{number}": bytes([number]) * 1_400_000 for number in range(160)})
 
     result = run_program(PEAK_MEMORY, path)
     assert result.returncode == 0, result.stderr
     total, grown = map(int, result.stdout.split())
 
-    assert total > 100 << 20
-    assert grown < 70 << 20
+    assert total > 200 << 20
+    assert grown < total / 2
 
 
 DROPPED_STREAM = """
