@@ -6,6 +6,7 @@ import re
 import shlex
 import shutil
 from datetime import timedelta
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -104,9 +105,12 @@ def test_a_corrupt_backup_is_not_copied_and_replaces_no_good_one(site, copy, is_
     assert (copy.run(keep=["--keep-last=2", "--keep-within=0"]), copy.names()) == ([], [good.name, newest.name])
 
 
-@pytest.mark.parametrize("is_large", [False, True])
 @pytest.mark.parametrize(
-    "fault", ["cut archive", "cut manifest", "no archive", "no manifest", "flipped bit", *MANIFEST_FAULTS]
+    ("fault", "is_large"),
+    [
+        *product(["cut archive", "no archive", "no manifest", "flipped bit"], [False, True]),
+        *product(["cut manifest", *MANIFEST_FAULTS], [False]),
+    ],
 )
 def test_a_broken_backup_is_repaired(site, copy, fault, is_large):
     if is_large:

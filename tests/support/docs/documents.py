@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cache
 from itertools import pairwise
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
@@ -107,6 +108,7 @@ def read_inline_tokens(page: Path) -> Iterator[tuple[int, Token]]:
                 yield token.map[0] + 1, child
 
 
+@cache
 def find_anchors(page: Path) -> set[str]:
     """Returns the anchors of the headings, which links name following `#`."""
     tokens = parse_markdown(page)
