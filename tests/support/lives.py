@@ -217,7 +217,8 @@ def blue_green_at_once(life):
     life.put("/green/", range(100))
     life.delete("/blue/")
     yield
-    life.accept()
+    # One run fails, so that a person looks. The later ones pass without a command.
+    assert "[keys-replaced]" in life.failures.pop()[1]
     yield from [None] * 4
 
 
