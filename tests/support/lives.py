@@ -27,7 +27,7 @@ class Life:
     def __init__(self, cluster, directory, faketime, interval):
         self.cluster, self.directory, self.repository = cluster, directory, f"{directory}/backups/"
         self._faketime, self._interval, self._elapsed = faketime, interval, timedelta()
-        self.runs, self.failures, self.acceptances = 0, [], 0
+        self.runs, self.failures = 0, []
         self._last = None
 
     def put(self, prefix, names, value="value", lease=0):
@@ -62,7 +62,6 @@ class Life:
         [flags] = set(re.findall(r"dcos-etcdctl check \S+ ((?:--accept\S* [\w-]+ ?)+)", self.failures.pop()[1]))
         done = self.call("check", self.repository, *shlex.split(flags))
         assert done.returncode == 0, done.stdout + done.stderr
-        self.acceptances += 1
 
 
 def play(name, directory, faketime=None, interval=timedelta(hours=1), max_runs=None):
