@@ -6,8 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use dcos_etcd::base::progress::NoProgress;
-use dcos_etcd::base::risk::{Accepted, PREFIX_UNMATCHED};
-use dcos_etcd::commands::restore::{NoMoveHooks, ResetOptions, RestoreOptions, RewriteOptions, restore};
+use dcos_etcd::base::risk::Accepted;
+use dcos_etcd::commands::restore::{Bump, NoMoveHooks, ResetOptions, RestoreOptions, RewriteOptions, restore};
 use dcos_etcd::snapshot::raft::BootstrapConfig;
 use dcos_etcd::snapshot::read::{HashKvVariant, KeyCursor, KeyRange, RevisionScan, SnapshotReader};
 use dcos_etcd::snapshot::schema::KeyVersion;
@@ -168,9 +168,9 @@ pub fn restore_and_compare(path: &Path, report: &VerifyReport, options_seed: u32
         2 if revision > 0 && revision <= current => rewrite.revision = Some(revision),
         3 => rewrite.prefixes = vec![b"/".to_vec(), b"a".to_vec()],
         4 => rewrite.exclude_prefixes = vec![b"c".to_vec()],
-        _ => rewrite.removals = ResetOptions { disable_auth: true, drop_leases: true },
+        _ => rewrite.removals = ResetOptions { disable_auth: true, drop_leases: true, ..ResetOptions::default() },
     }
-    let bump = (options_seed / 8).is_multiple_of(4).then_some(1_000);
+    let bump = if (options_seed / 8).is_multiple_of(4) { Bump::By(1_000) } else { Bump::Off };
     // Most runs are dry runs, because writing the WAL of a member takes as long as a hundred of them.
     let dry_run = !(options_seed / 32).is_multiple_of(64);
     let data_dir = temp_files::create_empty_temp_dir("restored").join("m1.etcd");
@@ -181,8 +181,8 @@ pub fn restore_and_compare(path: &Path, report: &VerifyReport, options_seed: u32
         initial_advertise_peer_urls: "http://127.0.0.1:2380".to_owned(),
     };
     let options = RestoreOptions {
-        bump_revision: bump,
-        accepted: Accepted::parse([PREFIX_UNMATCHED.to_owned()]).expect("the code exists"),
+        bump,
+        accepted: Accepted::parse(["data-doubtful", "prefix-unmatched"].map(str::to_owned)).expect("the codes exist"),
         skip_hash_check: !report.hash_checked,
         rewrite: rewrite.clone(),
         dry_run,
@@ -192,7 +192,7 @@ pub fn restore_and_compare(path: &Path, report: &VerifyReport, options_seed: u32
         Ok(_) => {}
         // A restore is rejected if the revision bump would exceed the maximum revision.
         Err(Error::InvalidArgument { .. }) if current > (1 << 61) - 2_000 => return,
-        Err(error) => panic!("verified, but {error} with {rewrite:?} and a bump by {bump:?}"),
+        Err(error) => panic!("verified, but {error} with {rewrite:?} and the bump {bump:?}"),
     }
     if !dry_run {
         let after =

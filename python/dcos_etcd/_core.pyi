@@ -25,8 +25,8 @@ from dcos_etcd._core_types import (
     MemberProbe,
     PutBackResult,
     RestoreOptions,
+    RewriteOptions,
     SnapshotExportOptions,
-    StatusReport,
 )
 from dcos_etcd.models.contents import ClusterMetadata
 
@@ -37,7 +37,6 @@ __all__ = [
     "LATEST",
     "MANAGER",
     "OWN_TAINTS",
-    "USUAL_BUMP",
     "Bridge",
     "ChosenData",
     "Differences",
@@ -80,13 +79,13 @@ __all__ = [
     "export_file",
     "export_member",
     "export_snapshot",
-    "failing_warnings",
     "find_backup",
     "find_kubernetes_roots",
     "find_largest_prefixes",
     "find_lock_holder",
     "find_lock_pid",
     "find_nearby",
+    "find_risks",
     "find_saved_revision",
     "find_span",
     "find_state",
@@ -134,8 +133,10 @@ __all__ = [
     "place_member",
     "plan_drill",
     "plan_put_back",
+    "problem_table",
     "promote_member",
     "prune_backups",
+    "raise_revision",
     "read_certificates",
     "read_events",
     "read_expiries",
@@ -144,6 +145,7 @@ __all__ = [
     "read_recipients",
     "read_small_file",
     "read_stored_members",
+    "read_traces",
     "record_changes",
     "remove_member",
     "replace_file",
@@ -167,7 +169,6 @@ __all__ = [
     "stage_join",
     "verify_backups",
     "verify_snapshot",
-    "warning_classes",
     "write_entries",
 ]
 
@@ -175,7 +176,6 @@ __version__: str
 ENCRYPTED_EXTENSION: str
 IS_DEV_BUILD: bool
 LATEST: int
-USUAL_BUMP: int
 MANAGER: str
 CONTROLLERS: list[str]
 OWN_TAINTS: list[str]
@@ -288,7 +288,7 @@ def add_drill_result(
     seconds: float,
     members: int,
     failure: str | None,
-    warnings: list[str],
+    notes: list[str],
     unproven: str | None,
 ) -> StartableTask[Data[models.DrillResult]]: ...
 @overload
@@ -326,7 +326,7 @@ def set_pin(path: str, name: str, reason: str | None, *, dry_run: bool) -> Start
 def verify_backups(
     path: str, *, identities: Identities, skip_hash_check: bool, all_backups: bool, mark_bad: bool
 ) -> StartableTask[Data[models.RepositoryVerification]]: ...
-def snapshot_status(path: str, *, identities: Identities) -> StartableTask[StatusReport]: ...
+def snapshot_status(path: str, *, identities: Identities) -> StartableTask[Data[models.SnapshotStatus]]: ...
 
 @final
 class Differences:
@@ -379,7 +379,7 @@ def diagnose_cluster(
     quota: int | None = None,
     compares_keys: bool = True,
 ) -> StartableTask[DiagnosisResult]: ...
-def check_risks(risks: list[tuple[str, str]], accept: list[str]) -> list[str]: ...
+def check_risks(problems: str, accept: list[str]) -> list[Data[models.Problem]]: ...
 def shell_word(word: str) -> str: ...
 def name_arguments(*, is_on: bool) -> None: ...
 def names_arguments() -> bool: ...
@@ -389,7 +389,7 @@ def locate_source(source: _Source, *, identities: Identities) -> StartableTask[s
 def mark_corrupt(archive: str, failure: str) -> StartableTask[tuple[()]]: ...
 def check_drill_source(
     path: str, *, at: int | None, revision: int | None, identities: Identities
-) -> StartableTask[list[str]]: ...
+) -> StartableTask[list[Data[models.Problem]]]: ...
 def open_drill_source(path: str, *, identities: Identities) -> StartableTask[tuple[()]]: ...
 def find_backup(archive: str) -> StartableTask[tuple[str, Data[models.StoredBackup]] | None]: ...
 def find_lock_holder(data_dir: str, *, wal_dir: str | None) -> str | None: ...
@@ -422,11 +422,13 @@ def resolve_path(path: str) -> str: ...
 def find_unmounted(path: str) -> tuple[str, str] | None: ...
 def is_mount_point(path: str) -> bool: ...
 def is_object_url(text: str) -> bool: ...
-def locate_url(path: str | Store, purpose: str) -> StartableTask[tuple[str, list[str]]]: ...
+def locate_url(path: str | Store, purpose: str) -> StartableTask[tuple[str, list[Data[models.Problem]]]]: ...
 def is_bare_url(path: str) -> bool: ...
 def is_repository(path: str) -> bool: ...
-def failing_warnings() -> list[str]: ...
-def warning_classes() -> dict[str, Literal["note", "event", "state"]]: ...
+def problem_table() -> dict[str, tuple[Literal["note", "event", "state", "failure", "alert", "risk"], bool]]: ...
+def find_risks(facts: str, changes: RewriteOptions | None) -> list[Data[models.Problem]]: ...
+def read_traces(data_dir: StrPath) -> str: ...
+def raise_revision(seen: int) -> int: ...
 def kind_of_extension(extension: str) -> str | None: ...
 def list_changes(
     path: StrPath | tuple[str, str, str],
@@ -464,7 +466,7 @@ def is_recorded(
 ) -> StartableTask[bool | None]: ...
 def find_times(
     snapshot: SnapshotReader, revisions: list[int], *, path: StrPath, at: int | None, identities: Identities
-) -> StartableTask[tuple[dict[int, int], list[str]]]: ...
+) -> StartableTask[tuple[dict[int, int], list[Data[models.Problem]]]]: ...
 def list_backup_times(path: str | Store) -> StartableTask[list[tuple[str, int]]]: ...
 def list_repository(path: str, *, identities: Identities, read_all: bool) -> StartableTask[Data[models.BackupList]]: ...
 def check_repository(

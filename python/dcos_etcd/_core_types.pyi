@@ -26,11 +26,6 @@ class MemberProbe(Data[Status]):
     @overload
     def __getitem__(self, key: Literal["revision"]) -> int | None: ...
 
-class StatusReport(Data[models.SnapshotStatus]):
-    """The warnings are no field of the model."""
-
-    def __getitem__(self, key: Literal["warnings"]) -> list[str]: ...
-
 EntryFields: TypeAlias = tuple[bytes, bytes, int, int, int, int]
 # The tag, which is an index into `Log.subjects`, the namespace and the name.
 ObjectName: TypeAlias = tuple[int, str | None, str]
@@ -77,6 +72,7 @@ class RestoreOptions(FileOptions):
     initial_cluster: str
     initial_advertise_peer_urls: str | None
     initial_cluster_token: str
+    is_inner: bool
 
 class SnapshotExportOptions(RewriteOptions):
     """See `export_snapshot` in `python/recover.rs`."""
@@ -110,7 +106,7 @@ class BackupPlan(TypedDict):
     size: int
     included_files: int
     include_error: str | None
-    _problems: list[Data[models.Problem]]
+    problems: list[Data[models.Problem]]
 
 class ComparisonResult(TypedDict):
     """See `Comparison` in `python/results.rs`."""
@@ -119,14 +115,12 @@ class ComparisonResult(TypedDict):
     revision_b: int
     counts: Data[models.ComparedKeyCounts]
     metadata: tuple[Data[ClusterMetadata], Data[ClusterMetadata]] | None
-    warnings: list[str]
+    problems: list[Data[models.Problem]]
 
 class PutBackResult(TypedDict):
     """See `commands/put_back/apply.rs`. The other keys go unread into `PutBackReport`."""
 
-    lost_lease: int
     conflicts: list[Data[models.PutBackConflict]]
-    unanswered: Data[tuple[models.UnansweredWrites, ...]]
 
 class DiagnosisFinding(TypedDict):
     """See `commands/diagnose/mod.rs`. The other keys go unread into `Finding`."""
@@ -258,6 +252,6 @@ class Log(TypedDict):
     steps: dict[int, list[int]]
     gaps: list[str]
     damaged: list[str]
-    warnings: list[str]
+    problems: list[Data[models.Problem]]
     has_locked: bool
     logins: list[Logins]

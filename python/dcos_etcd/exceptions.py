@@ -370,13 +370,7 @@ class Risk:
     """An effect of a command that does harm unless it is intended.
 
     Attributes:
-        code: The stable name, which `accept` takes. `leaves-peers`: the restored member would not work with the peers
-            of the replaced one. `data-elsewhere`: etcd seems to use another directory. `lock-moved`: a lock would go
-            back to an earlier holder. `salvage-inexact`: a salvage can't prove that it has saved all data.
-            `wal-unread`: the source is a member's data, and writes in its WAL may be lost.
-            `wal-elsewhere`: the replaced data has no WAL, so etcd may replay one from a separate directory.
-            `prefix-unmatched`: a prefix matches no key. `auth-off`: the restore would turn authentication off.
-            `second-cluster`: the member would get the data of another cluster.
+        code: The stable name, which `accept` takes. It is the id of the `Problem`.
         message: The evidence, the harm, and how to avoid it.
     """
 
@@ -451,7 +445,7 @@ class PutBackRefusedError(EtcdError, RuntimeError):
         refusals: The reasons.
     """
 
-    _hint = "force=True makes the changes in spite of this"
+    _hint = "to make the changes in spite of this, pass the code of each of the `refusals` in accept="
     refusals: tuple[PutBackRefusal, ...]
 
 
@@ -540,7 +534,7 @@ class RecoveryError(EtcdError, RuntimeError):
 class JobError(EtcdError, RuntimeError):
     """The backup is saved in a repository, but it may be stale, a later step has failed, or a lasting warning is open.
 
-    Any backup raises it if the data is saved, but a path of `include` is not.
+    A single file raises it if the data is saved, but its member had no quorum, or a path of `include` is not saved.
 
     Attributes:
         report: The `JobReport` with the result of each step.

@@ -11,7 +11,8 @@ use std::time::Duration;
 pub(crate) use bbolt::OVER_LIMIT;
 use bbolt::{Defect, ReadError};
 
-use crate::base::risk::{self, Risk};
+use crate::base::problem::{Problem, ProblemId};
+use crate::base::risk;
 use crate::base::size::format_size;
 
 /// Result of a function that returns an [`Error`](enum@Error) of this crate.
@@ -45,8 +46,8 @@ pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
 /// A reason not to make the changes of a put-back.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// Stable name of the rule.
-    pub code: &'static str,
+    /// The rule, which `--accept` can name.
+    pub code: ProblemId,
     /// Names the first keys, the cause and the next step.
     pub message: String,
     /// The first of the refused keys.
@@ -284,7 +285,7 @@ pub enum Error {
     #[error("{}", risk::describe(risks))]
     Risks {
         /// The risks. There is at least one.
-        risks: Vec<Risk>,
+        risks: Vec<Problem>,
     },
 
     /// The changes of a put-back would harm the program that owns the keys. Nothing was written.
@@ -512,7 +513,8 @@ pub(crate) fn summarize_defects(defects: &[Defect]) -> String {
 }
 
 fn join_refusals(refusals: &[Refusal]) -> String {
-    refusals.iter().map(|one| format!("refused {}", one.message)).collect::<Vec<_>>().join("\n")
+    let last = format!("If this is intended, add {}", risk::accept_option(refusals.iter().map(|one| one.code)));
+    refusals.iter().map(|one| format!("refused {}", one.message)).chain([last]).collect::<Vec<_>>().join("\n")
 }
 
 fn join_errors(endpoints_with_errors: &[(String, String)]) -> String {

@@ -11,6 +11,7 @@ pub mod option;
 pub mod pem;
 #[cfg(feature = "client")]
 pub(crate) mod per_process;
+pub mod problem;
 pub mod progress;
 pub mod risk;
 pub(crate) mod size;
@@ -22,5 +23,4 @@ pub(crate) mod timing;
 #[cfg(feature = "client")]
 pub(crate) mod tls;
 pub mod version;
-pub mod warning;
 pub mod yaml;

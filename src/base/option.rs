@@ -79,17 +79,21 @@ pub struct Choice {
     pub revision: Opt,
     /// The option for a time.
     pub at: Opt,
+    /// True if the data is written somewhere, so that doubts about it stop the command.
+    pub is_written: bool,
 }
 
 impl Choice {
     /// For a command with one source.
-    pub const ONLY: Self = Self { revision: REVISION, at: AT };
+    pub const ONLY: Self = Self { revision: REVISION, at: AT, is_written: false };
+    /// For the source of a restore, an export, a recovery, a put-back or a revert.
+    pub const WRITTEN: Self = Self { is_written: true, ..Self::ONLY };
     /// For the state to which `revert` returns.
-    pub const STATE: Self = Self { revision: REVISION, at: Opt("--to", "to") };
+    pub const STATE: Self = Self { at: Opt("--to", "to"), ..Self::WRITTEN };
     /// For the first source of a comparison.
-    pub const A: Self = Self { revision: Opt("--revision-a", "revision_a"), at: Opt("--at-a", "at_a") };
+    pub const A: Self = Self { revision: Opt("--revision-a", "revision_a"), at: Opt("--at-a", "at_a"), ..Self::ONLY };
     /// For the second source of a comparison.
-    pub const B: Self = Self { revision: Opt("--revision-b", "revision_b"), at: Opt("--at-b", "at_b") };
+    pub const B: Self = Self { revision: Opt("--revision-b", "revision_b"), at: Opt("--at-b", "at_b"), ..Self::ONLY };
 }
 
 impl Default for Choice {
@@ -138,6 +142,7 @@ options! {
     KEEP_YEARLY = "--keep-yearly", "keep_yearly";
     KEY = "--key", "Tls.key";
     MAX_DELAY = "--max-delay", "max_delay";
+    MAX_AGE = "--max-age", "max_age";
     MAX_DRILL_AGE = "--max-drill-age", "max_drill_age";
     MAX_RATE = "--max-rate", "max_rate";
     MISSING = "--missing", "missing=True";

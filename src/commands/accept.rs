@@ -4,10 +4,11 @@ use super::check::{MaxAges, check};
 use super::list::ListOptions;
 use crate::base::error::{Error, Result};
 use crate::base::option::ACCEPT;
+use crate::base::problem::ProblemId;
 use crate::base::progress::Progress;
 use crate::repository::marks::MarkKind;
 use crate::repository::timeline::Timeline;
-use crate::repository::{AlertId, IS_COPY, Repository, Sighting, Survey};
+use crate::repository::{IS_COPY, Repository, Sighting, Survey};
 
 /// What an operator accepts.
 #[derive(Debug, Clone, Default)]
@@ -69,7 +70,7 @@ pub fn accept(
 /// Returns whether a name is that of an older backup which `copy` could not read. This repository lacks the backup, so it has
 /// no alert for it.
 fn is_missed_backup(name: &str, timeline: &Timeline) -> bool {
-    let Some(time) = Sighting::parse(name).and_then(|sighting| sighting.time_of(AlertId::BackupUnreadable.into()))
+    let Some(time) = Sighting::parse(name).and_then(|sighting| sighting.time_of(ProblemId::BackupUnreadable.name()))
     else {
         return false;
     };

@@ -1,17 +1,15 @@
 //! Checks that a repository has a recent good backup, and that its changes are recorded and can be restored.
 
-use serde::Serialize;
-
 use super::list::{ListOptions, survey};
 use crate::base::clock::{format_age, format_rfc3339};
 use crate::base::error::{Error, Result};
-use crate::base::option::{AT, IDENTITY, MAX_DRILL_AGE};
+use crate::base::option::{AT, IDENTITY, MAX_AGE, MAX_DRILL_AGE};
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
-use crate::base::warning::{WarningId, Warnings};
 use crate::repository::changes::GapReason;
 use crate::repository::foreign::TimeSource;
 use crate::repository::timeline::{Among, BackupProblem, Rivals, Timeline};
-use crate::repository::{AlertId, DrillResult, Repository, Sighting, StoredBackup, Survey};
+use crate::repository::{DrillResult, Repository, Sighting, StoredBackup, Survey};
 use crate::snapshot::file::{SnapshotFile, Verdict};
 use crate::storage::encryption::Identities;
 
@@ -38,24 +36,28 @@ pub struct MaxAges {
 }
 
 /// A problem of a repository.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Alarm {
     /// Stable name of the problem.
-    pub id: AlertId,
+    pub id: ProblemId,
     /// The problem, and what to do.
     pub message: String,
     /// `None` unless `check --accept` can end the alert.
-    #[serde(skip)]
     sighting: Option<Sighting>,
 }
 
 impl Alarm {
-    fn new(id: AlertId, message: String) -> Self {
+    fn new(id: ProblemId, message: String) -> Self {
         Self { id, message, sighting: None }
     }
 
+    /// Returns whether the alert says only that something is too long ago, so that it explains no refusal of a restore.
+    fn is_about_age(&self) -> bool {
+        matches!(self.id, ProblemId::BackupTooOld | ProblemId::ChangesNotRecorded | ProblemId::DrillTooOld)
+    }
+
     /// Creates an alert that an operator can accept, or `None` if that was done. `message` ends with the condition for that.
-    fn acceptable(id: AlertId, message: &str, sighting: Sighting, timeline: &Timeline) -> Option<Self> {
+    fn acceptable(id: ProblemId, message: &str, sighting: Sighting, timeline: &Timeline) -> Option<Self> {
         (!timeline.health().has_accepted(&sighting)).then(|| Self {
             id,
             message: message.to_owned(),
@@ -91,7 +93,7 @@ pub struct Check {
     /// Names of the properties that were not checked.
     pub not_checked: Vec<&'static str>,
     /// The states, files that are not listed although they may be newer backups, and doubts about the newest backup.
-    pub warnings: Warnings,
+    pub warnings: Problems,
     /// The alerts and states that an operator can accept, apart from resets.
     pub acceptable: Vec<Sighting>,
 }
@@ -112,7 +114,7 @@ pub fn check(
     if let Some(newest) = &check.newest {
         check.alarms.extend(identity_alarm(newest, &options.identities)?);
     }
-    check.warnings.push_each(WarningId::Store, repository.warn_about_mount());
+    check.warnings.push_each(ProblemId::Store, repository.warn_about_mount());
     Ok(check)
 }
 
@@ -122,16 +124,16 @@ fn judge(timeline: &Timeline, max_ages: MaxAges) -> Check {
     let last_drill = drills.iter().rfind(|drill| drill.failure.is_none());
     let mut alarms: Vec<_> = timeline.positions().filter_map(|backup| backup_alarm(timeline, backup)).collect();
     let lost = timeline.lost_backup().into_iter().chain(timeline.lost_pins());
-    alarms.extend(lost.map(|message| Alarm::new(AlertId::BackupIncomplete, message)));
+    alarms.extend(lost.map(|message| Alarm::new(ProblemId::BackupIncomplete, message)));
     alarms.extend(age_alarm(timeline, newest, max_ages.data));
     alarms.extend(max_ages.drill.and_then(|max_age| drill_alarm(timeline, last_drill, max_age)));
     alarms.extend(change_alarms(timeline));
-    alarms.extend(timeline.health().reset_alarm().map(|message| Alarm::new(AlertId::ClusterReset, message)));
+    alarms.extend(timeline.health().reset_alarm().map(|message| Alarm::new(ProblemId::ClusterReset, message)));
     alarms.extend(timeline.health().rivals().and_then(|rivals| cluster_alarm(timeline, &rivals)));
     let rivals = newest.and_then(|newest| timeline.health().warn_about_rivals(newest));
-    alarms.extend(rivals.map(|message| Alarm::new(AlertId::SecondCluster, message)));
+    alarms.extend(rivals.map(|message| Alarm::new(ProblemId::SecondCluster, message)));
     alarms.extend(newest.and_then(|newest| unchecked_alarm(timeline, newest)));
-    if alarms.iter().all(|alarm| alarm.id.is_about_age()) {
+    if alarms.iter().all(Alarm::is_about_age) {
         alarms.extend(refusal_alarm(timeline));
     }
     add_commands(&mut alarms, timeline);
@@ -157,14 +159,13 @@ fn judge(timeline: &Timeline, max_ages: MaxAges) -> Check {
         ("change-files", timeline.unchecked_files() > 0),
         ("recording", has_changes && !timeline.is_foreign() && timeline.saved_until().is_none()),
     ];
-    let mut warnings = Warnings::default();
-    warnings.push_each(WarningId::FilesUnlisted, timeline.lasting_remarks(max_ages.running).cloned());
+    let mut warnings = timeline.remarks(max_ages.running);
     if let Some(StoredBackup { name, .. }) = backups.last().filter(|newest| newest.without_quorum) {
         let message = format!(
             "the newest backup {name} was taken from a member without a quorum or with the alarm CORRUPT, so it does not \
              count as recent: {FIND_QUORUM}"
         );
-        warnings.push(WarningId::NoQuorum, message);
+        warnings.push(ProblemId::NoQuorum, message);
     }
     let mut acceptable: Vec<_> = alarms.iter().filter_map(|alarm| alarm.sighting.clone()).collect();
     for state in timeline.health().open_states() {
@@ -191,8 +192,8 @@ fn refusal_alarm(timeline: &Timeline) -> Option<Alarm> {
         return None;
     }
     let error =
-        timeline.select_newest().and_then(|plan| timeline.adviser().require_newest(&plan, "restore with")).err()?;
-    Some(Alarm::new(AlertId::RestoreRefused, format!("a restore of the newest data would stop: {error}")))
+        timeline.select_newest().and_then(|plan| timeline.adviser().require_certain(&plan, "restore with")).err()?;
+    Some(Alarm::new(ProblemId::RestoreRefused, format!("a restore of the newest data would stop: {error}")))
 }
 
 /// Returns an alarm if nothing has shown that this release can read the database of the newest backup.
@@ -205,7 +206,7 @@ fn unchecked_alarm(timeline: &Timeline, newest: usize) -> Option<Alarm> {
             "the database in the newest backup {name} could not be checked, so it may not be restorable: run \
              'dcos-etcdctl drill REPO', which either proves it or names the cause"
         );
-        Alarm::new(AlertId::BackupUnchecked, message)
+        Alarm::new(ProblemId::BackupUnchecked, message)
     })
 }
 
@@ -218,14 +219,14 @@ fn identity_alarm(newest: &StoredBackup, identities: &Identities) -> Result<Opti
     Ok(Some(match SnapshotFile::open(&newest.location, identities) {
         Ok(_) => return Ok(None),
         Err(Error::NoKey { .. }) => Alarm::new(
-            AlertId::BackupWrongKey,
+            ProblemId::BackupWrongKey,
             format!(
                 "no key of {IDENTITY} opens the newest backup {name}: give the backup job the public key that belongs to \
                  your private key, and take a new backup"
             ),
         ),
         Err(error) if error.is_damage() => {
-            Alarm::new(AlertId::BackupNotRestorable, format!("{name} can't be restored: {error}"))
+            Alarm::new(ProblemId::BackupNotRestorable, format!("{name} can't be restored: {error}"))
         }
         Err(error) => return Err(error),
     }))
@@ -241,18 +242,18 @@ fn backup_alarm(timeline: &Timeline, backup: usize) -> Option<Alarm> {
                 "{name} is from the future: correct the clock of the machine that backs up, or of this one, or delete \
                  this backup if its time is wrong"
             );
-            return Some(Alarm::new(AlertId::BackupFromFuture, message));
+            return Some(Alarm::new(ProblemId::BackupFromFuture, message));
         }
         BackupProblem::NotRestorable => (
-            AlertId::BackupNotRestorable,
+            ProblemId::BackupNotRestorable,
             format!("{name} can't be restored: {}", timeline.failure(backup).unwrap_or_default()),
         ),
         BackupProblem::Incomplete => (
-            AlertId::BackupIncomplete,
+            ProblemId::BackupIncomplete,
             format!("the archive or the manifest of {name} is incomplete: copy both again, or delete this backup"),
         ),
         BackupProblem::Unreadable => {
-            (AlertId::BackupUnreadable, format!("{name} can't be read: {}", read_error.unwrap_or_default()))
+            (ProblemId::BackupUnreadable, format!("{name} can't be read: {}", read_error.unwrap_or_default()))
         }
     };
     if timeline.is_foreign() {
@@ -263,7 +264,7 @@ fn backup_alarm(timeline: &Timeline, backup: usize) -> Option<Alarm> {
         return Some(Alarm::new(id, format!("{message}. There is no newer good backup: {}", advise_backup(timeline))));
     }
     let message = format!("{message}. There is a newer good backup. If you can do without the data of that time");
-    Alarm::acceptable(id, &message, id.sighting(&name, created_at), timeline)
+    Alarm::acceptable(id, &message, Sighting::new(id.name(), &name, created_at), timeline)
 }
 
 fn age_alarm(timeline: &Timeline, newest: Option<usize>, max_age: Option<u64>) -> Option<Alarm> {
@@ -273,20 +274,28 @@ fn age_alarm(timeline: &Timeline, newest: Option<usize>, max_age: Option<u64>) -
             None if timeline.is_foreign() => "there is no good backup: check the job that backs up".to_owned(),
             None => "there is no good backup: run your backup job".to_owned(),
         };
-        return Some(Alarm::new(AlertId::NoBackup, message));
+        return Some(Alarm::new(ProblemId::NoBackup, message));
     };
     let (max_age, created_at) = (max_age?, timeline.stored(backup).created_at);
     if timeline.stored(backup).without_quorum {
         let message =
             format!("every good backup was taken without a quorum, so the age of its data is unknown: {FIND_QUORUM}");
-        return Some(Alarm::new(AlertId::BackupTooOld, message));
+        return Some(Alarm::new(ProblemId::BackupTooOld, message));
     }
     let saved_until = timeline.covered_until(backup).min(created_at + MAX_TIME_WITHOUT_BACKUP);
     is_older(saved_until, max_age, timeline.now()).then(|| {
         let age = format_age(timeline.now().saturating_sub(created_at));
-        let message = format!("the newest good backup is {age} old: check the job that backs up");
-        Alarm::new(AlertId::BackupTooOld, message)
+        let message = format!(
+            "the newest good backup is {age} old, and {MAX_AGE} allows {}: check the job that backs up",
+            format_limit(max_age)
+        );
+        Alarm::new(ProblemId::BackupTooOld, message)
     })
+}
+
+/// Writes a limit without rounding it to days, because the usual one is 26 hours.
+fn format_limit(seconds: u64) -> String {
+    if seconds > 0 && seconds.is_multiple_of(3600) { format!("{}h", seconds / 3600) } else { format!("{seconds}s") }
 }
 
 /// Returns whether a time is more than `max_age` seconds ago. `now` is rounded down.
@@ -300,7 +309,7 @@ fn drill_alarm(timeline: &Timeline, last_success: Option<&DrillResult>, max_age:
             "the time of the last test restore is not known, because 'drill' stores no result in the directory of \
              another tool: omit {MAX_DRILL_AGE}, and watch the exit status of 'dcos-etcdctl drill REPO'"
         );
-        return Some(Alarm::new(AlertId::DrillTooOld, message));
+        return Some(Alarm::new(ProblemId::DrillTooOld, message));
     }
     let now = timeline.now();
     let since = match last_success {
@@ -309,7 +318,7 @@ fn drill_alarm(timeline: &Timeline, last_success: Option<&DrillResult>, max_age:
         None => "yet".to_owned(),
     };
     let message = format!("no test restore was successful {since}: run 'dcos-etcdctl drill REPO'");
-    Some(Alarm::new(AlertId::DrillTooOld, message))
+    Some(Alarm::new(ProblemId::DrillTooOld, message))
 }
 
 fn change_alarms(timeline: &Timeline) -> Vec<Alarm> {
@@ -320,8 +329,8 @@ fn change_alarms(timeline: &Timeline) -> Vec<Alarm> {
             "revision {revision} can't be restored from the recorded changes: {failure}. Mend the cause, and repeat the \
              drill. If you have a newer backup and don't need that revision"
         );
-        let sighting = AlertId::ChangesNotRestorable.sighting(&revision.to_string(), finished_at);
-        alarms.extend(Alarm::acceptable(AlertId::ChangesNotRestorable, &message, sighting, timeline));
+        let sighting = Sighting::new(ProblemId::ChangesNotRestorable.name(), &revision.to_string(), finished_at);
+        alarms.extend(Alarm::acceptable(ProblemId::ChangesNotRestorable, &message, sighting, timeline));
     }
     let damaged = timeline.damaged_files();
     if let Some(worst) = damaged.iter().rfind(|file| !file.has_copy).or(damaged.last()) {
@@ -334,9 +343,9 @@ fn change_alarms(timeline: &Timeline) -> Vec<Alarm> {
         };
         let more =
             if damaged.len() > 1 { format!(". 'list' shows all {} files", damaged.len()) } else { String::new() };
-        alarms.push(Alarm::new(AlertId::ChangesDamaged, format!("{}. {advice}{more}", worst.message)));
+        alarms.push(Alarm::new(ProblemId::ChangesDamaged, format!("{}. {advice}{more}", worst.message)));
     }
-    alarms.extend(explain_baseless(timeline).map(|message| Alarm::new(AlertId::ChangesWithoutBackup, message)));
+    alarms.extend(explain_baseless(timeline).map(|message| Alarm::new(ProblemId::ChangesWithoutBackup, message)));
     if let Some(time) = timeline.saved_until().filter(|time| is_older(*time, MAX_RECORDING_DELAY, now))
         && let Some(end) = timeline.recording_end()
     {
@@ -345,9 +354,9 @@ fn change_alarms(timeline: &Timeline) -> Vec<Alarm> {
              clock of its machine. If you have stopped it on purpose",
             format_age(now - time)
         );
-        alarms.extend(Alarm::acceptable(AlertId::ChangesNotRecorded, &message, end, timeline));
+        alarms.extend(Alarm::acceptable(ProblemId::ChangesNotRecorded, &message, end, timeline));
     }
-    alarms.extend(timeline.lost_end().map(|message| Alarm::new(AlertId::ChangesMissing, message)));
+    alarms.extend(timeline.lost_end().map(|message| Alarm::new(ProblemId::ChangesMissing, message)));
     if let Some(time) = timeline.future_end() {
         let message = format!(
             "changes were recorded at {}, which is in the future, so {AT} can choose wrong data: correct the clock of \
@@ -355,7 +364,7 @@ fn change_alarms(timeline: &Timeline) -> Vec<Alarm> {
             format_rfc3339(time),
             if timeline.is_foreign() { "Gardener" } else { "'dcos-etcdctl record'" }
         );
-        alarms.push(Alarm::new(AlertId::ChangesFromFuture, message));
+        alarms.push(Alarm::new(ProblemId::ChangesFromFuture, message));
     }
     alarms
 }
@@ -395,5 +404,5 @@ fn cluster_alarm(timeline: &Timeline, rivals: &Rivals) -> Option<Alarm> {
         rivals.first,
         rivals.second
     );
-    Alarm::acceptable(AlertId::SecondCluster, &message, rivals.sighting(), timeline)
+    Alarm::acceptable(ProblemId::SecondCluster, &message, rivals.sighting(), timeline)
 }

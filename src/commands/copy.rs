@@ -9,8 +9,8 @@ use serde::Serialize;
 use super::prune::{KeepRules, choose_kept};
 use crate::base::error::{Error, Result};
 use crate::base::option::command;
+use crate::base::problem::Problems;
 use crate::base::progress::Progress;
-use crate::base::warning::Warnings;
 use crate::repository::copy::{Courier, Item, Outcome, Plan, Policy, Stock, refuse_other_cluster};
 use crate::repository::timeline::Timeline;
 use crate::repository::{IS_COPY, Repository};
@@ -49,8 +49,8 @@ pub struct CopyReport {
     /// The duration in seconds.
     pub duration_seconds: f64,
     /// The list to which the job adds the warnings of its drill.
-    #[serde(flatten)]
-    pub warnings: Warnings,
+    #[serde(rename = "problems")]
+    pub warnings: Problems,
 }
 
 impl CopyReport {

@@ -3,6 +3,7 @@
 use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::hex::random_u64;
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::repository::timeline::{BackupProblem, Plan, Range, Timeline, is_future};
 use crate::repository::{Expected, Policy, Repository, Request, Selection, StoredBackup, Survey, means_data_dir, read};
@@ -30,7 +31,7 @@ pub struct DrillPlan {
     /// The corruption that cuts the newest data short. The drill then fails without a restore.
     pub failure: Option<String>,
     /// Warnings about the choice of the backup.
-    pub warnings: Vec<String>,
+    pub warnings: Problems,
 }
 
 impl DrillPlan {
@@ -45,7 +46,7 @@ impl DrillPlan {
             is_recorded: false,
             is_foreign: false,
             failure: None,
-            warnings: Vec::new(),
+            warnings: Problems::default(),
         }
     }
 }
@@ -128,7 +129,7 @@ pub fn check_source(
     selection: Selection,
     identities: &Identities,
     progress: &dyn Progress,
-) -> Result<Vec<String>> {
+) -> Result<Problems> {
     let Some(repository) = Repository::detect(location) else {
         if let Some(expected) = Expected::read(location) {
             match SnapshotFile::open(location, identities) {
@@ -137,7 +138,7 @@ pub fn check_source(
                 file => expected.check_manifest(file?.manifest())?,
             }
         }
-        return Ok(Vec::new());
+        return Ok(Problems::default());
     };
     let mut survey = Survey::new(&repository, identities, now_seconds(), progress)?;
     let is_moment = selection.revision.is_some() || selection.time().is_some();
@@ -148,7 +149,7 @@ pub fn check_source(
         return Err(Error::Interrupted);
     }
     survey.learn_flaws(flaws);
-    Ok(survey.mark_flaws(survey.timeline().positions()))
+    Ok(Problems::of(ProblemId::MarkNotStored, survey.mark_flaws(survey.timeline().positions())))
 }
 
 /// Opens the snapshot of a dry run, without checking its data. [`plan`] has already read a repository.
@@ -213,7 +214,8 @@ fn plan_newest(timeline: &Timeline, repository: &Location) -> Result<DrillPlan> 
     // The time chooses the timeline. The restore looks only at the files up to it.
     let at = Some(timeline.fixed_time(&plan)).filter(|at| unreached.is_none() && !is_future(*at, timeline.now()));
     let hides_reset = timeline.last_incr().is_some() && at.is_some_and(|at| timeline.is_before_reset(at));
-    let warnings = Vec::from_iter(hides_reset.then(|| timeline.health().reset_alarm()).flatten());
+    let warnings =
+        Problems::of(ProblemId::ClusterReset, hides_reset.then(|| timeline.health().reset_alarm()).flatten());
     Ok(DrillPlan { at, revision: Some(revision), is_recorded: true, warnings, ..moment })
 }
 
@@ -230,12 +232,9 @@ fn plan_backup(timeline: &Timeline, repository: &Location, plan: Plan) -> Result
         return Err(Error::NeedsChoice { path: repository.to_path(), message });
     }
     require_readable(timeline, plan.backup)?;
-    let doubts = timeline
-        .health()
-        .warn_about_reset(&plan, "pass")
-        .into_iter()
-        .chain(timeline.health().warn_about_sharing(plan.backup));
-    let warnings = plan.warnings.into_iter().chain(doubts).collect();
+    let reset = Problems::of(ProblemId::EmptiedCluster, timeline.health().warn_about_reset(&plan, "pass"));
+    let sharing = Problems::of(ProblemId::SecondCluster, timeline.health().warn_about_sharing(plan.backup));
+    let warnings = plan.warnings.and(reset).and(sharing);
     Ok(DrillPlan { backup: Some(stored.name.clone()), warnings, ..DrillPlan::of(&stored.location) })
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use crate::base::error::{Error, Result};
 use crate::base::option::EXTRACT;
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::repository::{Policy, Repository, Request, Selection, Source, choose};
 use crate::snapshot::file::{Included, IncludedFile, SnapshotFile};
@@ -23,7 +24,7 @@ pub struct BackupFiles {
     /// The files, which match their hashes.
     pub included: Arc<Included>,
     /// Warnings about the choice of the backup.
-    pub warnings: Vec<String>,
+    pub warnings: Problems,
 }
 
 /// Reads the files of the backup with which a restore of `selection` begins.
@@ -34,20 +35,23 @@ pub fn read(
     progress: &dyn Progress,
 ) -> Result<BackupFiles> {
     let request = Request { location, selection, identities, policy: Policy::Read, salvage: None };
-    let chosen = choose(request, progress, |source, _| {
+    let chosen = choose(request, progress, |source, found| {
         let file = match source {
             Source::File { file, .. } | Source::Backup { file, .. } => file,
             Source::BackupWithChanges(composite) => SnapshotFile::open(&composite.stored.location, identities)?,
         };
         // Recorded changes have no files, so the highest revision avoids the advice to add them.
-        Ok((i64::MAX, (file.given_path(), file.included(progress)?, file.is_packed())))
+        Ok((file.given_path(), file.included(progress)?, file.is_packed(), (found.problems)(i64::MAX)))
     })?;
-    let (path, included, is_packed) = chosen.value;
+    let (path, included, is_packed, problems) = chosen.value;
     // For a single file, all warnings are about such changes.
-    let mut warnings: Vec<_> = chosen.warnings.into_iter().filter(|_| Repository::detect(location).is_some()).collect();
-    warnings.extend(is_packed.then(|| {
-        format!("another program has packed {}: if a backup with files is inside, unpack it first", path.display())
-    }));
+    let mut warnings: Problems = problems.into_iter().filter(|_| Repository::detect(location).is_some()).collect();
+    warnings.push_each(
+        ProblemId::FilesLeftOut,
+        is_packed.then(|| {
+            format!("another program has packed {}: if a backup with files is inside, unpack it first", path.display())
+        }),
+    );
     Ok(BackupFiles { path, included, warnings })
 }
 

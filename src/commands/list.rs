@@ -1,8 +1,8 @@
 //! Lists the backups of a repository, and what can be restored from its recorded changes.
 
 use crate::base::error::Result;
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
-use crate::base::warning::{WarningId, Warnings};
 use crate::repository::timeline::{Among, DamagedFile, Gap, HistorySpan, Range, Span, Timeline};
 use crate::repository::{Budget, DrillResult, Repository, StoredBackup, Survey};
 use crate::storage::encryption::Identities;
@@ -47,7 +47,7 @@ pub struct Listing {
     /// The backups of other tools in a repository of ours.
     pub others: Vec<StoredBackup>,
     /// The states, files that are not listed, other clusters, and other paths with backups.
-    pub warnings: Warnings,
+    pub warnings: Problems,
 }
 
 /// Lists a repository. `now` is a Unix time in seconds.
@@ -58,7 +58,7 @@ pub fn list(repository: &Repository, options: &ListOptions, now: u64, progress: 
     for backup in listing.snapshots.iter_mut().filter(|backup| backup.pinned) {
         backup.pin_reason = repository.read_reason(&backup.name)?;
     }
-    listing.warnings.push_each(WarningId::Store, repository.warn_about_mount());
+    listing.warnings.push_each(ProblemId::Store, repository.warn_about_mount());
     Ok(listing)
 }
 
@@ -88,11 +88,10 @@ fn describe(timeline: &Timeline) -> Listing {
             backup.set_holds(reasons);
         }
     }
-    let mut warnings = Warnings::default();
-    warnings.push_each(WarningId::FilesUnlisted, timeline.remarks().to_vec());
-    warnings.push_each(WarningId::SecondCluster, rivals);
-    warnings.push_each(WarningId::ClusterReset, timeline.health().reset_alarm());
-    warnings.push_each(WarningId::OtherBackups, hint);
+    let mut warnings = timeline.remarks(0);
+    warnings.push_each(ProblemId::SecondCluster, rivals);
+    warnings.push_each(ProblemId::ClusterReset, timeline.health().reset_alarm());
+    warnings.push_each(ProblemId::OtherBackups, hint);
     warnings.extend(timeline.health().open_states().map(|state| state.warning));
     Listing {
         snapshots,

@@ -30,5 +30,6 @@ pub mod put_back;
 #[cfg(feature = "client")]
 pub mod record;
 pub mod restore;
+pub mod risks;
 #[cfg(feature = "client")]
 pub mod verify;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::base::error::Result;
 use crate::base::facts::{Alarm, Member};
 use crate::base::option::Choice;
+use crate::base::problem::Problems;
 use crate::base::progress::Progress;
 use crate::client::ClusterMetadata;
 use crate::repository::{OpenData, Policy, Request, Selection, StoredBackup, read};
@@ -39,7 +40,7 @@ pub struct Opened {
     /// `None` for the newest revision.
     pub revision: Option<i64>,
     /// Warnings about the file. Empty for [`Input::Open`], whose caller has already got them.
-    pub warnings: Vec<String>,
+    pub warnings: Problems,
     /// The backup of a repository, if recorded changes were added to it.
     pub continued: Option<StoredBackup>,
 }
@@ -51,13 +52,13 @@ impl Input {
     /// Those of [`read`].
     pub fn open(self, revision: Option<i64>, choice: Choice, progress: &dyn Progress) -> Result<Opened> {
         match self {
-            Self::Open(reader) => Ok(Opened { reader, revision, warnings: Vec::new(), continued: None }),
+            Self::Open(reader) => Ok(Opened { reader, revision, warnings: Problems::default(), continued: None }),
             Self::Stored { location, at, keep_history, identities } => {
                 let selection = Selection { at, revision, choice };
                 let (location, identities) = (&location, &identities);
                 let request = Request { location, selection, identities, policy: Policy::Read, salvage: None };
                 let OpenData { reader, revision, backup, has_changes } = read(request, keep_history, progress)?;
-                let (warnings, continued) = (reader.warnings().to_vec(), backup.filter(|_| has_changes));
+                let (warnings, continued) = (reader.warnings().clone(), backup.filter(|_| has_changes));
                 Ok(Opened { reader: Arc::new(reader), revision, warnings, continued })
             }
         }

@@ -9,9 +9,12 @@ use super::replay::{Refusal, Replay};
 use crate::base::advice::shell_word;
 use crate::base::error::{Error, Result};
 use crate::base::option::SALVAGE;
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::progress::Progress;
+use crate::base::risk::accept_option;
 use crate::snapshot::file::{MemberFiles, SnapshotFile};
-use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
+use crate::snapshot::read::SnapshotReader;
+use crate::snapshot::verify::{VerifiedSnapshot, VerifyOptions, with_temp_file};
 use crate::storage::Location;
 use crate::storage::disk::{flock_holder, open_trusted};
 use crate::storage::encryption::Identities;
@@ -50,12 +53,12 @@ pub(super) fn catch_up_from(
     let subject = format!("{} is not a snapshot but {subject}", file.path().display());
     match add_wal(&file, member, verified, progress) {
         Ok(Added { copy, outcome, is_whole }) => {
-            let warning = format!("{subject}. {outcome}. {LIMIT}");
-            Ok(if is_whole { copy.with_wal_warning(warning) } else { copy.without_wal(warning) })
+            let id = if is_whole { ProblemId::MemberFiles } else { ProblemId::DataDoubtful };
+            Ok(copy.with_wal_warning(Problem::new(id, format!("{subject}. {outcome}. {LIMIT}"))))
         }
         Err(refusal) => {
             let warning = format!("{subject}. {}", explain(refusal, &file)?);
-            Ok(file.without_wal(warning))
+            Ok(file.with_wal_warning(Problem::new(ProblemId::WalUnread, warning)))
         }
     }
 }
@@ -73,6 +76,22 @@ pub(crate) fn is_up_to_date(database: &VerifiedSnapshot, progress: &dyn Progress
         Err(Refusal::Failed(Error::Interrupted)) => Err(Error::Interrupted),
         Err(_) => Ok(false),
     })
+}
+
+/// Returns the problems of open data whose keys will be written, with the doubts that a restore would have about it.
+pub fn list_problems(reader: &SnapshotReader, progress: &dyn Progress) -> Result<Problems> {
+    let problems = reader.warnings().clone().and(reader.find_corrupt_member());
+    if problems.find(ProblemId::WalUnread).is_none() || !reader.path().ends_with("snap/db") {
+        return Ok(problems);
+    }
+    let options = VerifyOptions { skip_hash_check: true, ..VerifyOptions::default() };
+    match VerifiedSnapshot::open(&Location::local(reader.path()), &options, progress) {
+        Err(Error::Interrupted) => Err(Error::Interrupted),
+        Ok(database) if is_up_to_date(&database, progress)? => {
+            Ok(problems.rename(ProblemId::WalUnread, ProblemId::MemberFiles))
+        }
+        _ => Ok(problems),
+    }
 }
 
 /// A database with the writes of its WAL.
@@ -105,6 +124,7 @@ fn add_wal(
         };
         let mut origin = file.origin().clone();
         origin.warnings.extend(replay.warnings.iter().cloned());
+        origin.member_id = Some(replay.member_id);
         let copy = if replay.has_changes() {
             with_temp_file(path, |copy, _| {
                 replay.write(copy, progress)?;
@@ -151,8 +171,9 @@ fn explain(refusal: Refusal, file: &SnapshotFile) -> Result<String> {
             let message = format!(
                 "{}: {loss}. Keys may be missing or out of date, even if etcd starts with it. Use another member that \
                  has its data, or a backup. To save what is left, use {SALVAGE}. To go on with this database as it \
-                 is, {rest}",
-                path.display()
+                 is, {rest}. To write its data, add {}",
+                path.display(),
+                accept_option([ProblemId::DataDoubtful])
             );
             return Err(Error::MemberData { path, message });
         }

@@ -14,7 +14,7 @@ use crate::storage::Location;
 
 /// Creates a task that stores the result of a test restore that has just ended.
 #[pyfunction]
-#[pyo3(signature = (path, *, backup, revision, seconds, members, failure, warnings, unproven))]
+#[pyo3(signature = (path, *, backup, revision, seconds, members, failure, notes, unproven))]
 #[expect(clippy::too_many_arguments, reason = "each by its name")]
 pub(super) fn add_drill_result(
     path: PathBuf,
@@ -23,11 +23,11 @@ pub(super) fn add_drill_result(
     seconds: f64,
     members: u32,
     failure: Option<String>,
-    warnings: Vec<String>,
+    notes: Vec<String>,
     unproven: Option<String>,
 ) -> PyStartableTask {
     let result =
-        DrillResult { backup, revision, finished_at: now_seconds(), seconds, members, failure, warnings, unproven };
+        DrillResult { backup, revision, finished_at: now_seconds(), seconds, members, failure, notes, unproven };
     PyStartableTask::blocking(move |_| open(&path)?.add_drill_result(&result).map(|()| result))
 }
 

@@ -11,7 +11,7 @@ use rustix::io::Errno;
 
 use super::results::{dict, fill_dict};
 use crate::base::error::{Error, Refusal};
-use crate::base::risk::Risk;
+use crate::base::problem::Problem;
 
 impl From<Error> for PyErr {
     /// Converts an error to the corresponding exception in `dcos_etcd.exceptions`.
@@ -124,16 +124,19 @@ fn defect_tuple<'py>(py: Python<'py>, defects: &[Defect]) -> PyResult<Bound<'py,
     PyTuple::new(py, defects.iter().map(to_python).collect::<PyResult<Vec<_>>>()?)
 }
 
-fn risk_tuple<'py>(py: Python<'py>, risks: &[Risk]) -> PyResult<Bound<'py, PyTuple>> {
+fn risk_tuple<'py>(py: Python<'py>, risks: &[Problem]) -> PyResult<Bound<'py, PyTuple>> {
     let class = exceptions(py)?.getattr("Risk")?;
-    let to_python = |risk: &Risk| class.call((), Some(&fill_dict(risk, dict!(py))?));
+    let to_python = |risk: &Problem| class.call((), Some(&dict!(py, code: risk.id.name(), message: &risk.message)));
     PyTuple::new(py, risks.iter().map(to_python).collect::<PyResult<Vec<_>>>()?)
 }
 
 pub(super) fn refusal_tuple<'py>(py: Python<'py>, refusals: &[Refusal]) -> PyResult<Bound<'py, PyTuple>> {
     let class = exceptions(py)?.getattr("PutBackRefusal")?;
     let to_python = |Refusal { code, message, keys, count }: &Refusal| {
-        class.call((), Some(&dict!(py, code: code, message: message, keys: PyTuple::new(py, keys)?, count: count)))
+        class.call(
+            (),
+            Some(&dict!(py, code: code.name(), message: message, keys: PyTuple::new(py, keys)?, count: count)),
+        )
     };
     PyTuple::new(py, refusals.iter().map(to_python).collect::<PyResult<Vec<_>>>()?)
 }

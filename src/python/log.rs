@@ -142,7 +142,7 @@ impl<'py> IntoPyObject<'py> for NamedLog {
             steps: log.activity.steps,
             gaps: log.gaps,
             damaged: log.damaged,
-            warnings: log.warnings,
+            problems: log.warnings,
             has_locked: namer.has_locked,
             logins: logins,
         ))

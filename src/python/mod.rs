@@ -29,6 +29,7 @@ mod location;
 mod log;
 mod logging;
 mod ping;
+mod problems;
 mod put_back;
 mod read;
 mod record;
@@ -100,6 +101,8 @@ mod _core {
     #[pymodule_export]
     use super::ping::report_result;
     #[pymodule_export]
+    use super::problems::{check_risks, find_risks, problem_table, raise_revision, read_traces};
+    #[pymodule_export]
     use super::put_back::{PyPutBackPlan, plan_put_back};
     #[pymodule_export]
     use super::read::{PyKeyCursor, PySnapshotReader, make_snapshot, open_earlier, open_snapshot};
@@ -120,9 +123,8 @@ mod _core {
     use super::revert::{PySpan, find_span, find_state, is_recorded, list_logins};
     #[pymodule_export]
     use super::rules::{
-        can_defragment, check_json_size, check_risks, default_quota, failing_warnings, format_age, format_size,
-        kind_of_extension, name_arguments, names_arguments, now_stamp, read_recipients, reuses_defrag_file,
-        set_env_files, shell_word, warning_classes,
+        can_defragment, check_json_size, default_quota, format_age, format_size, kind_of_extension, name_arguments,
+        names_arguments, now_stamp, read_recipients, reuses_defrag_file, set_env_files, shell_word,
     };
     #[pymodule_export]
     use super::verify::{snapshot_status, verify_backups, verify_snapshot};
@@ -138,8 +140,6 @@ mod _core {
 
     #[pymodule_export]
     const LATEST: u64 = crate::repository::LATEST;
-    #[pymodule_export]
-    const USUAL_BUMP: i64 = crate::snapshot::schema::USUAL_BUMP;
     #[pymodule_export]
     const MANAGER: &str = crate::commands::log::MANAGER;
     #[pymodule_export]

@@ -80,7 +80,7 @@ pub(super) fn plan_put_back(
         let plan = PutBackPlan::new(snapshot.parse(&*reporter)?, &options, &*reporter).await?;
         let options = CheckOptions {
             layout: Layout::default(),
-            force,
+            accepted: options.accepted,
             decoder,
             prefixes: options.filter.prefixes,
             source: options.source,
@@ -113,8 +113,8 @@ impl PyPutBackPlan {
             revision: snapshot_revision,
             cluster_revision: cluster_revision,
             endpoint: endpoint,
-            warnings: warnings,
-            effects: [&effects[..], &self.checked.warnings].concat(),
+            problems: warnings.clone(),
+            effects: effects.clone().and(self.checked.warnings.clone()),
             refusals: refusal_tuple(py, &self.checked.refusals)?,
         ))
     }

@@ -17,6 +17,7 @@ use super::location::{PySource, SalvageFromPython};
 use super::results::dict;
 use super::work::{PyStartableTask, PyValue};
 use crate::base::error::{Error, Result};
+use crate::base::problem::Problems;
 use crate::base::progress::{NoProgress, Progress};
 use crate::base::version::EtcdVersion;
 use crate::client::ClusterMetadata;
@@ -224,9 +225,9 @@ impl PySnapshotReader {
             py,
             kind: &store.origin().kind,
             entry: store.origin().entry.as_deref(),
-            warnings: store.warnings(),
+            problems: store.warnings().clone(),
             salvage: pythonize::pythonize(py, &store.origin().salvage)?,
-            origin_warnings: store.origin().wal_warning.iter().chain(store.origin().file_warnings()).collect::<Vec<_>>(),
+            origin_problems: Problems::from_iter(store.origin().wal_warning.clone()).and(store.origin().file_warnings()),
             revision: self.chosen_revision.unwrap_or_else(|| store.current_revision()),
             chosen_revision: self.chosen_revision,
             compact_revision: store.compact_revision().unwrap_or_default(),

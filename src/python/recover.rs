@@ -31,7 +31,11 @@ pub(super) struct PyChosenData(Arc<ChosenData>);
 #[pymethods]
 impl PyChosenData {
     fn export<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
-        fill_dict(&self.0.export, dict!(py, path: self.0.export.path.as_os_str()))
+        let export = &self.0.export;
+        fill_dict(
+            export,
+            dict!(py, path: export.path.as_os_str(), facts: serde_json::json!(export.new_data).to_string()),
+        )
     }
 
     /// Returns the descriptor of [`ChosenData::database_file`].

@@ -9,7 +9,8 @@ use super::location::PyLocation;
 use super::work::PyStartableTask;
 use crate::base::clock::now_seconds;
 use crate::base::error::Result;
-use crate::base::risk::{Accepted, SHORTER_POLICY};
+use crate::base::problem::ProblemId;
+use crate::base::risk::Accepted;
 use crate::commands::accept::{Acceptances, accept};
 use crate::commands::check::{MaxAges, check};
 use crate::commands::list::{ListOptions, list};
@@ -147,7 +148,7 @@ pub(super) fn prune_backups(
         dry_run,
         confirmed,
         shown: shown.map(FromIterator::from_iter),
-        adopts: Accepted::parse(accept)?.has(SHORTER_POLICY),
+        adopts: Accepted::parse(accept)?.has(ProblemId::ShorterPolicy),
     };
     Ok(PyStartableTask::blocking(move |progress| prune(&path.open()?, &options, now_seconds(), progress)))
 }

@@ -11,11 +11,10 @@ use crate::base::error::{Error, Result};
 use crate::base::risk::Accepted;
 use crate::commands::export::export;
 use crate::commands::restore::{
-    DEFAULT_CLUSTER, MoveHooks, NoMoveHooks, OldDirPolicy, ResetOptions, RestoreOptions, RewriteOptions, restore,
+    Bump, DEFAULT_CLUSTER, MoveHooks, NoMoveHooks, OldDirPolicy, ResetOptions, RestoreOptions, RewriteOptions, restore,
 };
 use crate::repository::{Purpose, resolve_url};
 use crate::snapshot::raft::BootstrapConfig;
-use crate::snapshot::schema::USUAL_BUMP;
 use crate::storage::Location;
 
 /// The options of a restore that describe the member, from a Python dictionary.
@@ -31,6 +30,7 @@ struct MemberFromPython {
     initial_cluster: String,
     initial_advertise_peer_urls: Option<String>,
     initial_cluster_token: String,
+    is_inner: bool,
 }
 
 /// The options that a restore and an export share, from the same dictionary.
@@ -62,7 +62,8 @@ pub(super) struct ChangesFromPython {
 impl From<ChangesFromPython> for RewriteOptions {
     fn from(changes: ChangesFromPython) -> Self {
         let ChangesFromPython { revision, prefixes, exclude_prefixes, compact, disable_auth, drop_leases } = changes;
-        Self { revision, prefixes, exclude_prefixes, compact, removals: ResetOptions { disable_auth, drop_leases } }
+        let removals = ResetOptions { disable_auth, drop_leases, ..ResetOptions::default() };
+        Self { revision, prefixes, exclude_prefixes, compact, removals }
     }
 }
 
@@ -78,7 +79,7 @@ fn read_data(options: &Bound<'_, PyAny>) -> PyResult<RestoreOptions> {
     Ok(RestoreOptions {
         at: data.at,
         is_age: data.is_age,
-        bump_revision: Some(data.bump_revision.unwrap_or(USUAL_BUMP.unsigned_abs())).filter(|by| *by > 0),
+        bump: data.bump_revision.map_or(Bump::Chosen, |by| if by == 0 { Bump::Off } else { Bump::By(by) }),
         accepted: Accepted::parse(data.accept)?,
         skip_hash_check: data.skip_hash_check,
         salvage: data.salvage.into_options()?,
@@ -100,6 +101,7 @@ impl MemberFromPython {
             existing: parse_policy(&self.existing)?,
             copy_entries: self.copy_entries,
             owner: self.owner,
+            is_inner: self.is_inner,
             wal_dir: self.wal_dir,
             bootstrap: BootstrapConfig {
                 name: self.name,

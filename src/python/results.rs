@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::base::clock::format_rfc3339;
 use crate::base::facts::{Alarm, HashKv, Member, MemberList};
-use crate::base::warning::Warning;
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::client::{ClusterMetadata, MemberProbe, PeerProbe, Space};
 use crate::commands::backup::{BackupPlan, BackupReport};
 use crate::commands::check::Check;
@@ -80,7 +80,7 @@ into_python!(RecordingReport, Space);
 into_python!(BackupPlan, |py, plan| fill_dict(&plan, PyDict::new(py))?);
 into_python!(BackupReport, |py, report| fill_dict(&report, dict!(py, path: report.path.as_os_str()))?);
 into_python!(VerifyReport, |py, report| fill_dict(&report, dict!(py, path: report.path.as_os_str()))?);
-into_python!(StatusReport, |py, found| fill_dict(&found.status, dict!(py, warnings: found.warnings))?);
+into_python!(StatusReport, |py, found| fill_dict(&found.status, dict!(py, problems: found.warnings))?);
 into_python!(RestoreReport, |py, report| {
     let (path, data_dir, wal_dir) = (report.path.as_os_str(), report.data_dir.as_os_str(), report.wal_dir.as_os_str());
     fill_dict(&report, dict!(py, path: path, data_dir: data_dir, wal_dir: wal_dir, replaced: &report.replaced))?
@@ -90,7 +90,7 @@ into_python!(ExportReport, |py, report| {
 });
 into_python!(BackupFiles, |py, found| {
     let (files, missed) = (pythonize(py, &found.included.saved)?, &found.included.missed);
-    dict!(py, path: found.path.as_os_str(), files: files, missed: missed, warnings: found.warnings)
+    dict!(py, path: found.path.as_os_str(), files: files, missed: missed, problems: found.warnings)
 });
 into_python!(MemberInspection, |py, found| {
     let (data_dir, wal_dir) = (found.data_dir.as_os_str(), found.wal_dir.as_os_str());
@@ -100,9 +100,14 @@ into_python!(MemberInspection, |py, found| {
 
 // Results for repositories.
 
-into_python!(CopyReport, DamagedFile, DrillResult, Gap, HistorySpan, Range, Span, Warning);
+into_python!(CopyReport, DamagedFile, Gap, HistorySpan, Range, Span, Problem);
+// A mark has no ids.
+into_python!(DrillResult, |py, result| {
+    fill_dict(&result, dict!(py, problems: Problems::of(ProblemId::DrillIncomplete, result.notes.clone())))?
+});
+into_python!(Problems, |py, problems| pythonize(py, &problems)?);
 into_python!(Listing, |py, listing| {
-    let fields = dict!(
+    dict!(
         py,
         snapshots: listing.snapshots,
         drills: listing.drills,
@@ -116,14 +121,15 @@ into_python!(Listing, |py, listing| {
         unchecked_files: listing.unchecked_files,
         locked_files: listing.locked_files,
         others: listing.others,
-    );
-    fill_dict(&listing.warnings, fields)?
+        problems: listing.warnings,
+    )
 });
 into_python!(Check, |py, check| {
-    let fields = dict!(
+    let alerts = check.alarms.iter().map(|alarm| Problem::alert(alarm.id, &alarm.message));
+    dict!(
         py,
         healthy: check.alarms.is_empty(),
-        alarms: pythonize(py, &check.alarms)?,
+        problems: alerts.chain(check.warnings).collect::<Problems>(),
         backups: check.backups,
         total_size: check.total_size,
         newest: check.newest,
@@ -131,8 +137,7 @@ into_python!(Check, |py, check| {
         changes_saved_until: check.changes_saved_until.map(format_rfc3339),
         not_checked: check.not_checked,
         acceptable: check.acceptable.iter().map(ToString::to_string).collect::<Vec<_>>(),
-    );
-    fill_dict(&check.warnings, fields)?
+    )
 });
 into_python!(DrillPlan, |py, plan| {
     let DrillPlan { location, backup, at, revision, likely_revision, is_recorded, is_foreign, failure, warnings } =
@@ -148,7 +153,7 @@ into_python!(DrillPlan, |py, plan| {
         is_recorded: is_recorded,
         is_foreign: is_foreign,
         failure: failure,
-        warnings: warnings,
+        problems: warnings,
     )
 });
 into_python!(StoredBackup, |py, backup| fill_dict(
@@ -161,14 +166,15 @@ into_python!(VerifiedBackup, |py, result| {
 });
 into_python!(
     Verification,
-    |py, report| dict!(py, backups: report.backups, failures: report.failures, warnings: report.warnings)
+    |py, report| dict!(py, backups: report.backups, failures: report.failures, problems: report.warnings)
 );
 into_python!(PruneDecision, |py, decision| dict!(py, backup: decision.backup, keep: decision.keep));
 into_python!(PruneReport, |py, report| {
     let PruneReport { decisions, incomplete, change_files, change_names, dry_run, warnings } = report;
     let fields = dict!(py, decisions: decisions, incomplete: incomplete, change_files: change_files, dry_run: dry_run);
     fields.set_item("_change_names", change_names)?;
-    fill_dict(&warnings, fields)?
+    fields.set_item("problems", warnings)?;
+    fields
 });
 
 // Members, alarms, leases, users and roles.
@@ -231,7 +237,7 @@ into_python!(KeySpaceStats, |py, stats| {
 into_python!(KeyDiffCounts, PutBackPlanCounts);
 into_python!(Comparison, |py, comparison| {
     let Comparison { revision_a, revision_b, counts, metadata, warnings } = comparison;
-    dict!(py, revision_a: revision_a, revision_b: revision_b, counts: counts, metadata: metadata, warnings: warnings)
+    dict!(py, revision_a: revision_a, revision_b: revision_b, counts: counts, metadata: metadata, problems: warnings)
 });
 into_python!(KeyDifference, |py, difference| {
     let to_entry = |found: VersionDigest, value: Option<Vec<u8>>| {

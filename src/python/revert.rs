@@ -15,6 +15,7 @@ use super::put_back::{CLEANUP_TIME, PyPutBackPlan};
 use super::read::PySnapshotReader;
 use super::results::dict;
 use super::work::PyStartableTask;
+use crate::base::risk::Accepted;
 use crate::client::ClusterKeyReader;
 use crate::commands::log::{self, Span};
 use crate::commands::put_back::{Exemption, Expected, Obstacle, PutBackPlan, Selection, Wanted};
@@ -112,7 +113,7 @@ impl PySpan {
             routine: division.routine,
             short_lived: division.short_lived,
             start: start.unwrap_or(span.last),
-            warnings: &span.warnings,
+            problems: span.warnings.clone(),
             reverted: span.reverted,
             is_open: span.is_open,
             signed: &span.signed,
@@ -205,8 +206,13 @@ impl PySpan {
             edited: HashMap::new(),
         };
         let (access, decoder) = (access.into_access()?, Arc::clone(&self.decoder));
-        let options =
-            CheckOptions { layout: Layout::default(), force: false, decoder, prefixes: Vec::new(), source: shown_path };
+        let options = CheckOptions {
+            layout: Layout::default(),
+            accepted: Accepted::default(),
+            decoder,
+            prefixes: Vec::new(),
+            source: shown_path,
+        };
         Ok(PyStartableTask::with_runtime(CLEANUP_TIME, move |reporter| async move {
             if is_state {
                 let live = Wanted::list_live(&span, &access).await?;

@@ -1,17 +1,13 @@
 //! Small rules of the core that the Python package needs too, such as the format of sizes.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use pyo3::prelude::*;
-use pythonize::pythonize;
 
 use crate::base::budget::Budget;
 use crate::base::clock::{format_stamp, now_seconds};
 use crate::base::error::{Error, Result};
-use crate::base::risk::{Accepted, Risk};
 use crate::base::version::EtcdVersion;
-use crate::base::warning::WarningId;
 use crate::snapshot::file::SnapshotFileFormat;
 use crate::storage::encryption::Recipients;
 
@@ -49,12 +45,6 @@ pub(super) fn check_json_size(text: &str) -> Result<()> {
 #[pyfunction]
 pub(super) fn read_recipients(py: Python<'_>, path: PathBuf) -> Result<(Vec<String>, Vec<String>)> {
     py.detach(|| Recipients::read_file(&path))
-}
-
-/// See [`Accepted::check`]. Each risk is a code and a message.
-#[pyfunction]
-pub(super) fn check_risks(risks: Vec<(String, String)>, accept: Vec<String>) -> Result<Vec<String>> {
-    Accepted::parse(accept)?.check(risks.into_iter().map(|(code, message)| Risk { code, message }).collect())
 }
 
 /// Returns a text as one word of a shell command.
@@ -98,17 +88,4 @@ pub(super) fn reuses_defrag_file(version: &str) -> bool {
 #[pyfunction]
 pub(super) fn default_quota() -> i64 {
     crate::snapshot::schema::DEFAULT_QUOTA
-}
-
-/// Returns the class of each warning by its id: `note`, `event` or `state`.
-#[pyfunction]
-pub(super) fn warning_classes(py: Python<'_>) -> PyResult<Bound<'_, PyAny>> {
-    let classes: BTreeMap<_, _> = WarningId::ALL.iter().map(|id| (id.name(), id.class())).collect();
-    Ok(pythonize(py, &classes)?)
-}
-
-/// Returns the ids of the warnings that can fail a run that is not strict.
-#[pyfunction]
-pub(super) fn failing_warnings() -> Vec<&'static str> {
-    WarningId::ALL.iter().filter(|id| id.fails()).map(|id| id.name()).collect()
 }

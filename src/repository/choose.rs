@@ -5,13 +5,15 @@
 
 use std::path::PathBuf;
 
+use super::around::Around;
 use super::search::{Search, Selection, advise_instead_of};
 use super::survey::{Budget, Survey};
-use super::timeline::{LATEST, Origin, Plan, Sharing, Timeline};
-use super::{Repository, Source, StoredBackup};
-use crate::base::clock::{format_rfc3339, now_seconds};
+use super::timeline::{LATEST, Origin, Plan};
+use super::{Source, StoredBackup};
+use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
 use crate::base::option::{AT, SALVAGE};
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::member::{SalvageOptions, advise_salvage, salvage};
 use crate::snapshot::read::SnapshotReader;
@@ -54,12 +56,12 @@ pub enum Policy<'a> {
         peers: Option<Peers<'a>>,
     },
     /// The data is chosen once for all members. Bad backups are skipped if other files have their data. A reset is
-    /// not refused, but reported as [`Chosen::reset_warning`].
+    /// not refused, so that the plan can show it as a risk.
     Cluster,
 }
 
 impl Policy<'_> {
-    fn verb(self) -> &'static str {
+    pub(super) fn verb(self) -> &'static str {
         if let Self::Member { verb, .. } = self { verb } else { "pass" }
     }
 }
@@ -87,37 +89,33 @@ pub struct SeenRevision {
 }
 
 /// What a repository shows besides the chosen data.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub struct Findings<'a> {
     /// Its highest revision, if the policy needs that.
     pub highest: Option<&'a SeenRevision>,
-    /// For [`Policy::Member`], the signs of a second cluster.
-    pub sharing: Option<&'a Sharing>,
+    /// Its newest good backup, likewise.
+    pub newest: Option<&'a StoredBackup>,
+    /// Returns the problems of the choice, for data that ends at this revision.
+    pub problems: &'a dyn Fn(i64) -> Problems,
 }
 
 /// The result of [`choose`].
 pub struct Chosen<T> {
     /// What the command has made of the data.
     pub value: T,
-    /// Warnings about the choice.
-    pub warnings: Vec<String>,
-    /// For [`Policy::Cluster`], the risk that the cluster had lost its data before. Others get it among the `warnings`.
-    pub reset_warning: Option<String>,
-    /// Likewise, the risk that a second cluster has written to the repository.
-    pub sharing_warning: Option<String>,
     /// For a member with peers, the time that selects its history. For a cluster, the time of its data.
     pub time: Option<u64>,
     /// See [`Timeline::data_time`]. Only a member that is restored from a repository gets it.
     pub data_time: Option<u64>,
 }
 
-/// Chooses the data, and passes it to `consume`, which returns the last revision of the data, and its result.
+/// Chooses the data, and passes it to `consume`.
 ///
-/// If it finds a damaged file, it is called again with the same data from other files.
+/// If that finds a damaged file, it is called again with the same data from other files.
 pub fn choose<'a, T>(
     request: Request<'a>,
     progress: &'a dyn Progress,
-    mut consume: impl FnMut(Source, Findings<'_>) -> Result<(i64, T)>,
+    mut consume: impl FnMut(Source, Findings<'_>) -> Result<T>,
 ) -> Result<Chosen<T>> {
     let Request { location, selection, identities, .. } = request;
     let Some(options) = request.salvage else {
@@ -127,76 +125,47 @@ pub fn choose<'a, T>(
         return Err(Error::invalid_argument(format!("{AT} needs a repository, and {SALVAGE} a data directory")));
     }
     let file = salvage(location, options, identities, progress)?;
-    let (_, value) = consume(Source::File { file, revision: selection.revision }, Findings::default())?;
-    Ok(Chosen { value, warnings: Vec::new(), reset_warning: None, sharing_warning: None, time: None, data_time: None })
+    let findings = Findings { highest: None, newest: None, problems: &|_| Problems::default() };
+    let value = consume(Source::File { file, revision: selection.revision }, findings)?;
+    Ok(Chosen { value, time: None, data_time: None })
 }
 
 fn search<'a, T>(
     mut request: Request<'a>,
     progress: &'a dyn Progress,
-    mut consume: impl FnMut(Source, Findings<'_>) -> Result<(i64, T)>,
+    mut consume: impl FnMut(Source, Findings<'_>) -> Result<T>,
 ) -> Result<Chosen<T>> {
     let mut search = begin(&mut request, progress)?;
-    let (highest, unlisted) = match request.policy {
-        Policy::Read | Policy::Check => (None, None),
-        Policy::Member { raises_revision: false, .. } => (highest_revision(&mut search, request, progress)?.0, None),
-        _ => highest_revision(&mut search, request, progress)?,
-    };
+    let around = Around::read(&mut search, request, progress)?;
     let is_member = matches!(request.policy, Policy::Member { .. });
-    let is_guarded = !matches!(request.policy, Policy::Read);
+    let (is_guarded, verb) = (!matches!(request.policy, Policy::Read), request.policy.verb());
     loop {
         search.plan()?;
-        let (mut warnings, time) = match search.planned() {
+        let (reviewed, time) = match search.planned() {
             Some((survey, plan)) => match review(survey, plan, request) {
                 Err(Error::NeedsChoice { .. }) if survey.add_missed_changes() => continue,
                 reviewed => reviewed?,
             },
-            None => (Vec::new(), None),
+            None => (Problems::default(), None),
         };
         let planned = search.planned().filter(|_| is_member);
         let data_time = planned.and_then(|(survey, plan)| survey.ask(|timeline| timeline.data_time(plan)).ok()?);
-        // A slow store must not delay the report of a restore that is finished.
-        let looked = is_member.then(|| search.look_for_other_data());
+        let looked = search.look_for_other_data();
         let guard = match search.planned().filter(|_| is_guarded && request.selection.is_latest()) {
-            Some((survey, plan)) => {
-                survey.ask(|timeline| timeline.adviser().guard_keys(plan, request.policy.verb()))?
-            }
+            Some((survey, plan)) => survey.ask(|timeline| timeline.adviser().guard_keys(plan, verb))?,
             None => None,
         };
-        match search.open().and_then(|source| {
-            consume(source.guard_keys(guard), Findings { highest: highest.as_ref(), sharing: search.sharing.as_ref() })
-        }) {
-            Ok((revision, value)) => {
-                let looked = looked.unwrap_or_else(|| search.look_for_other_data());
-                let (verb, is_cluster) = (request.policy.verb(), matches!(request.policy, Policy::Cluster));
-                if !is_cluster {
-                    warnings.extend(search.warn_about_risks(verb));
-                }
-                warnings.extend(search.warnings(&looked, revision, verb).into_iter().chain(unlisted));
-                warnings.extend(request.location.warnings());
-                let reset_warning = is_cluster.then(|| explain_reset(&mut search, request, progress)).flatten();
-                let sharing_warning = search.sharing.filter(|_| is_cluster).map(|sharing| sharing.warning);
-                return Ok(Chosen { value, warnings, reset_warning, sharing_warning, time, data_time });
-            }
+        let problems = |revision| {
+            let of_choice = reviewed.clone().and(search.warnings(&looked, revision, verb));
+            of_choice.and(around.problems.clone()).and(request.location.warnings())
+        };
+        let findings =
+            Findings { highest: around.highest.as_ref(), newest: around.newest.as_ref(), problems: &problems };
+        match search.open().and_then(|source| consume(source.guard_keys(guard), findings)) {
+            Ok(value) => return Ok(Chosen { value, time, data_time }),
             Err(error) => search.reject(error)?,
         }
     }
-}
-
-/// Returns the reset that the chosen backup follows, even if the user has passed its path: that may only be the newest file.
-fn explain_reset(search: &mut Search<'_>, request: Request<'_>, progress: &dyn Progress) -> Option<String> {
-    let explain = |survey: &mut Survey<'_>, backup| {
-        // After a failed read, the names of the files still show a reset.
-        let asked = survey.ask(|timeline| timeline.health().explain_resets(backup, "pass"));
-        asked.unwrap_or_else(|_| survey.timeline().health().explain_resets(backup, "pass"))
-    };
-    if let Some((survey, plan)) = search.planned() {
-        return explain(survey, plan.backup);
-    }
-    let (repository, file_name) = Repository::containing(request.location)?;
-    let mut survey = Survey::of_own(&repository, request.identities, now_seconds(), progress).ok()?;
-    let backup = survey.timeline().find_archive(&file_name)?;
-    explain(&mut survey, backup)
 }
 
 /// Opens the wanted data for reading. Also returns the revision at which it must be read, or `None` for its newest one.
@@ -226,7 +195,7 @@ pub struct OpenData {
 
 /// Does the same as [`open_reader`] for a whole request.
 pub fn read(request: Request<'_>, keep_history: bool, progress: &dyn Progress) -> Result<OpenData> {
-    let chosen = choose(request, progress, |source, _| {
+    let chosen = choose(request, progress, |source, found| {
         let (backup, has_changes) = match &source {
             Source::File { .. } => (None, false),
             Source::Backup { stored, .. } => (Some(stored.clone()), false),
@@ -234,11 +203,12 @@ pub fn read(request: Request<'_>, keep_history: bool, progress: &dyn Progress) -
         };
         let revision = source.revision_in_file();
         let reader = source.into_reader(keep_history, progress)?;
-        Ok((reader.current_revision(), OpenData { reader, revision, backup, has_changes }))
+        let problems = (found.problems)(reader.current_revision());
+        Ok(OpenData { reader: reader.with_warnings(problems), revision, backup, has_changes })
     })?;
     let data = chosen.value;
     data.reader.resolve_revision(data.revision)?;
-    Ok(OpenData { reader: data.reader.with_warnings(chosen.warnings), ..data })
+    Ok(data)
 }
 
 /// Lists the repository, and puts the default moment into the request.
@@ -255,44 +225,8 @@ fn begin<'a>(request: &mut Request<'a>, progress: &'a dyn Progress) -> Result<Se
     Ok(search)
 }
 
-/// Returns the highest revision in the repository of the source, which `--bump-revision` must exceed, or a warning.
-fn highest_revision(
-    search: &mut Search<'_>,
-    Request { location, identities, policy, .. }: Request<'_>,
-    progress: &dyn Progress,
-) -> Result<(Option<SeenRevision>, Option<String>)> {
-    let find = |survey: &mut Survey<'_>| {
-        survey.add_changes()?;
-        let path = survey.repository().location().to_path();
-        let waiting = match policy {
-            Policy::Member { peers: Some(peers), .. } => {
-                survey.ask(|timeline| timeline.health().waiting_origin(peers.own_urls)).ok().flatten()
-            }
-            _ => None,
-        };
-        let waiting_cluster = waiting.map(|origin| origin.cluster_id);
-        Ok(survey.ask(Timeline::highest_revision)?.map(|revision| SeenRevision { revision, path, waiting_cluster }))
-    };
-    let found = match search.survey() {
-        Some(survey) => find(survey),
-        None => Repository::containing(location).map_or(Ok(None), |(repository, _)| {
-            find(&mut Survey::of_backups(&repository, identities, now_seconds(), progress)?)
-        }),
-    };
-    match found {
-        Ok(found) => Ok((found, None)),
-        Err(Error::Interrupted) => Err(Error::Interrupted),
-        Err(error) => {
-            let warning = format!(
-                "the new revision was not compared with the revisions in the repository, which can't be listed: {error}"
-            );
-            Ok((None, Some(warning)))
-        }
-    }
-}
-
 /// Checks a plan by the policy. Returns warnings, and [`Chosen::time`].
-fn review(survey: &mut Survey<'_>, plan: &mut Plan, request: Request<'_>) -> Result<(Vec<String>, Option<u64>)> {
+fn review(survey: &mut Survey<'_>, plan: &mut Plan, request: Request<'_>) -> Result<(Problems, Option<u64>)> {
     let (selection, verb) = (request.selection, request.policy.verb());
     if selection.is_latest() {
         survey.ask(|timeline| match request.policy {
@@ -304,19 +238,19 @@ fn review(survey: &mut Survey<'_>, plan: &mut Plan, request: Request<'_>) -> Res
         })??;
     }
     match request.policy {
-        Policy::Read | Policy::Check => Ok((Vec::new(), None)),
-        Policy::Member { peers: None, .. } => Ok((Vec::from_iter(review_backup(survey, plan, selection)?), None)),
+        Policy::Read | Policy::Check => Ok((Problems::default(), None)),
+        Policy::Member { peers: None, .. } => Ok((Problems::from_iter(review_backup(survey, plan, selection)?), None)),
         Policy::Member { peers: Some(peers), .. } => {
             if selection.is_latest() {
                 join_waiting_cluster(survey, plan, peers);
             }
-            let mut warnings = Vec::from_iter(review_backup(survey, plan, selection)?);
+            let mut warnings = Problems::from_iter(review_backup(survey, plan, selection)?);
             if (selection.is_latest() && plan.changes.is_some()) || (peers.is_age && selection.revision.is_none()) {
                 let fixed = match selection.time() {
                     Some(at) => format!("{REPEAT} {}", AT.text(&format_rfc3339(at))),
                     None => survey.ask(|timeline| timeline.adviser().advise_fixed(plan, REPEAT))?,
                 };
-                warnings.push(format!(
+                warnings.push(ProblemId::ChoiceNotFixed, format!(
                     "this command can choose other data when it runs again, and members with different data form no \
                      cluster: {fixed}"
                 ));
@@ -324,9 +258,12 @@ fn review(survey: &mut Survey<'_>, plan: &mut Plan, request: Request<'_>) -> Res
             Ok((warnings, survey.ask(|timeline| timeline.adviser().history_time(plan))?))
         }
         Policy::Cluster => {
-            let mut warnings = Vec::from_iter(review_backup(survey, plan, selection)?);
+            let mut warnings = Problems::from_iter(review_backup(survey, plan, selection)?);
             if selection.is_latest() {
-                warnings.extend(survey.ask(|timeline| timeline.health().warn_about_restore(plan))?);
+                warnings.push_each(
+                    ProblemId::OtherTimeline,
+                    survey.ask(|timeline| timeline.health().warn_about_restore(plan))?,
+                );
             }
             Ok((warnings, Some(survey.ask(|timeline| timeline.fixed_time(plan))?)))
         }
@@ -334,7 +271,7 @@ fn review(survey: &mut Survey<'_>, plan: &mut Plan, request: Request<'_>) -> Res
 }
 
 /// Refuses a bad backup, or returns a warning if it was chosen for a revision.
-fn review_backup(survey: &mut Survey<'_>, plan: &Plan, selection: Selection) -> Result<Option<String>> {
+fn review_backup(survey: &mut Survey<'_>, plan: &Plan, selection: Selection) -> Result<Option<Problem>> {
     let stored = survey.timeline().stored(plan.backup).clone();
     // A failed read must not prevent a restore, but another file may still show that the backup is bad.
     let failure = survey.ask(|timeline| timeline.objection(plan.backup)).err();
@@ -348,12 +285,13 @@ fn review_backup(survey: &mut Survey<'_>, plan: &Plan, selection: Selection) -> 
                 stored.location.quoted()
             )));
         }
-        (Some(objection), _) => Some(format!(
-            "the data comes from the backup {}, although {objection}; see 'dcos-etcdctl list'",
-            stored.name
+        (Some(objection), _) => Some(Problem::new(
+            ProblemId::BackupBad,
+            format!("the data comes from the backup {}, although {objection}; see 'dcos-etcdctl list'", stored.name),
         )),
         (None, Some(error)) => {
-            Some(format!("can't check whether the backup {} is marked as bad: {error}", stored.name))
+            let message = format!("can't check whether the backup {} is marked as bad: {error}", stored.name);
+            Some(Problem::new(ProblemId::ChoiceUnchecked, message))
         }
         (None, None) => None,
     })
@@ -372,7 +310,7 @@ fn join_waiting_cluster(survey: &mut Survey<'_>, plan: &mut Plan, peers: Peers<'
         source.and_then(|source| (peers.cluster_id)(&source)).is_ok_and(|id| id == cluster_id)
     };
     if let Some(found) = recorded.into_iter().chain([Plan::whole(backup)]).find(is_origin) {
-        plan.warnings.push(format!(
+        plan.warnings.push(ProblemId::DataLeftOut, format!(
             "the other members were restored from {}{}, and their cluster {cluster_id} waits for this one. So the same \
              data is used, and not the newest. For a new cluster from the newest backup, restore every member from {}",
             timeline.stored(backup).name,

@@ -17,7 +17,7 @@ use super::timeline::is_future;
 use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::facts::{Member, clusters_differ, is_local};
-use crate::base::warning::{Warning, WarningId, Warnings};
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::snapshot::file::Manifest;
 
 /// Maximum number of backups whose clusters are compared with the cluster of a new backup.
@@ -64,7 +64,7 @@ impl ClusterIdentity {
 #[derive(Debug, Default)]
 pub struct Admission {
     /// The repository has a backup that is newer than the clock of this machine, or can't be read.
-    pub warnings: Warnings,
+    pub warnings: Problems,
     /// Revision of the newest backup, or 0.
     pub last_revision: i64,
     /// True if a backup has a lower revision than the one before it.
@@ -93,7 +93,7 @@ impl Admission {
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] if the repository belongs to another cluster, and this was not allowed.
-    pub fn check_cluster(&self, new: &ClusterIdentity, has_same_keys: impl Fn() -> bool) -> Result<Option<Warning>> {
+    pub fn check_cluster(&self, new: &ClusterIdentity, has_same_keys: impl Fn() -> bool) -> Result<Option<Problem>> {
         let past = self.past.as_ref().filter(|_| !self.allow_other_cluster && new.cluster_id != UNKNOWN_CLUSTER_ID);
         past.map_or(Ok(None), |past| past.check_cluster(new, has_same_keys))
     }
@@ -153,9 +153,9 @@ fn clusters_alternate(new: &ClusterIdentity, stored: &[ClusterIdentity]) -> bool
 }
 
 /// Returns the warning for a check that was not possible.
-fn skipped_warning(error: impl Display) -> Warning {
+fn skipped_warning(error: impl Display) -> Problem {
     let message = format!("can't check whether this repository contains backups of another cluster: {error}");
-    Warning::new(WarningId::ClusterNotChecked, message)
+    Problem::new(ProblemId::ClusterNotChecked, message)
 }
 
 impl Repository {
@@ -168,10 +168,10 @@ impl Repository {
                 // A key that may only write has this warning at each backup.
                 let is_denied =
                     matches!(&error, Error::Io { source, .. } if source.kind() == ErrorKind::PermissionDenied);
-                let id = if is_denied { WarningId::ListingDenied } else { WarningId::ClusterNotChecked };
-                let warning = (!allow_other_cluster).then(|| Warning::new(id, skipped_warning(&error).message));
+                let id = if is_denied { ProblemId::ListingDenied } else { ProblemId::ClusterNotChecked };
+                let warning = (!allow_other_cluster).then(|| Problem::new(id, skipped_warning(&error).message));
                 return Admission {
-                    warnings: Warnings::from_iter(warning),
+                    warnings: Problems::from_iter(warning),
                     listing_error: Some(error),
                     ..Admission::default()
                 };
@@ -184,11 +184,11 @@ impl Repository {
                  correct the clock of this machine, or delete the other backup if its time is wrong",
                 newest.name
             );
-            Warning::new(WarningId::BackupFromFuture, message)
+            Problem::new(ProblemId::BackupFromFuture, message)
         });
         let last = past.newest_first().next().and_then(|position| backups.get(position));
         Admission {
-            warnings: Warnings::from_iter(clock_warning),
+            warnings: Problems::from_iter(clock_warning),
             last_revision: last.map_or(0, |last| last.revision),
             has_fall: !backups.is_sorted_by_key(|backup| backup.revision),
             past: Some(past),
@@ -214,7 +214,7 @@ impl Past {
         })
     }
 
-    fn check_cluster(&self, new: &ClusterIdentity, has_same_keys: impl Fn() -> bool) -> Result<Option<Warning>> {
+    fn check_cluster(&self, new: &ClusterIdentity, has_same_keys: impl Fn() -> bool) -> Result<Option<Problem>> {
         // A clone gets in unchecked if it can't list the repository. That must not lock out the original.
         let checked = self.checked_cluster().filter(|id| *id != UNKNOWN_CLUSTER_ID);
         let is_unchecked = |cluster: &Result<ClusterIdentity>| {

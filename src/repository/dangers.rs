@@ -3,75 +3,11 @@
 //! The timeline finds dangers in the stored backups. A backup finds its own, because a dry run, a single file and a key that
 //! may only write have no timeline.
 
-use serde::Serialize;
-
 use super::inventory::Gap;
 use super::{Sighting, StoredBackup};
 use crate::base::option::{IDENTITY, INCLUDE, RECIPIENT, command};
-use crate::base::warning::{Warning, WarningId};
+use crate::base::problem::{Problem, ProblemId};
 use crate::storage::Location;
-
-/// The stable name of an alert of `check`. `docs/errors.md` describes each one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(into = "&str")]
-#[allow(missing_docs, reason = "the manual describes them")]
-pub enum AlertId {
-    BackupFromFuture,
-    BackupIncomplete,
-    BackupNotRestorable,
-    BackupTooOld,
-    BackupUnchecked,
-    BackupUnreadable,
-    BackupWrongKey,
-    ChangesDamaged,
-    ChangesFromFuture,
-    ChangesMissing,
-    ChangesNotRecorded,
-    ChangesNotRestorable,
-    ChangesWithoutBackup,
-    ClusterReset,
-    DrillTooOld,
-    NoBackup,
-    RestoreRefused,
-    SecondCluster,
-}
-
-impl From<AlertId> for &str {
-    fn from(id: AlertId) -> Self {
-        match id {
-            AlertId::BackupFromFuture => "backup-from-future",
-            AlertId::BackupIncomplete => "backup-incomplete",
-            AlertId::BackupNotRestorable => "backup-not-restorable",
-            AlertId::BackupTooOld => "backup-too-old",
-            AlertId::BackupUnchecked => "backup-unchecked",
-            AlertId::BackupUnreadable => "backup-unreadable",
-            AlertId::BackupWrongKey => "backup-wrong-key",
-            AlertId::ChangesDamaged => "changes-damaged",
-            AlertId::ChangesFromFuture => "changes-from-future",
-            AlertId::ChangesMissing => "changes-missing",
-            AlertId::ChangesNotRecorded => "changes-not-recorded",
-            AlertId::ChangesNotRestorable => "changes-not-restorable",
-            AlertId::ChangesWithoutBackup => "changes-without-backup",
-            AlertId::ClusterReset => "cluster-reset",
-            AlertId::DrillTooOld => "drill-too-old",
-            AlertId::NoBackup => "no-backup",
-            AlertId::RestoreRefused => "restore-refused",
-            AlertId::SecondCluster => "second-cluster",
-        }
-    }
-}
-
-impl AlertId {
-    /// Returns whether the alert says only that something is too long ago, so that it explains no refusal of a restore.
-    pub fn is_about_age(self) -> bool {
-        matches!(self, Self::BackupTooOld | Self::ChangesNotRecorded | Self::DrillTooOld)
-    }
-
-    /// Returns what an operator accepts. See [`Sighting::new`].
-    pub fn sighting(self, subject: &str, time: u64) -> Sighting {
-        Sighting::new(self.into(), subject, time)
-    }
-}
 
 /// A backup that is kept because of a danger.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,7 +24,7 @@ impl From<&StoredBackup> for Held {
     }
 }
 
-/// The facts of a [state](crate::base::warning::Class::State).
+/// The facts of a [state](crate::base::problem::Class::State).
 #[derive(Debug, Clone)]
 pub enum Danger {
     /// Later backups lack included files.
@@ -148,14 +84,14 @@ pub enum Danger {
 }
 
 impl Danger {
-    fn id(&self) -> WarningId {
+    fn id(&self) -> ProblemId {
         match self {
-            Self::FilesDropped { .. } => WarningId::FilesDropped,
-            Self::KeyMissing { .. } => WarningId::KeyMissing,
-            Self::NotEncrypted { .. } => WarningId::NotEncrypted,
-            Self::OriginalTampered { .. } => WarningId::OriginalTampered,
-            Self::RecipientDropped { .. } => WarningId::RecipientDropped,
-            Self::WritesLost { .. } => WarningId::WritesLost,
+            Self::FilesDropped { .. } => ProblemId::FilesDropped,
+            Self::KeyMissing { .. } => ProblemId::KeyMissing,
+            Self::NotEncrypted { .. } => ProblemId::NotEncrypted,
+            Self::OriginalTampered { .. } => ProblemId::OriginalTampered,
+            Self::RecipientDropped { .. } => ProblemId::RecipientDropped,
+            Self::WritesLost { .. } => ProblemId::WritesLost,
         }
     }
 
@@ -176,19 +112,19 @@ impl Danger {
 
     /// Returns the sighting of other recipients after the backup `held`.
     pub(super) fn change_of_key(held: &Held) -> Sighting {
-        Sighting::new(WarningId::RecipientDropped.name(), &held.name, held.created_at)
+        Sighting::new(ProblemId::RecipientDropped.name(), &held.name, held.created_at)
     }
 
     /// Returns the sighting of plaintext after the encrypted backup with this Unix time.
     pub(super) fn end_of_encryption(since: u64) -> Sighting {
-        Sighting::new(WarningId::NotEncrypted.name(), "", since)
+        Sighting::new(ProblemId::NotEncrypted.name(), "", since)
     }
 
     /// Returns the danger and its fix.
-    pub fn warning(&self) -> Warning {
+    pub fn warning(&self) -> Problem {
         let is_serious =
             !matches!(self, Self::FilesDropped { gap, is_same_job, .. } if !(*is_same_job && gap.is_serious()));
-        Warning::new(self.id(), self.describe()).fails_if(is_serious)
+        Problem::new(self.id(), self.describe()).fails_if(is_serious).about(self.sighting())
     }
 
     /// Returns the beginning of the sentence that says when to accept the danger.

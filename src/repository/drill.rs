@@ -43,8 +43,8 @@ pub struct DrillResult {
     /// Reason why the data can't be restored. `None` if the test was successful.
     pub failure: Option<String>,
     /// The checks that were skipped, each with the reason.
-    #[serde(default)]
-    pub warnings: Vec<String>,
+    #[serde(default, rename = "warnings")]
+    pub notes: Vec<String>,
     /// What a successful test could not show, such as "that 3 values encrypted at rest can be read".
     #[serde(default)]
     pub unproven: Option<String>,
@@ -61,7 +61,7 @@ impl DrillResult {
             seconds: 0.0,
             members: 0,
             failure,
-            warnings: Vec::new(),
+            notes: Vec::new(),
             unproven: None,
         }
     }
@@ -183,7 +183,7 @@ mod tests {
                 seconds: 1.0,
                 members: 3,
                 failure,
-                warnings: Vec::new(),
+                notes: Vec::new(),
                 unproven: None,
             };
             repository.add_drill_result(&result).unwrap();

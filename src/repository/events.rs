@@ -14,7 +14,7 @@ use super::catalog::parse_backup_name;
 use super::marks::{HoldReason, Mark, MarkKind};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::Result;
-use crate::base::warning::{Class, Warning, WarningId, Warnings};
+use crate::base::problem::{Class, Problem, ProblemId, Problems};
 
 /// Seconds after its report during which a job repeats an event that fails it. Else a retry would turn the job green.
 const RETRY_TIME: u64 = 10 * 60;
@@ -61,7 +61,7 @@ impl Audience {
 #[derive(Debug, Default)]
 pub struct Events {
     /// Those of earlier commands.
-    pub earlier: Warnings,
+    pub earlier: Problems,
     /// The file names for [`Repository::add_receipts`], also for the run's own events.
     pub receipts: Vec<String>,
 }
@@ -86,9 +86,10 @@ struct Receipt {
 
 impl Repository {
     /// Stores the events among `warnings` under the name of a backup. A failure is added to them.
-    pub fn add_events(&self, name: &str, warnings: &mut Warnings) {
+    pub fn add_events(&self, name: &str, warnings: &mut Problems) {
         let mut events = BTreeMap::<_, Vec<_>>::new();
-        for Warning { id, message, fails } in warnings.iter().filter(|one| one.id.class() == Class::Event).cloned() {
+        for Problem { id, message, fails, .. } in warnings.iter().filter(|one| one.id.class() == Class::Event).cloned()
+        {
             events.entry(id).or_default().push(Message::Judged { message, fails });
         }
         let stored = events.into_iter().try_for_each(|(id, messages)| {
@@ -96,7 +97,7 @@ impl Repository {
             self.snapshots.write(&file_name, json!(messages).to_string().as_bytes())
         });
         if let Err(error) = stored {
-            warnings.push(WarningId::MarkNotStored, format!("no later job will report these warnings: {error}"));
+            warnings.push(ProblemId::MarkNotStored, format!("no later job will report these warnings: {error}"));
         }
     }
 
@@ -115,7 +116,7 @@ impl Repository {
         let mut candidates = BTreeMap::<_, Vec<_>>::new();
         for event in marks.iter().filter(|mark| mark.kind == MarkKind::Event) {
             // The event of a later release is left to that release.
-            let Some(id) = WarningId::parse(event.event_id()) else { continue };
+            let Some(id) = ProblemId::parse(event.event_id()) else { continue };
             let receipts = audience.receipts(event);
             let receipt = receipts.iter().find(|name| files.contains(name)).cloned();
             let is_old = event.place.0.saturating_add(LIFETIME) < last_backup;
@@ -144,7 +145,8 @@ impl Repository {
                         Message::Plain(_) if is_old => continue,
                         Message::Plain(message) => (message, false),
                     };
-                    let warning = Warning::new(id, format!("seen at {time}, before this run: {message}"));
+                    let warning =
+                        Problem::new(id, format!("seen at {time}, before this run: {message}")).about(&event.file_name);
                     let is_due = (fails || until.is_none()) && known.insert(message);
                     events.earlier.extend(is_due.then(|| warning.fails_if(fails)));
                 }
@@ -176,7 +178,7 @@ impl Repository {
 }
 
 /// Returns whether an event tells of a hold that an operator has released since.
-fn is_released(id: WarningId, event: &Mark, marks: &[Mark]) -> bool {
+fn is_released(id: ProblemId, event: &Mark, marks: &[Mark]) -> bool {
     let reason = HoldReason::MARKED.into_iter().find(|reason| <&str>::from(*reason) == id.name());
     reason.is_some_and(|reason| {
         !marks.iter().any(|mark| mark.kind == MarkKind::Held(reason) && mark.backup_name() != event.backup_name())
@@ -199,7 +201,7 @@ impl Mark {
     pub(super) fn awaits_job(&self, marks: &[Self]) -> bool {
         let replaces = |other: &Self| other.place > self.place && other.event_id() == self.event_id();
         let is_reported = marks.iter().any(|other| other.kind == MarkKind::Reported && other.is_receipt_of(self));
-        (!is_reported || WarningId::parse(self.event_id()).is_some_and(WarningId::fails))
+        (!is_reported || ProblemId::parse(self.event_id()).is_some_and(ProblemId::fails))
             && !marks.iter().any(|other| other.kind == MarkKind::Event && replaces(other))
     }
 }

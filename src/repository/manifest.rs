@@ -26,6 +26,9 @@ pub struct NewManifest<'a> {
     pub archive_blake3: &'a str,
     /// See [`StoredBackup::without_quorum`](super::StoredBackup::without_quorum).
     pub without_quorum: bool,
+    /// True if the member had the alarm `CORRUPT`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub corrupt_member: bool,
     /// The manifest in the archive.
     #[serde(flatten)]
     pub manifest: &'a Manifest,
@@ -49,6 +52,7 @@ pub struct StoredManifest {
     pub(super) archive_size: u64,
     pub(super) hashes: Hashes,
     pub(super) without_quorum: bool,
+    pub(super) corrupt_member: bool,
     pub(super) cluster_id: String,
     pub(super) member_id: String,
     pub(super) members: Vec<Member>,
@@ -100,6 +104,7 @@ impl StoredManifest {
         let mut ignored = Flaws::default();
         Self {
             continuity: ignored.take(fields, "continuity"),
+            corrupt_member: ignored.take(fields, "corrupt_member"),
             inventory: ignored.take(fields, "inventory"),
             archive_size: flaws.take(fields, "archive_size"),
             hashes: Hashes {

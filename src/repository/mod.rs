@@ -24,6 +24,7 @@
 //! [`choose()`] turns the choice of the timeline into a [`Source`], which a command reads or restores.
 
 #[cfg(feature = "client")]
+mod around;
 mod bare_url;
 mod catalog;
 pub mod changes;
@@ -73,7 +74,7 @@ pub use self::catalog::{StoredBackup, backup_name};
 use self::changes::ChangeLog;
 pub use self::choose::{Chosen, Findings, OpenData, Peers, Policy, Request, SeenRevision, choose, open_reader, read};
 pub use self::cluster_check::{Admission, ClusterIdentity};
-pub use self::dangers::{AlertId, Danger, Held};
+pub use self::dangers::{Danger, Held};
 pub use self::drill::DrillResult;
 pub use self::earlier::{Earlier, open_earlier};
 pub use self::events::{Audience, Events};

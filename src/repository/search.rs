@@ -12,11 +12,12 @@ use super::changes::gardener;
 use super::history::HistoryId;
 use super::source::open_base;
 use super::survey::Survey;
-use super::timeline::{Fact, FileState, LATEST, Plan, Sharing};
+use super::timeline::{Fact, FileState, LATEST, Plan};
 use super::{Repository, Source, foreign};
 use crate::base::clock::now_seconds;
 use crate::base::error::{CHANGES_MISSING, Error, OTHER_HISTORY, Result, strip_errno};
 use crate::base::option::{Choice, join};
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::member::open_snapshot;
 use crate::snapshot::file::data_dirs_in;
@@ -69,7 +70,7 @@ pub(super) struct Search<'a> {
     /// The backup of the plan, if it was verified to learn its revision.
     verified: Cell<Option<VerifiedSnapshot>>,
     /// What [`Self::look_for_other_data`] has found out about a second cluster.
-    pub(super) sharing: Option<Sharing>,
+    sharing: Option<Problem>,
 }
 
 impl<'a> Search<'a> {
@@ -212,10 +213,9 @@ impl<'a> Search<'a> {
         survey.set_needs_keys(false);
         let mut plan = planned?;
         if selection.revision.is_none() {
-            let time = survey.timeline().fixed_time(&plan);
-            plan.warnings.extend(survey.warn_about_others(time, selection.time()));
+            let place = (survey.timeline().fixed_time(&plan), survey.timeline().last_revision(&plan));
+            plan.warnings.extend(survey.warn_about_others(place, selection.time()));
             let timeline = survey.timeline();
-            let place = (time, timeline.last_revision(&plan));
             plan.warnings.extend(timeline.warn_about_unlisted(place, selection.time()));
             plan.warnings.extend(timeline.warn_about_quorum(&plan, selection.time()));
         }
@@ -285,23 +285,17 @@ impl<'a> Search<'a> {
         let changes = if self.selection.is_latest() {
             survey.ask(|timeline| timeline.warn_about_other_changes(timeline.last_revision(plan), ""))
         } else {
-            Ok(Vec::new())
+            Ok(Problems::default())
         };
-        self.sharing = survey.sharing(Some(plan.backup));
+        self.sharing = survey.warn_about_sharing(Some(plan.backup));
         // The backups can show a reset even if the changes can't be read.
-        changes.and(survey.ask(|timeline| timeline.health().warn_about_reset(plan, ""))).map(drop)
+        let reset = survey.ask(|timeline| timeline.health().doubt_reset(plan.backup, plan.revision, ""));
+        changes.and(reset).and(survey.ask(|timeline| timeline.adviser().doubt_member(plan, ""))).map(drop)
     }
 
-    /// Returns the warnings that the last source follows a reset, or that two clusters share its repository.
-    pub(super) fn warn_about_risks(&self, verb: &str) -> Vec<String> {
-        let Some((survey, plan)) = self.survey.as_ref().zip(self.plan.as_ref()) else { return Vec::new() };
-        let sharing = self.sharing.as_ref().map(|sharing| sharing.warning.clone());
-        survey.timeline().health().warn_about_reset(plan, verb).into_iter().chain(sharing).collect()
-    }
-
-    /// Returns the other warnings about the last source, which ends at `revision`. Reads no file. `looked` is the result of
-    /// [`Self::look_for_other_data`]. `verb` begins advice, as in `restore every member with`.
-    pub(super) fn warnings(&self, looked: &Result<()>, revision: i64, verb: &str) -> Vec<String> {
+    /// Returns the problems of the last source, which ends at `revision`. Reads no file of a repository. `looked` is the
+    /// result of [`Self::look_for_other_data`]. `verb` begins advice, as in `restore every member with`.
+    pub(super) fn warnings(&self, looked: &Result<()>, revision: i64, verb: &str) -> Problems {
         let Some((survey, plan)) = self.survey.as_ref().zip(self.plan.as_ref()) else {
             let warnings = self.warn_about_full(revision);
             if !warnings.is_empty() {
@@ -309,24 +303,35 @@ impl<'a> Search<'a> {
             }
             // The repository is not advised: after a reset, or with a second cluster, its newest data is the wrong one.
             let found = Repository::containing(self.location).filter(|_| self.selection.is_latest());
-            return Vec::from_iter(found.map(|_| {
-                format!("no recorded changes are added to a single backup, so the data ends at revision {revision}")
-            }));
+            return Problems::of(
+                ProblemId::DataLeftOut,
+                found.map(|_| {
+                    format!("no recorded changes are added to a single backup, so the data ends at revision {revision}")
+                }),
+            );
         };
         let (timeline, revision) = (survey.timeline(), plan.revision.unwrap_or(revision));
-        let mut warnings = match looked {
-            Err(error) => vec![format!("can't check whether the repository has other data: {error}")],
-            Ok(()) if self.selection.is_latest() => timeline.warn_about_other_changes(revision, verb),
-            Ok(()) => Vec::new(),
-        };
+        // The path of a backup may only be that of the newest file, so it is no choice for a write.
+        let is_chosen = timeline.wording.names_repository && !self.selection.choice.is_written;
+        let reset = timeline.health().doubt_reset(plan.backup, plan.revision, verb).filter(|_| !is_chosen);
+        let mut warnings = Problems::from_iter(reset).and(self.sharing.clone());
+        warnings.extend(timeline.adviser().doubt_member(plan, verb));
+        match looked {
+            Err(error) => {
+                let message = format!("can't check whether the repository has other data: {error}");
+                warnings.push(ProblemId::ChoiceUnchecked, message);
+            }
+            Ok(()) if self.selection.is_latest() => warnings.extend(timeline.warn_about_other_changes(revision, verb)),
+            Ok(()) => {}
+        }
         warnings.extend(plan.warnings.iter().cloned());
-        warnings.extend(timeline.adviser().warn_about_avoided_files(plan));
+        warnings.push_each(ProblemId::FileDamaged, timeline.adviser().warn_about_avoided_files(plan));
         warnings
     }
 
-    fn warn_about_full(&self, revision: i64) -> Vec<String> {
+    fn warn_about_full(&self, revision: i64) -> Problems {
         let end = self.selection.revision.is_none().then_some(revision);
-        foreign::warn_about_full(self.location, end, self.identities)
+        Problems::of(ProblemId::DataLeftOut, foreign::warn_about_full(self.location, end, self.identities))
     }
 }
 
@@ -359,7 +364,7 @@ pub struct Archive {
     /// The file.
     pub location: Location,
     /// Warnings about its choice.
-    pub warnings: Vec<String>,
+    pub warnings: Problems,
     /// The advice in case the file is damaged.
     advice: Option<String>,
 }
@@ -383,7 +388,7 @@ pub fn newest_archive(location: &Location, identities: &Identities, progress: &d
         return Ok(Archive { location: location.clone(), warnings, advice: None });
     };
     let reset = survey.ask(|timeline| timeline.health().warn_about_reset(plan, "pass"))?;
-    plan.warnings.extend(reset);
+    plan.warnings.push_each(ProblemId::EmptiedCluster, reset);
     plan.warnings.extend(survey.warn_about_sharing(Some(plan.backup)));
     let timeline = survey.timeline();
     Ok(Archive {

@@ -9,11 +9,12 @@ use super::changes::{BackupWithChanges, BuiltDatabaseFacts, COMPARED_REVISIONS, 
 use super::timeline::{KeyGuard, Plan, Timeline};
 use super::{Repository, StoredBackup};
 use crate::base::error::{Error, Result};
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::member::open_snapshot;
 use crate::repository::log_rejection;
-use crate::snapshot::file::SnapshotFile;
+use crate::snapshot::file::{Manifest, SnapshotFile};
 use crate::snapshot::read::SnapshotReader;
 use crate::snapshot::verify::{VerifiedSnapshot, VerifyOptions, with_temp_file};
 use crate::storage::encryption::Identities;
@@ -124,6 +125,11 @@ impl Source {
         }
     }
 
+    /// Returns the manifest of the backup. `verified` is the database of this source.
+    pub fn manifest<'a>(&'a self, verified: &'a VerifiedSnapshot) -> Option<&'a Manifest> {
+        if let Self::BackupWithChanges(composite) = self { composite.backup.manifest() } else { verified.manifest() }
+    }
+
     /// Returns the path or URL of the snapshot file or the backup.
     pub fn file_path(&self) -> PathBuf {
         match self {
@@ -144,9 +150,9 @@ impl Source {
         let path = composite.backup.path();
         with_temp_file(path, |file, _| {
             let facts = composite.write(file, keep_history, progress)?;
-            let warnings = Vec::from_iter(composite.unproven_warning(&facts));
+            let warnings = Problems::from_iter(composite.unproven_warning(&facts));
             let mut reader = SnapshotReader::from_file(file, path, progress)?;
-            reader.has_changes = true;
+            (reader.has_changes, reader.member_id) = (true, composite.backup.member_id());
             Ok(reader.with_warnings(warnings))
         })
     }
@@ -190,7 +196,8 @@ impl Composite {
     }
 
     /// Returns a warning if neither its time nor a hash shows that the backup belongs to the changes.
-    pub fn unproven_warning(&self, facts: &BuiltDatabaseFacts) -> Option<String> {
-        self.doubt.clone().filter(|_| facts.hashed_revision.is_none())
+    pub fn unproven_warning(&self, facts: &BuiltDatabaseFacts) -> Option<Problem> {
+        let doubt = self.doubt.as_ref().filter(|_| facts.hashed_revision.is_none())?;
+        Some(Problem::new(ProblemId::ChangesUnproven, doubt))
     }
 }

@@ -9,12 +9,13 @@ use std::io;
 use super::catalog::{Catalog, parse_file_name};
 use super::changes::{ChangeFileName, ChangeLog, gardener};
 use super::drill::DrillFiles;
-use super::foreign::{self, Contents, Found};
+use super::foreign::{self, Contents, Found, TimeSource};
 use super::tail::Tail;
-use super::timeline::{Fact, FileState, Holder, ManifestFacts, Sharing, Timeline, Want};
+use super::timeline::{Fact, FileState, Holder, ManifestFacts, Timeline, Want};
 use super::{Leftovers, Repository, StoredBackup, StoredManifest};
 use crate::base::error::{Error, Result};
 use crate::base::option::READ_ALL;
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::base::threads::share_work;
 use crate::storage::encryption::Identities;
@@ -199,7 +200,7 @@ impl<'a> Survey<'a> {
             Err(error @ Error::Io { .. }) if has_own || is_refusal(&error) => {
                 let warning = format!("the backups of other tools were not looked for: {error}");
                 log::warn!("{warning}");
-                Ok(Found { warnings: vec![warning], ..Found::default() })
+                Ok(Found { warnings: Problems::of(ProblemId::FilesUnlisted, [warning]), ..Found::default() })
             }
             found => found,
         }
@@ -207,7 +208,7 @@ impl<'a> Survey<'a> {
 
     fn use_foreign(&mut self, mut found: Found) {
         let (changes, incrs) = ChangeLog::of_gardener(&self.repository.location, &found.deltas, &found.backups);
-        found.warnings.extend(gardener::warn_about_ignored(&found.deltas));
+        found.warnings.push_each(ProblemId::FilesUnlisted, gardener::warn_about_ignored(&found.deltas));
         if found.backups.is_empty() && !incrs.is_empty() {
             found.hint =
                 Some("It has Incr files of Gardener, but not the Full file to which they are added".to_owned());
@@ -246,35 +247,44 @@ impl<'a> Survey<'a> {
         Ok(())
     }
 
-    /// Returns a warning if another tool's backup up to `at` is newer than our own data of the time `own`.
+    /// Returns a warning if another tool's backup up to `at` is newer than our own data, which has the time `own` and `revision`.
     ///
     /// In an object store, the search needs a request. So it is left out while our backups are recent.
-    pub fn warn_about_others(&mut self, own: u64, at: Option<u64>) -> Option<String> {
+    pub fn warn_about_others(&mut self, (own, revision): (u64, i64), at: Option<u64>) -> Option<Problem> {
         let at = at.unwrap_or(u64::MAX);
         let is_recent = at.min(self.timeline.now()) < own + MAX_RECENT_AGE;
         if is_recent && self.others.is_none() && self.repository.location.as_local().is_none() {
             return None;
         }
         let newer = self.others().ok()?.iter().rfind(|other| own < other.created_at && other.created_at <= at)?;
-        Some(format!(
+        let newer = newer.clone();
+        let is_known = self.timeline.wording.choice.is_written && self.has_no_newer_data(&newer, revision);
+        let message = format!(
             "the file {} is newer, but is not used, because the directory is a repository of dcos-etcdctl. To use it, \
              pass {}",
             newer.name,
             newer.location.quoted()
-        ))
+        );
+        Some(Problem::new(if is_known { ProblemId::OtherBackups } else { ProblemId::OtherData }, message))
     }
 
-    /// Returns the warning about a second cluster for a backup, or for the newest one.
-    pub fn warn_about_sharing(&mut self, backup: Option<usize>) -> Option<String> {
-        self.sharing(backup).map(|sharing| sharing.warning)
+    /// Reads another tool's backup. A lower revision under a later name can be that of a restored cluster.
+    fn has_no_newer_data(&self, other: &StoredBackup, revision: i64) -> bool {
+        let Ok(contents) = Contents::read(&other.location, self.identities, self.progress) else { return false };
+        contents.revision == revision || (contents.revision < revision && other.time_source == TimeSource::Modified)
     }
 
-    /// Returns the [`Sharing`] likewise. A failed read must not prevent a restore, so it gives a warning too.
-    pub(super) fn sharing(&mut self, backup: Option<usize>) -> Option<Sharing> {
+    /// Returns the warning about a second cluster for a backup, or for the newest one. A failed read must not prevent a
+    /// restore, so it gives only a note.
+    pub fn warn_about_sharing(&mut self, backup: Option<usize>) -> Option<Problem> {
         let backup = backup.or(self.timeline.positions().next_back())?;
-        self.ask(|timeline| timeline.health().sharing(backup)).unwrap_or_else(|error| {
-            Some(Sharing::unknown(format!("can't check whether a second cluster uses this repository: {error}")))
-        })
+        match self.ask(|timeline| timeline.health().warn_about_sharing(backup)) {
+            Ok(warning) => warning.map(|warning| Problem::new(ProblemId::SecondCluster, warning)),
+            Err(error) => Some(Problem::new(
+                ProblemId::ChoiceUnchecked,
+                format!("can't check whether a second cluster uses this repository: {error}"),
+            )),
+        }
     }
 
     /// Reads the newest backups of another tool, which have no manifest that would show damage. Stops after the first

@@ -22,6 +22,12 @@ pub fn is_ipam_key(key: &[u8]) -> bool {
     key.starts_with(b"/calico/ipam/")
 }
 
+/// Returns whether a new DC/OS master writes such a key by itself, before it runs any workload.
+pub fn is_set_up_key(key: &[u8]) -> bool {
+    const OF_WORKLOADS: [&str; 3] = ["workloadendpoints/", "networkpolicies/", "networksets/"];
+    is_own_key(key) && !OF_WORKLOADS.iter().any(|kind| String::from_utf8_lossy(key).contains(kind))
+}
+
 /// Returns whether a key has a block of addresses.
 pub fn is_block_key(key: &[u8]) -> bool {
     key.starts_with(b"/calico/ipam/v2/assignment/")

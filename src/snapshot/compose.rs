@@ -131,7 +131,7 @@ mod tests {
 
         let report = verify(&Location::local(&path), &VerifyOptions::default(), &NoProgress).unwrap();
         assert_eq!((6, 2, ""), (report.status.revision, report.status.total_key, report.status.version.as_str()));
-        assert_eq!(Vec::<String>::new(), report.warnings);
+        assert!(report.warnings.is_empty());
     }
 
     #[test]

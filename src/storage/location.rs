@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 #[cfg(feature = "client")]
 use super::cloud::{ObjectUrl, Remote};
 use crate::base::advice::shell_word;
+use crate::base::problem::{ProblemId, Problems};
 
 /// A local path, or a URL with the client of its object store. The file does not have to exist.
 ///
@@ -57,9 +58,9 @@ impl Location {
     }
 
     /// Returns the warnings about an unmounted disk, about the meaning of a URL, and about checks of uploads that the credentials did not permit.
-    pub fn warnings(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Problems {
         match self.place() {
-            Place::Local(path) => Vec::from_iter(super::disk::warn_about_mount(path)),
+            Place::Local(path) => Problems::of(ProblemId::Store, super::disk::warn_about_mount(path)),
             #[cfg(feature = "client")]
             Place::Remote(remote) => remote.warnings(),
         }
@@ -67,7 +68,7 @@ impl Location {
 
     /// Removes and returns the [`Self::warnings`].
     #[cfg(feature = "client")]
-    pub fn take_warnings(&self) -> Vec<String> {
+    pub fn take_warnings(&self) -> Problems {
         self.as_remote().map_or_else(|| self.warnings(), Remote::take_warnings)
     }
 

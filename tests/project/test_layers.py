@@ -351,7 +351,7 @@ def is_passed_on(node: ast.expr) -> bool:
 
 
 def find_bare_warnings(source: str) -> list[str]:
-    """Finds the calls that print, log, issue or report a warning that `make_warning` has not made."""
+    """Finds the calls that print, log, issue or report a warning that `make_problem` has not made."""
     found = []
     for call in (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Call)):
         name, first = ast.unparse(call.func), ast.unparse(call.args[0]) if call.args else None

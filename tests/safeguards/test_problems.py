@@ -17,7 +17,7 @@ from dcos_etcd import FailedStep, Problem, RepositoryAlarm
 from dcos_etcd._calls.tasks import BlockingTask
 from dcos_etcd._commands.check import check_task
 from dcos_etcd._commands.job import schedule, upkeep
-from dcos_etcd.models._warnings import add_warnings, make_warning
+from dcos_etcd.models._problems import add_warnings, make_problem
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags
 from support.etcd.flags import QUICK_START
@@ -162,7 +162,7 @@ def test_every_id_has_its_effect_on_status_ping_metrics_and_json(cluster, run_jo
 
     for name, step in zip(CLASSES, cycle(["backup", "prune", "check"])):
         added.clear()
-        added[step] = [make_warning(name, "injected")]
+        added[step] = [make_problem(name, "injected")]
         expected = {name: "warning"} if name in FAILS else {}
         fails = name in FAILS and (is_strict or FAILS[name])
 
@@ -190,11 +190,11 @@ def test_every_id_has_its_effect_on_status_ping_metrics_and_json(cluster, run_jo
 
 def test_a_warning_needs_an_id_of_the_table():
     with pytest.raises(KeyError, match="new-idea"):
-        make_warning("new-idea", "text")
+        make_problem("new-idea", "text")
 
 
 def test_all_lists_of_warnings_come_from_the_stored_problems():
-    note, named = make_warning("store", "advice"), make_warning("keys-deleted", "deleted")
+    note, named = make_problem("store", "advice"), make_problem("keys-deleted", "deleted")
     backup = replace(REPORTS["backup"], _problems=(note, named))
     document = backup.to_dict()
 

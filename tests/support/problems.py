@@ -14,6 +14,6 @@ def search(pattern, files):
 
 STEPS = search(r'(?:noting_failure\(|FailedStep\(step=)"(\w+)"', "python/dcos_etcd/_commands/**/*.py")
 FAILURES = [f"{step}-failed" for step in STEPS]
-ALERTS = search(r'AlertId::\w+ => "([a-z-]+)",', "src/repository/dangers.rs")
-CLASSES = _core.warning_classes()
-WARNINGS = [name for name, kind in CLASSES.items() if kind != "note"]
+CLASSES = {name: kind for name, (kind, _) in _core.problem_table().items()}
+ALERTS = [name for name, kind in CLASSES.items() if kind == "alert"]
+WARNINGS = [name for name, kind in CLASSES.items() if kind in ("event", "state")]

@@ -7,6 +7,7 @@ from typing import Literal, TypeAlias
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import option
+from dcos_etcd._calls import log
 from dcos_etcd._calls.arguments import (
     IdentityFiles,
     StrPath,
@@ -19,7 +20,7 @@ from dcos_etcd._calls.arguments import (
 from dcos_etcd._calls.quantities import UnknownFormError
 from dcos_etcd._calls.tasks import StartableTask
 from dcos_etcd._calls.times import TypedTime, is_newest, parse_time, time_ago
-from dcos_etcd._calls.zones import require_utc
+from dcos_etcd._calls.zones import doubt_zone
 from dcos_etcd.exceptions import InvalidArgumentError
 lazy from dcos_etcd.models import StoredBackup
 
@@ -58,8 +59,13 @@ def locate(source: Source, identity: IdentityFiles | _core.Identities = None) ->
     return StartableTask(_core.locate_source(source, identities=read_identities(identity)), str)
 
 
-def choose_moment(at: Time, revision: Revision, suffix: str = "", *, name: str = "at") -> Moment:
-    """Check `at` and `revision`. In messages, `suffix` follows their names, as in `at_a`, and `at` is `name`."""
+def choose_moment(
+    at: Time, revision: Revision, suffix: str = "", *, name: str = "at", only_reads: bool = False
+) -> Moment:
+    """Check `at` and `revision`. In messages, `suffix` follows their names, as in `at_a`, and `at` is `name`.
+
+    Outside UTC, a time needs a zone, unless the command `only_reads`.
+    """
     number = None if revision is None or is_newest(revision) else check_revision(revision, f"revision{suffix}")
     if isinstance(at, str) and at.isascii() and (history := _core.parse_history(at.strip())) is not None:
         return Moment(history, number, is_history=True)
@@ -80,25 +86,28 @@ def choose_moment(at: Time, revision: Revision, suffix: str = "", *, name: str =
         return Moment(_core.LATEST if is_latest else None, number)
     # If the class was defined under freezegun, `isinstance` is true for every `datetime`.
     if type(at) is TypedTime:
-        return Moment(max(0, int(at.timestamp())), number, at.is_relative)
-    if not isinstance(at, date):
+        seconds, doubt = max(0, int(at.timestamp())), at.doubt
+    elif isinstance(at, date):
+        seconds, doubt = _to_seconds(f"{name}{suffix}", at)
+    else:
         raise _refuse_type(f"{name}{suffix}", at)
-    return Moment(_to_seconds(f"{name}{suffix}", at), number)
+    if doubt and not only_reads:
+        raise InvalidArgumentError(f"{option(name + suffix)}: {doubt}")
+    if doubt:
+        local = datetime.fromtimestamp(seconds, UTC).astimezone()
+        log.notice("call", f"a time without a zone counts as local time ({local.tzname()}): {local.isoformat()}")
+    return Moment(seconds, number, type(at) is TypedTime and at.is_relative)
 
 
-def _to_seconds(name: str, at: date) -> int:
-    """Convert a time object. Without a zone, it may be from `datetime.now` or from `datetime.utcnow`."""
+def _to_seconds(name: str, at: date) -> tuple[int, str | None]:
+    """Convert a time object, and say why it is ambiguous. Without a zone, it may be from `now` or from `utcnow`."""
     try:
         plain = _to_plain(at)
         seconds = max(0, int(plain.timestamp()))
     except OverflowError, ValueError, TypeError, OSError:
         raise InvalidArgumentError(f"{name}: {at} is out of range") from None
-    if plain.utcoffset() is None:
-        try:
-            require_utc(str(at), plain, plain)
-        except ValueError as error:
-            raise InvalidArgumentError(f"{name}: {error}. Pass that as text, or a datetime with tzinfo") from None
-    return seconds
+    doubt = doubt_zone(str(at), plain, plain) if plain.utcoffset() is None else None
+    return seconds, doubt and f"{doubt}. Pass that as text, or a datetime with tzinfo"
 
 
 def _refuse_type(name: str, value: object) -> InvalidArgumentError:
@@ -108,18 +117,20 @@ def _refuse_type(name: str, value: object) -> InvalidArgumentError:
     return InvalidArgumentError(f"{name}: {type(value).__name__} is not a time; {advice}")
 
 
-def choose_time(name: str, time: Time) -> Moment:
+def choose_time(name: str, time: Time, *, only_reads: bool) -> Moment:
     """Check an argument such as `since`, which has the forms of `at` except for the name of a backup."""
     if not isinstance(time, str | date | timedelta | None):
         raise InvalidArgumentError(
             f'{name}: {type(time).__name__} is not a time; pass a datetime, or text such as "2h"'
         )
-    return choose_moment(parse_argument(name, parse_time, time) if isinstance(time, str) else time, None)
+    parsed = parse_argument(name, parse_time, time) if isinstance(time, str) else time
+    return choose_moment(parsed, None, name=name, only_reads=only_reads)
 
 
-def choose_window(since: Time, until: Time, revisions: Revisions | None) -> Window:
+def choose_window(since: Time, until: Time, revisions: Revisions | None, *, only_reads: bool) -> Window:
     """Check the arguments that choose changes."""
-    earliest, latest = choose_time("since", since), choose_time("until", until)
+    earliest = choose_time("since", since, only_reads=only_reads)
+    latest = choose_time("until", until, only_reads=only_reads)
     start, end = int(datetime.now(UTC).timestamp()) if earliest.at == _core.LATEST else earliest.at, latest.at
     if start is not None and end is not None and start > end:
         raise InvalidArgumentError(f"{option('since')} is later than {option('until')}; swap them")

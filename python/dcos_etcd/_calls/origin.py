@@ -7,6 +7,8 @@ from typing import NamedTuple
 from dcos_etcd import _core
 from dcos_etcd._calls.moments import choose_moment
 from dcos_etcd._calls.tasks import run_raw
+from dcos_etcd.models._problems import read_problems
+from dcos_etcd.models.problem import Problem
 
 
 class Origin(NamedTuple):
@@ -30,8 +32,10 @@ class Origin(NamedTuple):
 
     def find_times(
         self, reader: _core.SnapshotReader, revisions: Iterable[int], at: int | None
-    ) -> tuple[dict[int, datetime], list[str]]:
+    ) -> tuple[dict[int, datetime], tuple[Problem, ...]]:
         """Return the times of the revisions that were recorded without delay, and warnings about unreadable files."""
         task = _core.find_times(reader, list(revisions), path=self.path, at=at, identities=self.identities)
         times, warnings = run_raw(task)
-        return {revision: datetime.fromtimestamp(one / 1000, UTC) for revision, one in times.items()}, warnings
+        return {revision: datetime.fromtimestamp(one / 1000, UTC) for revision, one in times.items()}, read_problems(
+            warnings
+        )

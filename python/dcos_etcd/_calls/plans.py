@@ -7,6 +7,7 @@ from typing import Any, Protocol
 
 from dcos_etcd._calls.signatures import annotate
 from dcos_etcd._calls.tasks import Task, make_blocking, task_factory
+from dcos_etcd.models._problems import WithProblems, join_problems
 
 
 class _Plan[R](Protocol):
@@ -21,18 +22,20 @@ class AppliedTask(Task[Any]):
 
     def run(self) -> object:
         plan = self._planning.run()
-        return _add_warnings(self._apply(plan).run(), plan.warnings)
+        return _join(plan, self._apply(plan).run())
 
     async def run_async(self) -> object:
         plan = await self._planning.run_async()
-        return _add_warnings(await self._apply(plan).run_async(), plan.warnings)
+        return _join(plan, await self._apply(plan).run_async())
 
     def _apply(self, plan: Any) -> Task[Any]:  # noqa: ANN401 - see `_Plan`
         return task_factory(type(plan).apply)(plan, progress=self._progress, **self._options)
 
 
-def _add_warnings(report: Any, warnings: tuple[str, ...]) -> object:  # noqa: ANN401 - a dataclass with warnings
-    return replace(report, warnings=tuple(dict.fromkeys((*warnings, *report.warnings))))
+def _join(plan: WithProblems, report: Any) -> object:  # noqa: ANN401 - a dataclass with problems
+    """The risks of the plan were accepted, or there would be no report."""
+    planned = [replace(one, severity="note", fails=False) if one.severity == "risk" else one for one in plan.problems]
+    return replace(report, problems=join_problems(planned, report.problems))
 
 
 def apply_at_once[**P, R](

@@ -9,7 +9,7 @@ from dcos_etcd._base.output.options import either, option, switch
 from dcos_etcd._base.paths import check_quotes, expand_path
 from dcos_etcd._calls.arguments import StrPath, list_identities, to_list
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models._warnings import make_warning
+from dcos_etcd.models._problems import make_problem
 from dcos_etcd.models.problem import Problem
 
 RECIPIENTS = "DCOS_ETCD_RECIPIENTS"
@@ -77,7 +77,7 @@ def read_recipients(
             keys, paths, warnings = _read_variables()
     for found, skipped in map(_core.read_recipients, paths):
         keys += found
-        warnings += (make_warning("recipient-skipped", message) for message in skipped)
+        warnings += (make_problem("recipient-skipped", message) for message in skipped)
     return keys, warnings
 
 
@@ -93,7 +93,7 @@ def _read_variables() -> tuple[list[str], list[str], list[Problem]]:
         if empty := [name for name in _VARIABLES if name in os.environ]:
             raise _refusal(f"{empty[0]} is empty", "give it a value")
     message = "the variable {} is ignored; did you mean {} or {}?"
-    return keys, paths, [make_warning("setting-ignored", message.format(name, *_VARIABLES)) for name in typos]
+    return keys, paths, [make_problem("setting-ignored", message.format(name, *_VARIABLES)) for name in typos]
 
 
 def _is_typo(name: str, value: str) -> bool:

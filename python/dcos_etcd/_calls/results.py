@@ -8,28 +8,23 @@ from typing import TYPE_CHECKING
 from dcos_etcd._base.notes import warn_caller
 from dcos_etcd._calls import log
 from dcos_etcd.exceptions import SnapshotWarning
-from dcos_etcd.models._warnings import list_warnings
+from dcos_etcd.models._problems import list_problems
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from dcos_etcd.models import Problem
 
-_ISSUED: ContextVar[frozenset[str]] = ContextVar("_ISSUED", default=frozenset())
+_ISSUED: ContextVar[tuple[Problem, ...]] = ContextVar("_ISSUED", default=())
 """The last Python warnings of the running call."""
 
 
-def issue_problems(warnings: Iterable[Problem]) -> None:
+def issue_problems(problems: Iterable[Problem]) -> None:
     """Issue a Python warning for each problem."""
-    issue_warnings(warning.message for warning in warnings)
-
-
-def issue_warnings(messages: Iterable[str]) -> None:
-    """Issue a Python warning for each message, once."""
-    unique = dict.fromkeys(messages)
-    for message in unique:
-        warn_caller(message, SnapshotWarning)
-    _ISSUED.set(frozenset(unique))
+    issued = tuple(dict.fromkeys(problems))
+    for problem in issued:
+        warn_caller(problem.message, SnapshotWarning)
+    _ISSUED.set(issued)
 
 
 def log_problem(topic: str, problem: Problem, *, is_error: bool = False, is_shown: bool = False) -> None:
@@ -40,7 +35,7 @@ def log_problem(topic: str, problem: Problem, *, is_error: bool = False, is_show
 def log_warnings(result: object) -> None:
     """Log the warnings of the result of a public function."""
     issued = _ISSUED.get()
-    _ISSUED.set(frozenset())
-    for warning in list_warnings(result):
+    _ISSUED.set(())
+    for warning in list_problems(result):
         # Python has already printed an issued warning, unless the program filters it.
-        log_problem("call", warning, is_shown=warning.message in issued)
+        log_problem("call", warning, is_shown=warning in issued)

@@ -68,9 +68,11 @@ class TypedTime(datetime):
 
     Attributes:
         is_relative: True if the same text means another moment later.
+        doubt: Why the text is ambiguous without a zone. The time is then that of the local zone.
     """
 
     is_relative: bool = False
+    doubt: str | None = None
 
 
 def is_newest(value: object) -> bool:
@@ -156,9 +158,12 @@ def _read_calendar(words: str, now: datetime) -> TypedTime | None:
     if "label" in fields and zones.contradicts(fields["label"], fields["offset"]):
         raise ValueError(f"{words!r} has two different time zones; remove {fields['offset']} or {fields['label']}")
     wall = _wall(words, fields, zones.today(zone or "UTC", now))
-    if zone is None:
-        zones.require_utc(repr(words), wall, _wall(words, fields, zones.today(zones.LOCAL, now)))
-    return _typed(zones.place(wall, zone or "UTC"), is_relative="year" not in fields)
+    local = wall if zone else _wall(words, fields, zones.today(zones.LOCAL, now))
+    doubt = None if zone else zones.doubt_zone(repr(words), wall, local)
+    moment = zones.place(local, zones.LOCAL) if doubt else zones.place(wall, zone or "UTC")
+    typed = _typed(moment, is_relative="year" not in fields)
+    typed.doubt = doubt
+    return typed
 
 
 def _wall(words: str, fields: dict[str, str], today: date) -> datetime:

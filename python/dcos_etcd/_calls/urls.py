@@ -5,23 +5,24 @@ from typing import Literal
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import StrPath, core_path, core_store, is_repository
 from dcos_etcd._calls.tasks import StartableTask
-from dcos_etcd.models._warnings import make_warning
+from dcos_etcd.models._problems import read_problems
 from dcos_etcd.models.problem import Problem
 
 Purpose = Literal["backup", "read", "read-at", "repository"]
 
 
-def locate_url(path: StrPath, purpose: Purpose) -> StartableTask[tuple[str, list[str]]]:
+def locate_url(path: StrPath, purpose: Purpose) -> StartableTask[tuple[str, tuple[Problem, ...]]]:
     """Return the path, with a slash if it is the URL of a repository, and warnings."""
-    return StartableTask(_core.locate_url(core_path(path), purpose), lambda found: found)
+    return _locate(core_path(path), purpose)
 
 
-def locate_repository(path: StrPath | _core.Store) -> StartableTask[tuple[str, list[Problem]]]:
+def locate_repository(path: StrPath | _core.Store) -> StartableTask[tuple[str, tuple[Problem, ...]]]:
     """Return the path of a job's repository, and warnings."""
-    return StartableTask(
-        _core.locate_url(core_store(path), "repository"),
-        lambda found: (found[0], [make_warning("store", message) for message in found[1]]),
-    )
+    return _locate(core_store(path), "repository")
+
+
+def _locate(path: str | _core.Store, purpose: Purpose) -> StartableTask[tuple[str, tuple[Problem, ...]]]:
+    return StartableTask(_core.locate_url(path, purpose), lambda found: (found[0], read_problems(found[1])))
 
 
 def is_bare_url(path: StrPath) -> bool:

@@ -109,17 +109,18 @@ def place(wall: datetime, name: str) -> datetime:
     raise ValueError(f"{wall} {problem} {where}, because the clocks were changed; write {_spell(wall, zone)}")
 
 
-def require_utc(given: str, wall: datetime, local: datetime) -> None:
-    """Refuse a time without a zone, unless it is the same moment in UTC and here.
+def doubt_zone(given: str, wall: datetime, local: datetime) -> str | None:
+    """Return why a time without a zone is ambiguous, unless it is the same moment in UTC and here.
 
     People mean their own clock, but servers and this program print UTC. `wall` is the naive time if UTC was meant, and
     `local` if the local zone was meant. They differ for a time without a date, because each zone has its own today.
     """
-    if _folds(local, None) != _folds(wall, UTC):
-        raise ValueError(
-            f"{given} has no time zone, and this machine does not use UTC; write {_spell(local, None)} for the local "
-            f"time, or {wall.isoformat()}Z for UTC"
-        )
+    if _folds(local, None) == _folds(wall, UTC):
+        return None
+    return (
+        f"{given} has no time zone, and this machine does not use UTC; write {_spell(local, None)} for the local "
+        f"time, or {wall.isoformat()}Z for UTC"
+    )
 
 
 def _spell(wall: datetime, zone: tzinfo | None) -> str:

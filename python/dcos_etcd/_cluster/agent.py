@@ -138,6 +138,7 @@ class Agent:
             recover_calls.journal.bind(self.on_journal),
             recover_calls.export.bind(self.on_export),
             recover_calls.moved_locks.bind(self.on_moved_locks),
+            recover_calls.traces.bind(self.on_traces),
             recover_calls.count_written.bind(self.on_count_written),
             recover_calls.past.bind(self.on_past),
             recover_calls.open.bind(self.on_open),
@@ -360,6 +361,9 @@ class Agent:
     def on_moved_locks(self, setup: MemberSetup, holders: tuple[Holder, ...]) -> list[str]:
         moved = self._keys.ask(partial(locks.find_moved, holders=holders))
         return locks.read_member(setup, holders) if moved is None else moved
+
+    def on_traces(self, setup: MemberSetup) -> str:
+        return _core.read_traces(setup.data_dir)
 
     def on_count_written(self, setup: MemberSetup, after: int | None) -> dict[str, int]:
         return self._keys.ask(partial(lost_keys.count_written, after=after)) or lost_keys.read_member(setup, after)

@@ -82,6 +82,7 @@ FINDINGS = {
     "key-space-mismatch": Traits("the members have different keys", needs_data=True),
     "key-space-not-compared": Traits(),
     "kubelet-down": Traits(),
+    "learner-not-compared": Traits(),
     "linearizable-read-failed": Traits(is_judged=True, is_symptom=True),
     "local-etcd-silent": Traits("the etcd of {} does not answer"),
     "master-not-restored": Traits(),

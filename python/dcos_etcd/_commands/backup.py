@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypedDict, cast
@@ -26,6 +27,7 @@ from dcos_etcd._calls.arguments import (
 from dcos_etcd._calls.plans import derive
 from dcos_etcd._calls.recipients import read_recipients
 from dcos_etcd._calls.results import issue_problems
+from dcos_etcd._calls.risks import accept_option, read_accepted
 from dcos_etcd._calls.steps import Steps
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._calls.urls import is_bare_url, locate_repository, locate_url
@@ -35,7 +37,7 @@ from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import JobError
 from dcos_etcd.models import BackupReport, Problem, SkippedEndpoint
 from dcos_etcd.models._convert import build_model
-from dcos_etcd.models._warnings import WithWarnings, add_warnings, make_warning
+from dcos_etcd.models._problems import WithNamedWarnings, add_problems, make_problem, read_problems
 lazy from dcos_etcd._commands.job import plan
 lazy from dcos_etcd._commands.job.schedule import check_schedule, monitor, schedule
 lazy from dcos_etcd._commands.job.upkeep import Upkeep
@@ -72,6 +74,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     include: StrPath | Iterable[StrPath] = (),
     allow_other_cluster: bool = False,
     pin: str | None = None,
+    accept: str | Iterable[str] = (),
     every: Duration | None = None,
     keep_last: int = 0,
     keep_hourly: int = 0,
@@ -138,6 +141,8 @@ def backup(  # noqa: PLR0913 - one argument for each flag
         allow_other_cluster: Take over a repository whose backups are of a cluster with other members. Pass it once
             after a rebuild on new hosts; the old cluster is refused from then on. A clone needs its own repository.
         pin: A reason to keep this backup, such as `"before the upgrade"`. See `Repository.pin`.
+        accept: `no-quorum` or `data-doubtful`: a single file counts as a success, even if its member has no quorum,
+            or has the alarm CORRUPT.
         every: Repeat the job with this interval, such as `"1h"`, until Ctrl-C, a cancellation or an exception of a
             callback ends the call. A failed backup is repeated earlier, and raises no exception.
         keep_last: As in `Repository.prune`.
@@ -159,7 +164,8 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     Raises:
         ArchiveExistsError: `path` already exists.
         JobError: The backup is saved in a repository, but its member had no quorum, a step has failed, or there is an
-            alert or a warning that fails the run. Any backup raises it if a path of `include` is not saved.
+            alert or a warning that fails the run. A single file raises it for such a member too, and if a path of
+            `include` is not saved.
         SnapshotTransferError: The connection ended too early, or the SHA-256 of the received data is wrong.
         StalledError: The server stopped sending data.
 
@@ -169,7 +175,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
     """
     if path == "-":
         message = '"-" is a file here, and standard output only for the command; write "./-", or another name'
-        issue_problems([make_warning("file-name", message)])
+        issue_problems([make_problem("file-name", message)])
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
     route = Route(access, containers, statefulset, context, image)
     paths = list_includes(include)
@@ -192,7 +198,7 @@ def backup(  # noqa: PLR0913 - one argument for each flag
 
     retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
     job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report, bool(strict))
-    return BackupTask(path, lambda: route, read_options, job, every, progress)
+    return BackupTask(path, lambda: route, read_options, job, every, progress, read_accepted(accept))
 
 
 class CoreOptions(TypedDict):
@@ -259,6 +265,7 @@ class BackupTask(Task[BackupReport]):
     job: JobSettings
     every: Duration | None
     progress: ProgressArgument
+    accepted: Sequence[str] = ()
     before_retry: Callable[[], BackupTask | Problem | None] = lambda: None
 
     def run(self) -> BackupReport:
@@ -291,7 +298,7 @@ class BackupTask(Task[BackupReport]):
         report = await run(self._back_up(self.path))
         # A bare URL is a repository if the archive has got a name with an extension.
         if not (is_repository(self.path) or (is_bare_url(self.path) and not is_bare_url(report.path))):
-            return _require_files(report)
+            return _judge_file(report, self.accepted)
         upkeep = Upkeep(self.path, self.job)
         upkeep.own_warnings = self.read_warnings()
         try:
@@ -325,7 +332,7 @@ class BackupTask(Task[BackupReport]):
         self.job.check()
         path, warnings = await self._check_job(run) if is_job else (core_path(self.path), [])
         if _core.is_object_url(path):
-            warnings.append(make_warning("store", "the right to write to the object store was not checked"))
+            warnings.append(make_problem("store", "the right to write to the object store was not checked"))
 
         def build(found: CorePlan) -> BackupPlan:
             return BackupPlan(
@@ -341,14 +348,14 @@ class BackupTask(Task[BackupReport]):
                 include_error=found["include_error"],
                 is_job=is_job,
                 prunes=self.job.prunes,
-                _problems=tuple(build_model(Problem, one) for one in found["_problems"]),
+                problems=read_problems(found["problems"]),
                 _task=self,
             )
 
         def create(access: ClusterAccess) -> StartableTask[BackupPlan]:
             return StartableTask(_core.back_up_cluster(path, access=access, **options, dry_run=True), build)
 
-        return add_warnings(await run(self.find_route().run(create)), warnings)
+        return add_problems(await run(self.find_route().run(create)), warnings)
 
     async def _check_job(self, run: Runner) -> tuple[str, list[Problem]]:
         """Return the repository, and warnings."""
@@ -359,7 +366,7 @@ class BackupTask(Task[BackupReport]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class BackupPlan(WithWarnings, TabularReport):
+class BackupPlan(WithNamedWarnings, TabularReport):
     """What a backup would save. Nothing was written.
 
     Attributes:
@@ -375,6 +382,7 @@ class BackupPlan(WithWarnings, TabularReport):
         include_error: Names the paths of `include` that can't be saved, or `None`.
         is_job: True if the backup would be read back before its repository is checked.
         prunes: True if the job would delete old backups. `Repository.prune` with `dry_run` lists them.
+        problems: The warnings, each with its id.
     """
 
     path: str
@@ -389,7 +397,7 @@ class BackupPlan(WithWarnings, TabularReport):
     include_error: str | None
     is_job: bool
     prunes: bool
-    _problems: tuple[Problem, ...] = field(metadata={"json": False})
+    problems: tuple[Problem, ...]
     _task: BackupTask = field(repr=False, compare=False, metadata={"json": False})
 
     @property
@@ -446,12 +454,23 @@ def _begin_report(saved: BackupReport) -> JobReport:
 
 def _with_all_warnings(report: JobReport) -> BackupReport:
     """Return the backup of a successful run, with the warnings of all its steps."""
-    return replace(cast("BackupReport", report.backup), _problems=tuple(report._list_warnings()))
+    return replace(cast("BackupReport", report.backup), problems=tuple(report._list_warnings()))
 
 
-def _require_files(report: BackupReport) -> BackupReport:
-    """Raise `JobError` if a backup has missed an included path."""
+def _judge_file(report: BackupReport, accepted: Sequence[str]) -> BackupReport:
+    """Raise `JobError` if the data of a single file may be old or wrong, or if an included path is missing."""
+    failures = []
+    code, cause = (
+        ("data-doubtful", "has the alarm CORRUPT") if report.corrupt_member else ("no-quorum", "had no quorum")
+    )
+    if report.without_quorum and code not in accepted:
+        doubt = f"its member {cause}, so the data may be old or wrong. If this is intended, add {accept_option(code)}"
+        failures.append(FailedStep(step="backup", message=doubt))
     if error := report.include_error:
-        job = JobReport(backup=report, failed_steps=(FailedStep(step="include", message=error),))
-        raise JobError(f"the data is saved, but {error}", report=job)
+        failures.append(FailedStep(step="include", message=error))
+    if failures:
+        reasons = "; ".join(failure.message for failure in failures)
+        raise JobError(
+            f"the data is saved, but {reasons}", report=JobReport(backup=report, failed_steps=tuple(failures))
+        )
     return report

@@ -23,7 +23,7 @@ from dcos_etcd._calls.arguments import (
     to_list,
 )
 from dcos_etcd._calls.moments import Moment, choose_moment
-from dcos_etcd._calls.results import issue_warnings
+from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._calls.times import is_newest
@@ -32,6 +32,7 @@ from dcos_etcd._commands.view import SnapshotAtRevision, core_snapshot
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models._problems import make_problems, read_problems
 from dcos_etcd.models.contents import ClusterMetadata
 
 if TYPE_CHECKING:
@@ -159,7 +160,8 @@ def compare(
             handle_difference(build_model(KeyDifference, difference))
 
     def build_comparison(core_result: ComparisonResult) -> Comparison:
-        issue_warnings(core_result["warnings"])
+        problems = read_problems(core_result["problems"])
+        issue_problems(problems)
         counts = build_model(ComparedKeyCounts, core_result["counts"])
         parts: list[str] = []
         state: list[ClusterStateDifference] = []
@@ -176,7 +178,7 @@ def compare(
             equal=not counts.total_different and not state,
             prefixes=tuple(filter(None, prefixes)),
             ignore_rewritten=ignore_rewritten,
-            warnings=(*core_result["warnings"], *proxy_warnings),
+            problems=(*problems, *make_problems("members-hidden", proxy_warnings)),
         )
 
     identities = read_identities(identity)
@@ -241,7 +243,7 @@ def _core_side(
             raise InvalidArgumentError(f"{side}: no such file; for a cluster, pass http://{side}")
     elif not isinstance(side, SnapshotAtRevision):
         raise InvalidArgumentError(f"{side!r} is neither a path, nor a snapshot, nor a list of endpoints")
-    return core_snapshot(side, at, revision, identities, f"_{side_name}")
+    return core_snapshot(side, at, revision, identities, f"_{side_name}", only_reads=True)
 
 
 def is_live_cluster(side: object) -> bool:

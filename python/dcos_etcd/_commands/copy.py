@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -12,6 +13,7 @@ from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._base.paths import clean_repository_path
 from dcos_etcd._calls.arguments import core_path, list_identities
+from dcos_etcd._calls.risks import accept_option, read_accepted
 from dcos_etcd._calls.steps import Steps
 from dcos_etcd._calls.stores import replace_store
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking, task_factory
@@ -23,7 +25,7 @@ from dcos_etcd._commands.retention import MAX_AGE, Retention
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import CopyReport, FailedStep, JobReport
 from dcos_etcd.models._convert import build_model
-from dcos_etcd.models._warnings import add_warnings, make_warning
+from dcos_etcd.models._problems import add_problems, make_problem, make_problems
 lazy from dcos_etcd._commands.drill.api import drill
 
 if TYPE_CHECKING:
@@ -43,6 +45,7 @@ def copy(
     drill: bool = False,
     identity: IdentityFiles = None,
     encryption_config: StrPath | None = None,
+    accept: str | Iterable[str] = (),
     allow_other_cluster: bool = False,
     every: Duration | None = None,
     keep_last: int = 0,
@@ -81,9 +84,10 @@ def copy(
         destination: The copy, which is created if it does not exist. Its store uses the variables of this process.
         from_env: The variables for the store of the original, such as `{"AWS_PROFILE": "production"}`. It then gets no
             other key or endpoint. `None` gives it the variables of this process.
-        drill: Also test a restore of the newest data in the copy. Encrypted data is tested only with `identity`.
+        drill: Also test a restore of the newest data in the copy. Encrypted data needs `identity`.
         identity: The file with the private key, for `drill`.
         encryption_config: As in `drill`.
+        accept: As in `drill`. `drill-skipped` also lets a run pass whose encrypted data can't be tested.
         allow_other_cluster: Write to a copy whose backups are of a cluster with other members. Pass it once after a
             rebuild.
         every: Repeat the job with this interval, as in `backup`.
@@ -112,7 +116,7 @@ def copy(
     retention = Retention(keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, keep_yearly, keep_within)
     job = JobSettings(retention, max_age, max_drill_age, textfile, metrics_address, ping_url, on_report, bool(strict))
     variables = dict(os.environ) if from_env is None else replace_store(os.environ, _check_variables(from_env))
-    proof = DrillSettings(list_identities(identity), encryption_config) if drill else None
+    proof = DrillSettings(list_identities(identity), encryption_config, read_accepted(accept)) if drill else None
     step = CopyJob(path, destination, lambda: variables, job, proof, progress, bool(allow_other_cluster))
     return step.to_task(every, dry_run=dry_run)
 
@@ -131,6 +135,7 @@ class DrillSettings:
 
     identity: list[str]
     encryption_config: StrPath | None
+    accepted: list[str]
 
 
 @dataclass(frozen=True)
@@ -188,14 +193,23 @@ class CopyJob:
         failures = [FailedStep(step="copy", message=list_some(copied.missed, limit=3))] if copied.missed else []
         if self.drill is not None and copied.encrypted and not self.drill.identity:
             message = f"{switch('drill')} has tested nothing, because the data is encrypted: pass {option('identity')}"
-            copied = add_warnings(copied, [make_warning("drill-incomplete", message)])
+            if "drill-skipped" in self.drill.accepted:
+                copied = add_problems(copied, [make_problem("drill-incomplete", message)])
+            else:
+                failures.append(FailedStep(step="drill", message=f"{message}, or {accept_option('drill-skipped')}"))
         elif self.drill is not None:
             identity, config = self.drill.identity or None, self.drill.encryption_config
             with noting_failure("drill", failures):
                 drilled = await run(
-                    task_factory(drill)(path, identity=identity, encryption_config=config, progress=self.progress)
+                    task_factory(drill)(
+                        path,
+                        identity=identity,
+                        encryption_config=config,
+                        accept=self.drill.accepted,
+                        progress=self.progress,
+                    )
                 )
-                copied = add_warnings(copied, (make_warning("drill-incomplete", text) for text in drilled.warnings))
+                copied = add_problems(copied, make_problems("drill-incomplete", drilled._omit_risks()))
                 if drilled.failure:
                     failures.append(FailedStep(step="drill", message=f"{drilled.tested_data}: {drilled.failure}"))
         return JobReport(copy=copied, drill=drilled, failed_steps=tuple(failures))

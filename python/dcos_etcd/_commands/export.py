@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
@@ -16,6 +15,7 @@ from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd._commands.restore import data_options
 from dcos_etcd.models import ExportReport
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models._problems import add_problems
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -89,8 +89,7 @@ def export(  # noqa: D417 - `restore` describes the others
     core_task = _core.export_file(moment.source(path), target, options, recipients=keys, no_encryption=no_encryption)
 
     def build_report(core_report: Data[ExportReport]) -> ExportReport:
-        report = build_model(ExportReport, core_report)
-        return replace(report, warnings=(*(one.message for one in warnings), *report.warnings))
+        return add_problems(build_model(ExportReport, core_report), warnings)
 
     note = None if dry_run else f"the file {resolve_path(file)} is complete"
     return StartableTask(core_task, build_report, progress, completion_note=note)

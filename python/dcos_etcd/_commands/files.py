@@ -14,6 +14,7 @@ from dcos_etcd._calls.moments import choose_moment
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd.models import FilesReport
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models._problems import make_problem
 
 if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
@@ -50,7 +51,7 @@ def files(
         CorruptSnapshotError: A file does not match its hash, or its path is not safe. Nothing was written.
         InvalidArgumentError: `extract` already exists.
     """
-    moment, keys = choose_moment(at, revision), read_identities(identity)
+    moment, keys = choose_moment(at, revision, only_reads=True), read_identities(identity)
     target = None if extract is None else clean_local_path("extract", extract)
     core_task = _core.list_included(
         moment.source(path), at=moment.at, revision=moment.revision, identities=keys, target=target, dry_run=dry_run
@@ -58,11 +59,12 @@ def files(
 
     def build_report(core_report: Data[FilesReport]) -> FilesReport:
         report = replace(build_model(FilesReport, core_report), directory=Path(target) if target else None)
-        warnings = list(report.warnings)
+        problems = list(report.problems)
         if not report.ok:
             lack = f"could not save {'; '.join(report.missed)}" if report.missed else "has no files to extract"
-            warnings.append(f"this backup {lack}. In a repository, choose an earlier backup with {option('at')}")
-        return replace(report, dry_run=dry_run, warnings=tuple(warnings))
+            message = f"this backup {lack}. In a repository, choose an earlier backup with {option('at')}"
+            problems.append(make_problem("files-left-out", message))
+        return replace(report, dry_run=dry_run, problems=tuple(problems))
 
     return StartableTask(core_task, build_report, progress)
 

@@ -10,7 +10,7 @@ from dcos_etcd._calls.arguments import PING_SCHEMES, check_text
 from dcos_etcd._calls.results import log_problem
 from dcos_etcd._calls.tasks import StartableTask, make_blocking, task_factory
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
-from dcos_etcd.models._warnings import make_warning
+from dcos_etcd.models._problems import make_problem
 
 if TYPE_CHECKING:
     from dcos_etcd._calls.steps import Runner
@@ -45,7 +45,7 @@ async def send_result(run: Runner, url: str | None, failure: str | None) -> None
     try:
         await run(task_factory(ping)(url, failure=failure))
     except EtcdError as error:
-        log_problem("job", make_warning("monitor-not-reached", str(error)))
+        log_problem("job", make_problem("monitor-not-reached", str(error)))
 
 
 def _check(reason: str | None) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -23,15 +24,16 @@ from dcos_etcd._calls.arguments import (
     list_identities,
 )
 from dcos_etcd._calls.moments import check_revisions
-from dcos_etcd._calls.results import issue_warnings
+from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._commands.read import Snapshot
 from dcos_etcd._commands.route import Route
 from dcos_etcd._commands.view import SnapshotAtRevision, core_snapshot
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, UnansweredWrites
+from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models._problems import WithProblems, make_problem, make_problems, read_problems
 from dcos_etcd.models.put_back import unanswered_warning
 
 if TYPE_CHECKING:
@@ -95,10 +97,8 @@ def put_back(
             that exist again or whose lease has ended are left out. `deleted="38-45"` is short for both arguments.
         delete_extra: Delete keys with this prefix that are not in the snapshot. No prefix may then be inside another.
         missing: Create only the keys that the cluster lacks, and change no value.
-        force: Also change keys that another lease holds now, write keys whose lease has ended, and make changes that
-            would harm a Kubernetes cluster. An ended lease is granted again, with its id and its time to live. Each
-            refusal becomes a warning.
-        accept: The codes of the risks that do not stop the call. See `Risk`.
+        force: Also write keys whose lease has ended. That lease is granted again, with its id and its time to live.
+        accept: The codes of the risks and of the refusals that do not stop the call. See `Risk` and `PutBackRefusal`.
         encryption_config: The `EncryptionConfiguration` that the Kubernetes API servers use now. It proves that they
             can read the values, and lets encrypted objects be checked.
         skip_hash_check: Accept a `.db` file of `etcdctl snapshot save` with a wrong SHA-256. Archives are always
@@ -116,7 +116,7 @@ def put_back(
         progress: See `help(dcos_etcd)`.
 
     Raises:
-        RiskError: A prefix or an exact key matches no key. Nothing was written.
+        RiskError: The put-back has a risk that is not in `accept`. Nothing was written.
         PutBackRefusedError: The changes would harm a Kubernetes cluster. Nothing was written.
         PutBackStoppedError: Not all changes were made. Run it again to make the others.
     """
@@ -265,11 +265,11 @@ def _choose_revisions(
 def _build_plan(route: Route, core_plan: _core.PutBackPlan) -> PutBackPlan:
     plan = PutBackPlan(core_plan)
     plan._route = route
-    issue_warnings(plan._properties["warnings"])
+    issue_problems(read_problems(plan._properties["problems"]))
     return plan
 
 
-class PutBackPlan(ReportDisplay):
+class PutBackPlan(WithProblems, ReportDisplay):
     """The planned changes of a live cluster. Iterating over it returns a `PlannedKeyChange` for each changed key.
 
     `apply` reads the snapshot again, even if it was closed in the meantime.
@@ -281,10 +281,10 @@ class PutBackPlan(ReportDisplay):
         "_properties",
         "_refusals",
         "_route",
-        "_warnings",
         "cluster_revision",
         "counts",
         "endpoint",
+        "problems",
         "revision",
     )
 
@@ -293,7 +293,8 @@ class PutBackPlan(ReportDisplay):
         self._core = core
         self._route: Route | None = None
         self._properties = core.properties()
-        self._warnings: tuple[str, ...] = (*self._properties["warnings"], *self._properties.pop("effects"))
+        self.problems = read_problems((*self._properties["problems"], *self._properties.pop("effects")))
+        """The warnings about this plan, each with its id. The report of `apply` can have more."""
         self._refusals: tuple[PutBackRefusal, ...] = self._properties.pop("refusals")
         self._held: list[dict[str, Any]] = self._properties.pop("held")
         self.endpoint: Final[str] = self._properties["endpoint"]
@@ -327,13 +328,8 @@ class PutBackPlan(ReportDisplay):
         return not self._refusals and not self._held
 
     @property
-    def warnings(self) -> tuple[str, ...]:
-        """The warnings about this plan. The report of `apply` can have more warnings."""
-        return self._warnings
-
-    @property
     def refusals(self) -> tuple[PutBackRefusal, ...]:
-        """The reasons why `apply` will write nothing. Only Kubernetes objects are refused, and none with `force`."""
+        """The reasons why `apply` will write nothing. Only Kubernetes objects are refused, unless accepted."""
         return self._refusals
 
     @property
@@ -347,7 +343,7 @@ class PutBackPlan(ReportDisplay):
         return None if report is None else self._build_report(report)
 
     def _content(self) -> object:
-        names = ("endpoint", "revision", "cluster_revision", "counts", "warnings", "refusals")
+        names = ("endpoint", "revision", "cluster_revision", "counts", "problems", "warnings", "refusals")
         return {name: getattr(self, name) for name in names} | {"changes": list(self)}
 
     def to_pandas(self) -> Any:  # noqa: ANN401 - pandas has no types
@@ -355,14 +351,13 @@ class PutBackPlan(ReportDisplay):
         return rows_frame(PlannedKeyChange, self)
 
     def _build_report(self, core_report: PutBackResult) -> PutBackReport:
-        warnings = list(self.warnings)
-        if lost_lease := core_report["lost_lease"]:
-            warnings.append(f"the leases of {lost_lease} keys no longer exist; these keys have no lease now")
-        unanswered = build_model(tuple[UnansweredWrites, ...], core_report["unanswered"])
-        warnings += map(unanswered_warning, unanswered)
-        conflicts = [*core_report["conflicts"], *self._held]
-        fields = {**self._properties, **core_report, "conflicts": conflicts, "warnings": warnings}
-        return build_model(PutBackReport, fields)
+        fields = {**self._properties, **core_report, "conflicts": [*core_report["conflicts"], *self._held]}
+        report, problems = build_model(PutBackReport, fields), list(self.problems)
+        if report.lost_lease:
+            message = f"the leases of {report.lost_lease} keys no longer exist; these keys have no lease now"
+            problems.append(make_problem("leases-changed", message))
+        problems += make_problems("write-unanswered", map(unanswered_warning, report.unanswered))
+        return replace(report, problems=tuple(problems))
 
     def _printable(self, *, with_refusals: bool = True) -> PrintableReport:
         counts = self.counts

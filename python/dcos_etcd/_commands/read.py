@@ -12,11 +12,12 @@ from dcos_etcd._calls.arguments import as_local_path, check_revision, check_salv
 from dcos_etcd._calls.log import forward_records
 from dcos_etcd._calls.moments import choose_moment
 from dcos_etcd._calls.origin import Origin
-from dcos_etcd._calls.results import issue_warnings
+from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.tasks import StartableTask, hide_frames, make_blocking, run_quietly, run_raw
 from dcos_etcd._commands.view import SnapshotAtRevision
 from dcos_etcd.models import Alarm, Lease, Member, Role, Salvage, User
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models._problems import WithProblems, read_problems
 from dcos_etcd.models.contents import ClusterMetadata
 
 if TYPE_CHECKING:
@@ -74,11 +75,11 @@ def open(  # noqa: A001 - like `gzip.open`
         SnapshotError: The newest data of a repository is cut short, or follows a reset that nobody has accepted. The
             message lists the choices.
     """
-    snapshot_path, moment = resolve_path(path), choose_moment(at, revision)
+    snapshot_path, moment = resolve_path(path), choose_moment(at, revision, only_reads=True)
 
     def build_snapshot(core: _core.SnapshotReader) -> Snapshot:
-        issue_warnings(core.properties()["warnings"])
         snapshot = Snapshot(core, snapshot_path)
+        issue_problems(snapshot.problems)
         snapshot._at = None if moment.at == _core.LATEST else moment.at
         # Without its slash, a URL could mean a single file in a later read.
         origin = clean_repository_path(path) if core.is_from_repository and not as_local_path(path) else snapshot_path
@@ -97,13 +98,13 @@ def open(  # noqa: A001 - like `gzip.open`
     return StartableTask(core_task, build_snapshot, progress)
 
 
-class Snapshot(SnapshotAtRevision):
+class Snapshot(WithProblems, SnapshotAtRevision):
     """An open snapshot: a view of its newest revision, with the members, leases, users and other state.
 
     After `close`, the snapshot and its views raise `SnapshotClosedError`. Iterators that were already started continue.
     """
 
-    __slots__ = ("compact_revision", "entry", "kind", "path", "salvage", "size", "storage_version", "warnings")
+    __slots__ = ("compact_revision", "entry", "kind", "path", "problems", "salvage", "size", "storage_version")
 
     def __init__(self, core: _core.SnapshotReader, path: str) -> None:
         """Use `open` instead."""
@@ -116,8 +117,8 @@ class Snapshot(SnapshotAtRevision):
         """The file format, as in `VerifyReport`, such as `tar.gz`, `zip` or `db`."""
         self.entry: Final[str | None] = properties["entry"]
         """The name of the database in another tool's archive or in a data directory, or `None`."""
-        self.warnings: Final[tuple[str, ...]] = tuple(properties["warnings"])
-        """The warnings that `open` issued."""
+        self.problems = read_problems(properties["problems"])
+        """The warnings that `open` issued, each with its id."""
         self.salvage: Final[Salvage | None] = properties["salvage"] and build_model(Salvage, properties["salvage"])
         """How the data of a corrupt member was saved, or `None` without `salvage`."""
         self.compact_revision: Final[int] = properties["compact_revision"]

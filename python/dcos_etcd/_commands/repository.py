@@ -14,7 +14,7 @@ from dcos_etcd._calls.arguments import (
     core_path,
     read_identities,
 )
-from dcos_etcd._calls.results import issue_warnings
+from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.tasks import (
     StartableTask,
     hide_frames,
@@ -32,6 +32,8 @@ from dcos_etcd._commands.record import BACKGROUND_DOC, as_context, record_change
 from dcos_etcd._commands.restore import restore
 from dcos_etcd.models import BackupList, RepositoryVerification, StoredBackup
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models._problems import make_problem
+from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.repository import NOTES_BY_PROBLEM
 
 if TYPE_CHECKING:
@@ -176,15 +178,16 @@ def pin_backup(  # noqa: D417 - the method of `Repository` has no path
 
 def _build_pinned(found: Data[StoredBackup]) -> StoredBackup:
     backup = build_model(StoredBackup, found)
-    issue_warnings(warn_about_pinned(backup))
+    issue_problems(warn_about_pinned(backup))
     return backup
 
 
-def warn_about_pinned(backup: StoredBackup) -> list[str]:
+def warn_about_pinned(backup: StoredBackup) -> list[Problem]:
     """A bad backup can be pinned, because it may be the last copy. But nobody must rely on it."""
     if backup.problem is None:
         return []
-    return [f"{backup.name} is a bad backup ({NOTES_BY_PROBLEM[backup.problem]}): pin a good one too"]
+    message = f"{backup.name} is a bad backup ({NOTES_BY_PROBLEM[backup.problem]}): pin a good one too"
+    return [make_problem("backup-bad", message)]
 
 
 @make_blocking

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 from typing import TYPE_CHECKING, Literal, SupportsIndex
 
 from dcos_etcd import _core
@@ -17,12 +16,13 @@ from dcos_etcd._calls.arguments import (
 )
 from dcos_etcd._calls.moments import choose_moment
 from dcos_etcd._calls.rewrite import Rewrite
-from dcos_etcd._calls.risks import read_accepted
+from dcos_etcd._calls.risks import REVIEWED, read_accepted
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd._machine.unfinished import recovery_warnings
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import RestoreReport
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models._problems import add_problems
 
 if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath
@@ -96,7 +96,8 @@ def restore(  # noqa: PLR0913 - one argument for each flag
         owner: The user id and group id that will own the new files.
         move_hooks: An object whose methods are called directly before and after the new directory is moved into place.
         bump_revision: Raise the revision by this number, and mark all earlier ones as compacted, so that clients notice
-            the restore. `None` means a billion. 0 gives an exact copy, in which old revisions can be read.
+            the restore. `None` chooses at least a billion, and for a single member a revision above all that clients
+            can have seen. 0 gives an exact copy, in which old revisions can be read.
         mark_compacted: Has no effect, because a raised revision is always marked.
         revision: Restore the keys as they were at this revision, with their history up to it. Leases, users and roles
             have no revisions, so they are restored as they are in the snapshot. `"latest"` is the same as `at="now"`.
@@ -142,6 +143,7 @@ def restore(  # noqa: PLR0913 - one argument for each flag
         "initial_cluster_token": "etcd-cluster" if initial_cluster_token is None else initial_cluster_token,
         **data_options(moment, rewrite, bump_revision, salvage, identity),
         "accept": read_accepted(accept),
+        "is_inner": accept is REVIEWED,
         "skip_hash_check": skip_hash_check,
         "dry_run": dry_run,
     }
@@ -153,8 +155,7 @@ def restore(  # noqa: PLR0913 - one argument for each flag
     unfinished = recovery_warnings()
 
     def build_report(core_report: Data[RestoreReport]) -> RestoreReport:
-        report = build_model(RestoreReport, core_report)
-        return replace(report, warnings=(*unfinished, *report.warnings))
+        return add_problems(build_model(RestoreReport, core_report), unfinished)
 
     return StartableTask(core_task, build_report, progress, handlers=hooks, completion_note=note)
 

@@ -12,7 +12,7 @@ from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS, ClusterAccess
 from dcos_etcd._calls.steps import Runner, Steps
 from dcos_etcd._calls.tasks import BlockingTask, Task
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models._warnings import add_warnings, make_warning
+from dcos_etcd.models._problems import add_problems, make_problem
 lazy from dcos_etcd._cluster.fleet.tunnel import Tunnel
 
 
@@ -53,7 +53,7 @@ class Route:
             given = USER_FLAGS.get()
             with using(tunnel.flags._replace(path=given.path, identities=given.identities, env_files=given.env_files)):
                 result = await run(create(access))
-            left_out = (make_warning("endpoint-skipped", message) for message in tunnel.warnings)
-            return add_warnings(result, left_out) if is_dataclass(type(result)) else result
+            left_out = (make_problem("endpoint-skipped", message) for message in tunnel.warnings)
+            return add_problems(result, left_out) if is_dataclass(type(result)) else result
         finally:
             await run(BlockingTask(tunnel.close))

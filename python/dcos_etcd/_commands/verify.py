@@ -10,7 +10,7 @@ from dcos_etcd._calls.arguments import (
     core_path,
     read_identities,
 )
-from dcos_etcd._calls.results import issue_warnings
+from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.steps import Runner, Steps
 from dcos_etcd._calls.tasks import BlockingTask, StartableTask, Task, make_blocking, model_task
 from dcos_etcd.exceptions import SnapshotError
@@ -20,7 +20,7 @@ lazy from dcos_etcd._commands.drill.damage import mark_bad
 
 if TYPE_CHECKING:
     from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
-    from dcos_etcd._core_types import StatusReport
+    from dcos_etcd._core_types import Data
 
 
 @make_blocking
@@ -90,9 +90,10 @@ def status(
         SnapshotWarning: The file is not a snapshot, but the database of a member.
     """
 
-    def build_status(core_result: StatusReport) -> SnapshotStatus:
-        issue_warnings(core_result["warnings"])
-        return build_model(SnapshotStatus, core_result)
+    def build_status(core_result: Data[SnapshotStatus]) -> SnapshotStatus:
+        found = build_model(SnapshotStatus, core_result)
+        issue_problems(found.problems)
+        return found
 
     core_task = _core.snapshot_status(core_path(path), identities=read_identities(identity))
     return StartableTask(core_task, build_status, progress)

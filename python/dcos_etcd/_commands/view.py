@@ -372,13 +372,15 @@ def core_snapshot(
     revision: Revision,
     identity: IdentityFiles | _core.Identities,
     suffix: str = "",
+    *,
+    only_reads: bool = False,
 ) -> tuple[_core.SnapshotReader | tuple[Source, int | None, _core.Identities], Moment]:
     """Convert a snapshot argument for the Rust core, and choose its moment.
 
     An open snapshot becomes its core reader, and is read at its own revision by default. A path becomes the tuple
     (path, Unix time, private keys). In messages, `suffix` follows the names `at` and `revision`.
     """
-    moment = choose_moment(at, revision, suffix)
+    moment = choose_moment(at, revision, suffix, only_reads=only_reads)
     if not isinstance(snapshot, SnapshotAtRevision):
         return (moment.source(snapshot), moment.at, read_identities(identity)), moment
     if moment.at is not None or moment.backup:

@@ -8,11 +8,13 @@ from dcos_etcd._machine.hosting import locate
 from dcos_etcd._machine.journal import PATH, Journal, read_journal
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import Diagnosis, Finding
+from dcos_etcd.models._problems import make_problem
 from dcos_etcd.models.advice import (
     condition,
     join,
     with_plan,
 )
+from dcos_etcd.models.problem import Problem
 
 WAIT_FOR_REPLACEMENT = "If 'dcos-etcdctl replace-member' still runs, wait for it."
 
@@ -95,7 +97,7 @@ def _add_recovery(diagnosis: Diagnosis) -> Diagnosis:
     return put_first(finding, diagnosis)
 
 
-def recovery_warnings() -> tuple[str, ...]:
+def recovery_warnings() -> tuple[Problem, ...]:
     """Return the warning for a restore on a member with an unfinished recovery."""
     try:
         journal = read_journal()
@@ -107,7 +109,7 @@ def recovery_warnings() -> tuple[str, ...]:
         f"the recovery {journal.recovery.shown_id} is unfinished on this machine, and can't be resumed or undone "
         f"after a restore to {journal.setup.data_dir}; {advise_ending(journal)}"
     )
-    return (warning,)
+    return (make_problem("recovery-unfinished", warning, journal.recovery.shown_id),)
 
 
 def advise_ending(journal: Journal) -> str:

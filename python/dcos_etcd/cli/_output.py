@@ -17,7 +17,7 @@ from dcos_etcd._base.output.commands import (
 from dcos_etcd._base.output.formats import escape_text
 from dcos_etcd.cli._terminal import terminal_width
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
-from dcos_etcd.models._warnings import make_warning
+from dcos_etcd.models._problems import make_problem
 from dcos_etcd.models.problem import Problem
 lazy from dcos_etcd._base.bugs import describe_bug
 lazy from dcos_etcd._base.output.prose import wrap_prose
@@ -214,13 +214,18 @@ def print_warnings(warnings: Iterable[str]) -> None:
         print_stderr("warning", warning)
 
 
+def print_messages(problems: Iterable[Problem]) -> None:
+    """Print problems as `warnings` has them, without the ids that only the monitors of a job need."""
+    print_warnings(problem.message for problem in problems)
+
+
 def print_problems(problems: Iterable[Problem]) -> None:
     print_warnings(map(str, problems))
 
 
 def print_warning(warning_id: str, message: str) -> None:
     """Print a new warning, whose id is in the table of the core."""
-    print_problems([make_warning(warning_id, message)])
+    print_problems([make_problem(warning_id, message)])
 
 
 def warn_about_mode(private_key_path: str) -> None:

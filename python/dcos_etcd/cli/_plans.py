@@ -12,7 +12,7 @@ from dcos_etcd._commands.check import accept_task
 from dcos_etcd._commands.drill.choice import choose, find_backup
 from dcos_etcd._commands.drill.damage import shows_damage
 from dcos_etcd._commands.drill.runner import Drill
-from dcos_etcd.cli._output import print_json, print_stderr, print_warnings, would
+from dcos_etcd.cli._output import print_json, print_messages, print_stderr, would
 from dcos_etcd.exceptions import EtcdError, SnapshotError
 
 
@@ -44,7 +44,7 @@ def print_drill(flags: argparse.Namespace) -> None:
     drill.read_config()
     repository, source = run_blocking(choose(drill))
     run_raw(_core.open_drill_source(source.path, identities=read_identities(drill.identity)))
-    print_warnings(drill.warnings)
+    print_messages(drill.problems)
     stored = "" if repository is None else f", and store the result in {repository}"
     plan = {"backup": source.backup, "revision": source.revision, "at": source.at, "members": members}
     _print_plan(flags, plan, f"restore {source.name} in a temporary cluster of {members}{stored}")

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from dcos_etcd._calls.risks import check_risks, read_accepted
-from dcos_etcd.cli._output import UsageError, print_warnings
-from dcos_etcd.exceptions import Risk
+from dcos_etcd.cli._output import UsageError, print_messages
+from dcos_etcd.models.problem import Problem
 
 _FOR_SCRIPTS = "use --dry-run to see the plan, or --yes to carry it out"
 
@@ -51,17 +51,16 @@ def _find_obstacle(flags: argparse.Namespace) -> tuple[str, str] | None:
     return None
 
 
-def print_plan_warnings(flags: argparse.Namespace, warnings: Sequence[str], risks: Sequence[Risk]) -> None:
+def print_plan_warnings(flags: argparse.Namespace, problems: Sequence[Problem]) -> None:
     """Print the warnings of a plan, except the risks that the error of `confirm` will list."""
-    refused = {risk.message for risk in risks if not flags.ask and risk.code not in flags.accept}
-    print_warnings(warning for warning in warnings if warning not in refused)
+    print_messages(one for one in problems if one.severity != "risk" or flags.ask or one.id in flags.accept)
 
 
 def confirm(
     flags: argparse.Namespace,
     *,
     has_work: bool = True,
-    risks: Sequence[Risk] = (),
+    risks: Sequence[Problem] = (),
     question: str = "Carry out this plan?",
 ) -> bool:
     """Return whether the plan that was just printed is carried out. The answer adds its risks to `flags.accept`.
@@ -79,7 +78,7 @@ def confirm(
         print("nothing was changed")
         raise DeclinedError
     if risks and flags.ask:
-        flags.accept += [risk.code for risk in risks]
+        flags.accept += [risk.id for risk in risks]
     return not flags.dry_run
 
 

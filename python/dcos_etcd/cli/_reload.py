@@ -12,7 +12,7 @@ from dcos_etcd._calls.recipients import has_recipient_variable
 from dcos_etcd.cli._output import UsageError
 from dcos_etcd.cli._parsing.env_file import FROM_FILES, read_env_files, set_variables
 from dcos_etcd.exceptions import EtcdError
-from dcos_etcd.models._warnings import make_warning
+from dcos_etcd.models._problems import make_problem
 
 if TYPE_CHECKING:
     import argparse
@@ -44,7 +44,7 @@ def reload_settings[T](
     except (UsageError, EtcdError, OSError) as error:
         set_variables(old)
         message = f"the service keeps its old settings until you correct --env-file: {error}"
-        return make_warning("settings-rejected", message)
+        return make_problem("settings-rejected", message)
     vars(flags).update(vars(new_flags))
     log.info("job", "--env-file has changed; continuing with the new settings")
     return task

@@ -13,7 +13,7 @@ from dcos_etcd._commands.route import Route
 from dcos_etcd._machine.dcos import local_master, master_lists
 from dcos_etcd.exceptions import DcosError
 from dcos_etcd.models import BackupReport
-from dcos_etcd.models._warnings import add_warnings, make_warning
+from dcos_etcd.models._problems import add_problems, make_problem
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -97,7 +97,7 @@ def _note_sender[R](report: R, master: local_master.LocalMaster) -> R:
         return report
     reasons = "; ".join(f"{skipped.endpoint}: {skipped.reason}" for skipped in report.skipped)
     message = f"the leading master's etcd was not used ({reasons}): the backup was taken from {report.endpoint}"
-    return add_warnings(report, [make_warning("endpoint-skipped", message)])
+    return add_problems(report, [make_problem("endpoint-skipped", message)])
 
 
 @hide_frames

@@ -18,6 +18,7 @@ from dcos_etcd._base.output.printable import FieldList
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, ClusterAccess
 from dcos_etcd._calls.tasks import hide_frames
+from dcos_etcd._cluster.diagnose.doubts import read_doubts, require_certainty
 from dcos_etcd._cluster.diagnose.member import advise_here
 from dcos_etcd._cluster.diagnose.report import Report
 from dcos_etcd._cluster.examine.answers import ask_cluster
@@ -111,6 +112,7 @@ def diagnostic(
     masters: str | Iterable[str] | None = None,
     dial_timeout: Duration = DIAL_TIMEOUT,
     command_timeout: Duration = COMMAND_TIMEOUT,
+    accept: str | Iterable[str] = (),
     root: StrPath = "/",
 ) -> Diagnostic:
     """Query etcd on every master, compare the answers, and report problems with advice.
@@ -123,13 +125,14 @@ def diagnostic(
             Mesos-DNS does not answer or the sources disagree.
         dial_timeout: As in `dcos_etcd.diagnose`.
         command_timeout: As in `dcos_etcd.diagnose`.
+        accept: As in `dcos_etcd.diagnose`.
         root: A prefix for all DC/OS paths.
 
     Raises:
         DcosError: This machine is not a DC/OS master, or a setting is missing or invalid.
         InvalidArgumentError: An argument is invalid.
     """
-    master = local_master.read_local_master(root)
+    accepted, master = read_doubts(accept), local_master.read_local_master(root)
     master_list, findings = _find_masters(master, masters)
     addresses, owner = master_list.addresses, (0, 0)
     with suppress(DcosError):
@@ -156,7 +159,7 @@ def diagnostic(
         address=master.address,
         masters=addresses,
         masters_source=master_list.source,
-        diagnosis=add_recovery_finding(diagnosis),
+        diagnosis=require_certainty(add_recovery_finding(diagnosis), accepted),
         local=examiner.member.data if is_silent else None,
     )
 

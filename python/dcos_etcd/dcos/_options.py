@@ -24,6 +24,7 @@ class BackupOptions(MemberListOptions, total=False):
     include: StrPath | Iterable[StrPath]
     allow_other_cluster: bool
     pin: str | None
+    accept: str | Iterable[str]
     every: Duration | None
     keep_last: int
     keep_hourly: int

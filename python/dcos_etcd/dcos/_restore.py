@@ -51,6 +51,7 @@ from dcos_etcd._machine.dcos.master_lists import name_masters
 from dcos_etcd._machine.dcos.start_file import StartFile
 from dcos_etcd._machine.lock import is_held
 from dcos_etcd.exceptions import DataDirInUseError, DcosError, InvalidArgumentError
+from dcos_etcd.models._problems import make_problem, make_problems
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -138,11 +139,13 @@ def restore(
         )
         loses_network = docker_network.has_calico(master.root) or _has_v2_keys(master.data_dir)
         report = restore_data_dir(dry_run=True) if dry_run else hooks.run(partial(restore_data_dir, move_hooks=hooks))
-        warnings = (*master_list.warnings, *report.warnings, *[docker_network.WARNING] * loses_network)
+        problems = [*make_problems("member-mismatch", master_list.warnings), *report.problems]
+        if loses_network:
+            problems.append(make_problem("docker-network", docker_network.WARNING))
         if report.snapshot_members > len(master_list.addresses):
-            warnings = (*warnings, _count_warning(report, master_list))
+            problems.append(make_problem("member-left-out", _count_warning(report, master_list)))
         last_step = f"write {master.initial_nodes_path} and {master.initial_state_path} for the start script"
-        return dataclasses.replace(report, steps=(*report.steps, last_step), warnings=warnings)
+        return dataclasses.replace(report, steps=(*report.steps, last_step), problems=tuple(problems))
 
 
 def _has_v2_keys(data_dir: Path) -> bool:

@@ -11,6 +11,8 @@ from dcos_etcd._base.output.frames import import_pandas
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.kubernetes._yaml import format_documents
+from dcos_etcd.models._problems import WithProblems
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -106,7 +108,7 @@ class ObjectChange:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ObjectHistory(ReportDisplay):
+class ObjectHistory(WithProblems, ReportDisplay):
     """The changes of one object, or of all objects of a kind. Iterating over it yields `changes`.
 
     Attributes:
@@ -116,7 +118,7 @@ class ObjectHistory(ReportDisplay):
         spans: The first and last revision of each range whose changes were all read, oldest first.
         started_at: The time of the first of these revisions, or `None` if it is not known.
         not_read: Why older changes were not read, and how to get them. `None` if there are none.
-        warnings: Versions and fields that can't be decoded, and backups that can't be read.
+        problems: Versions and fields that can't be decoded, and backups that can't be read.
         errors: The first error of each reason for which versions can't be decoded.
     """
 
@@ -126,7 +128,7 @@ class ObjectHistory(ReportDisplay):
     spans: tuple[tuple[int, int], ...]
     started_at: datetime | None
     not_read: str | None
-    warnings: tuple[str, ...] = ()
+    problems: tuple[Problem, ...] = ()
     errors: tuple[ObjectDecodeError, ...] = field(default=(), compare=False, repr=False, metadata={"json": False})
 
     @property

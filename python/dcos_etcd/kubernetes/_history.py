@@ -14,6 +14,7 @@ from dcos_etcd.exceptions import InvalidArgumentError, ObjectDecodeError, Object
 from dcos_etcd.kubernetes import _diff, _managers
 from dcos_etcd.kubernetes._changes import ObjectChange, ObjectHistory, describe_spans
 from dcos_etcd.kubernetes._spans import Spans
+from dcos_etcd.models._problems import make_problems
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -46,7 +47,7 @@ class _Version(NamedTuple):
 
 def to_time(name: str, time: Time) -> Moment:
     """Check the argument `since`. `name` is its name in messages."""
-    moment = choose_time(name, time)
+    moment = choose_time(name, time, only_reads=True)
     if moment.at == _core.LATEST:
         raise InvalidArgumentError(f"{name}: there are no changes after now; give an earlier time, such as 2h")
     return moment
@@ -81,7 +82,9 @@ def read_history(
         place = f" in namespace {namespace}" if has_key and resource.namespaced else ""
         message = f'{resource.name} "{name}" not found{place} in {describe_spans(history.spans, history.started_at)}'
         not_read = [f"not read: {spans.not_read}"] if spans.not_read else []
-        raise ObjectNotFoundError(escape_line("; ".join([message, *not_read, *spans.warnings])))
+        raise ObjectNotFoundError(
+            escape_line("; ".join([message, *not_read, *(one.message for one in spans.problems)]))
+        )
     return history
 
 
@@ -157,7 +160,7 @@ class _Builder:
             spans=ranges or ((too_old, too_old),),
             started_at=since if too_old >= start else self._times.get(start),
             not_read="the changes before the given time" if too_old >= start else spans.not_read,
-            warnings=tuple(dict.fromkeys([*sorted(warnings), *spans.warnings])),
+            problems=tuple(dict.fromkeys([*make_problems("data-left-out", sorted(warnings)), *spans.problems])),
             errors=tuple(self._errors.values()),
         )
 

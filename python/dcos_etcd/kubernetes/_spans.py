@@ -16,6 +16,8 @@ from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.tasks import run_quietly, run_raw
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import Entry
+from dcos_etcd.models._problems import make_problem, read_problems
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -46,7 +48,7 @@ class Spans:
 
     Attributes:
         not_read: After the iteration, why it has ended before the first revision of the cluster, or `None`.
-        warnings: The older data that can't be read.
+        problems: The older data that can't be read.
     """
 
     def __init__(
@@ -62,7 +64,7 @@ class Spans:
         # The end of the older data that was read last.
         self._read_at: datetime | None = None
         self.not_read: str | None = None
-        self.warnings: list[str] = []
+        self.problems: list[Problem] = []
 
     def __iter__(self) -> Iterator[Span]:
         found: tuple[_core.SnapshotReader, int] | None = (self._snapshot._core, self._snapshot.revision)
@@ -76,8 +78,8 @@ class Spans:
         entries = [entry for entry in run_quietly(tuple[Entry, ...], task) if self._is_wanted(entry.key)]
         revisions = {first, *(entry.mod_revision for entry in entries)}
         at = self._snapshot._at if reader is self._snapshot._core else None
-        times, warnings = origin.find_times(reader, revisions, at) if origin else ({}, [])
-        self.warnings += warnings
+        times, problems = origin.find_times(reader, revisions, at) if origin else ({}, ())
+        self.problems += problems
         return Span(first, last, entries, times)
 
     def _open_before(self, reader: _core.SnapshotReader, newer: Span) -> tuple[_core.SnapshotReader, int] | None:
@@ -95,10 +97,10 @@ class Spans:
         except (EtcdError, OSError) as error:
             found, seconds, errors = None, None, [str(error)]
         time = datetime.fromtimestamp(seconds, UTC) if seconds else None
-        self.warnings += [f"older data can't be read: {error}" for error in errors]
+        self.problems += (make_problem("file-skipped", f"older data can't be read: {error}") for error in errors)
         if found is not None:
             self._read_at = time
-            self.warnings += found[0].properties()["warnings"]
+            self.problems += read_problems(found[0].properties()["problems"])
         elif errors:
             self.not_read = f"{before}, because the older data can't be read"
         elif time:

@@ -21,6 +21,8 @@ from dcos_etcd._base.output.options import either, option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable, ShellLine
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models._problems import WithProblems
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -175,7 +177,7 @@ class ChangeCounts:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ChangeLog(ReportDisplay):
+class ChangeLog(WithProblems, ReportDisplay):
     """The result of `log`.
 
     Attributes:
@@ -191,9 +193,7 @@ class ChangeLog(ReportDisplay):
         step: The length of each item of `counts`, in seconds. Without times, it is in revisions.
         counts: The changes over time, in at most 240 steps. Steps without changes and `routine` changes are left out.
         compact_revision: In a backup, the revision before which etcd has removed the history. Otherwise 0.
-        gaps: A message for each part of the span that was not recorded or was compacted.
-        damaged: A message for each change file of the span that can't be read, so that its changes are missing.
-        warnings: All warnings, with those of `gaps` and `damaged`.
+        problems: All warnings, each with its id.
         ends_at: The time of the backup that was read, if it lies in a repository. Later changes are missing.
     """
 
@@ -204,9 +204,7 @@ class ChangeLog(ReportDisplay):
     step: int
     counts: tuple[ChangeCounts, ...]
     compact_revision: int
-    gaps: tuple[str, ...]
-    damaged: tuple[str, ...]
-    warnings: tuple[str, ...]
+    problems: tuple[Problem, ...]
     hidden_mistakes: int = 0
     operations: tuple[Mistake, ...] = ()
     hidden_operations: int = 0
@@ -214,7 +212,17 @@ class ChangeLog(ReportDisplay):
     _ending: tuple[str, str | None] | None = field(default=None, repr=False, compare=False, metadata={"json": False})
     _hints: tuple[str, ...] = field(default=(), repr=False, compare=False, metadata={"json": False})
 
-    _DERIVED = ("mistakes",)
+    _DERIVED = ("mistakes", "gaps", "damaged", "warnings")
+
+    @property
+    def gaps(self) -> tuple[str, ...]:
+        """A message for each part of the span that was not recorded or was compacted."""
+        return tuple(problem.message for problem in self.problems if problem.id == "changes-missing")
+
+    @property
+    def damaged(self) -> tuple[str, ...]:
+        """A message for each change file of the span that can't be read, so that its changes are missing."""
+        return tuple(problem.message for problem in self.problems if problem.id == "changes-damaged")
 
     @property
     def mistakes(self) -> tuple[Mistake, ...]:

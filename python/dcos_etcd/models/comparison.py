@@ -9,8 +9,10 @@ from dcos_etcd._base.output.formats import (
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import TabularReport
+from dcos_etcd.models._problems import WithProblems
 from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.contents import Alarm, Entry, Lease, Role, User
+from dcos_etcd.models.problem import Problem
 lazy from dcos_etcd.kubernetes._values import format_cells
 
 KEY_DIFFERENCE_COLUMNS = ("CHANGE", "REVISION A", "REVISION B", "SIZE A", "SIZE B", "KEY")
@@ -92,7 +94,7 @@ class ComparedKeyCounts:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Comparison(TabularReport):
+class Comparison(WithProblems, TabularReport):
     """The result of `compare`: differences in keys, and in members, leases, users, roles, alarms and versions.
 
     A comparison is true if there is no difference.
@@ -105,7 +107,7 @@ class Comparison(TabularReport):
         state: The differences outside of the keys.
         compared: The parts that were compared: `keys`, and the parts that `ClusterStateDifference` lists.
         equal: True if there is no difference.
-        warnings: The warnings about both sides, for example that a repository has newer recorded changes.
+        problems: The warnings about both sides, for example that a repository has newer recorded changes.
         prefixes: The prefixes of the compared keys. Empty if all keys were compared.
         ignore_rewritten: True if rewritten keys were counted as `same`.
     """
@@ -117,7 +119,7 @@ class Comparison(TabularReport):
     state: tuple[ClusterStateDifference, ...]
     compared: tuple[str, ...]
     equal: bool
-    warnings: tuple[str, ...] = field(default=(), compare=False)
+    problems: tuple[Problem, ...] = field(default=(), compare=False)
     prefixes: tuple[bytes, ...] = field(default=(), compare=False)
     ignore_rewritten: bool = field(default=False, compare=False)
 

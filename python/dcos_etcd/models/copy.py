@@ -1,16 +1,16 @@
 """What a run of `copy` has moved."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from dcos_etcd._base.output.formats import format_count, format_size, list_some
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
-from dcos_etcd.models._warnings import WithWarnings
+from dcos_etcd.models._problems import WithNamedWarnings
 from dcos_etcd.models.problem import Problem
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class CopyReport(WithWarnings, ReportDisplay):
+class CopyReport(WithNamedWarnings, ReportDisplay):
     """The files that a copy has got, or would get. The verdict is `ok`.
 
     Attributes:
@@ -27,6 +27,7 @@ class CopyReport(WithWarnings, ReportDisplay):
             then is it pruned.
         duration_seconds: The duration of the transfer.
         dry_run: True if nothing was written.
+        problems: The warnings, each with its id.
     """
 
     original: str
@@ -40,7 +41,7 @@ class CopyReport(WithWarnings, ReportDisplay):
     follows_original: bool
     duration_seconds: float
     dry_run: bool
-    _problems: tuple[Problem, ...] = field(default=(), metadata={"json": False})
+    problems: tuple[Problem, ...] = ()
 
     @property
     def ok(self) -> bool:

@@ -6,6 +6,8 @@ from typing import Literal
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportTable
 from dcos_etcd._base.output.report import TabularReport
+from dcos_etcd.models._problems import WithProblems
+from dcos_etcd.models.problem import Problem
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -57,7 +59,7 @@ class DefragProgress:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class DefragReport(TabularReport):
+class DefragReport(WithProblems, TabularReport):
     """The result of a defragmentation, or the plan if `dry_run` was set.
 
     Attributes:
@@ -68,7 +70,7 @@ class DefragReport(TabularReport):
             prefix has up to two levels, such as `/registry/events/`.
         advice: What to do if the alarm stays, or else an empty text.
         dry_run: True if nothing was changed.
-        warnings: The warnings.
+        problems: The warnings, each with its id.
     """
 
     members: tuple[DefragMember, ...]
@@ -77,7 +79,7 @@ class DefragReport(TabularReport):
     largest_prefixes: tuple[tuple[str, int], ...] = ()
     advice: str = ""
     dry_run: bool
-    warnings: tuple[str, ...]
+    problems: tuple[Problem, ...]
 
     @property
     def ok(self) -> bool:

@@ -6,12 +6,14 @@ from pathlib import Path
 from dcos_etcd._base.output.formats import format_bytes
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
+from dcos_etcd.models._problems import WithProblems
+from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.restore import LeasedKeys, leased_fields
 from dcos_etcd.models.salvage import Salvage
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ExportReport(TabularReport):
+class ExportReport(WithProblems, TabularReport):
     """The result of an export, or the plan if `dry_run` was set.
 
     Attributes:
@@ -27,7 +29,7 @@ class ExportReport(TabularReport):
         changes: How the data differs from that of the source.
         salvage: How the data of a corrupt member was saved, or `None` without `salvage`.
         dry_run: True if nothing was written.
-        warnings: The warnings. Read them before you restore the file.
+        problems: The warnings, each with its id. Read them before you restore the file.
     """
 
     path: Path
@@ -42,7 +44,7 @@ class ExportReport(TabularReport):
     changes: tuple[str, ...]
     salvage: Salvage | None
     dry_run: bool
-    warnings: tuple[str, ...]
+    problems: tuple[Problem, ...]
 
     def __fspath__(self) -> str:
         """Return the path or URL of the new file, so that `open`, `verify` and `restore` accept this object."""

@@ -6,6 +6,8 @@ from pathlib import Path
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import TabularReport
+from dcos_etcd.models._problems import WithProblems
+from dcos_etcd.models.problem import Problem
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -26,7 +28,7 @@ class IncludedFile:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class FilesReport(TabularReport):
+class FilesReport(WithProblems, TabularReport):
     """The files that a backup includes. Each one was compared with its hash. The verdict is `ok`.
 
     Attributes:
@@ -35,7 +37,7 @@ class FilesReport(TabularReport):
         missed: The paths that the backup could not save, each with the reason.
         directory: The value of `extract`.
         dry_run: True if nothing was written to `directory`.
-        warnings: The warnings.
+        problems: The warnings, each with its id.
     """
 
     path: Path
@@ -43,7 +45,7 @@ class FilesReport(TabularReport):
     missed: tuple[str, ...]
     directory: Path | None = None
     dry_run: bool = False
-    warnings: tuple[str, ...] = ()
+    problems: tuple[Problem, ...] = ()
 
     @property
     def ok(self) -> bool:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from dcos_etcd._base.output.formats import format_count, format_size
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
-from dcos_etcd.models._warnings import list_warnings
+from dcos_etcd.models._problems import list_problems
 from dcos_etcd.models.copy import CopyReport
 from dcos_etcd.models.needs import needs_fields
 from dcos_etcd.models.problem import Problem
@@ -91,20 +91,16 @@ class JobReport(TabularReport):
     @property
     def warnings(self) -> tuple[str, ...]:
         """The warnings of all steps, each once, without those that are alerts too."""
-        messages = (warning.message for warning in self._list_warnings())
-        return tuple(dict.fromkeys(message for message in messages if not self._is_alert(message)))
-
-    def _is_alert(self, message: str) -> bool:
-        """Return whether an alert has the same sentence, which then need not be shown twice."""
-        return self.check is not None and message in {alarm.message for alarm in self.check.alarms}
+        return tuple(warning.message for warning in self._list_warnings())
 
     def _list_warnings(self) -> list[Problem]:
         """Return the warnings of the job and its steps, each once, without the notes that repeat an alert."""
         steps = (self.backup, self.copy, self.prune, self.check)
-        found = (warning for step in steps for warning in list_warnings(step))
+        found = (warning for step in steps for warning in list_problems(step))
         # The backup and the check both report the states of the repository.
         unique = dict.fromkeys((*self.own_warnings, *self.earlier_events, *found))
-        return [warning for warning in unique if warning.severity != "note" or not self._is_alert(warning.message)]
+        alerts = {alarm.id for alarm in self.check.alarms} if self.check is not None else set()
+        return [warning for warning in unique if warning.id not in alerts]
 
     def _errors(self) -> tuple[Problem, ...]:
         """Return the problems that fail the run."""

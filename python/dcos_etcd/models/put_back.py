@@ -8,6 +8,8 @@ from dcos_etcd._base.output.formats import (
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
+from dcos_etcd.models._problems import WithProblems
+from dcos_etcd.models.problem import Problem
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -90,7 +92,7 @@ class UnansweredWrites:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class PutBackReport(TabularReport):
+class PutBackReport(WithProblems, TabularReport):
     """The result of `put_back`.
 
     Attributes:
@@ -109,7 +111,7 @@ class PutBackReport(TabularReport):
             An `exact_key` whose lease has ended is one too.
         unanswered: The requests that got no answer. A member that was paused can still execute them. If you delete a
             key before that, such a request can create it again.
-        warnings: The warnings.
+        problems: The warnings, each with its id.
     """
 
     endpoint: str
@@ -124,7 +126,7 @@ class PutBackReport(TabularReport):
     transactions: int
     conflicts: tuple[PutBackConflict, ...]
     unanswered: tuple[UnansweredWrites, ...]
-    warnings: tuple[str, ...]
+    problems: tuple[Problem, ...]
 
     @property
     def ok(self) -> bool:

@@ -11,6 +11,8 @@ from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportT
 from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.exceptions import Risk
 from dcos_etcd.models._caches import RESTART_CACHES
+from dcos_etcd.models._problems import WithProblems
+from dcos_etcd.models.problem import Problem
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -45,41 +47,21 @@ class RecoveryRisk(Risk):
     """A choice in the plan of a recovery or a replacement that is dangerous, but can be intended.
 
     Attributes:
-        code: `other-cluster`: these members never belonged to the cluster that the data comes from, and they have
-            keys or share their hosts with it.
-            `own-member-left-out`: the default hosts lack the member of this machine. `survivor-behind`: another member
-            has newer data than the survivor. `emptied-cluster`: the cluster had lost its data before this backup.
-            `salvage-inexact`: the data of a corrupt member could not be saved exactly.
-            `wal-unread`: the source is a member's data, and writes in its WAL may be lost.
-            `other-history`: the survivor is the best copy, but another member has
-            writes of its own. `lock-moved`: a key with a lease has another holder now. `prefix-unmatched`: a prefix
-            matches no key. `keys-dropped`: `prefix` drops all other keys. `other-target`: on the command line, an
-            inherited `ETCDCTL_ENDPOINTS` names another cluster. `stop-hook`: a pod's `preStop` hook may remove its
-            member. `old-data-unprotected`: a start script can delete the old data. `untested-engine`: the containers
-            run on another engine than Docker or containerd. `second-cluster`: two clusters have written to the
-            repository. `auth-off`: the members have authentication enabled, and their next data has not.
+        code: The stable name, which `accept` takes.
         message: The evidence, and the other choice.
     """
 
-    code: Literal[
-        "other-cluster",
-        "own-member-left-out",
-        "survivor-behind",
-        "emptied-cluster",
-        "salvage-inexact",
-        "wal-unread",
-        "other-history",
-        "lock-moved",
-        "prefix-unmatched",
-        "keys-dropped",
-        "other-target",
-        "stop-hook",
-        "old-data-unprotected",
-        "untested-engine",
-        "second-cluster",
-        "auth-off",
-    ]
-    message: str
+
+class WithRisks(WithProblems):
+    """A plan whose `problems` begin with its risks."""
+
+    __slots__ = ()
+    _DERIVED = ("warnings", "risks")
+
+    @property
+    def risks(self) -> tuple[RecoveryRisk, ...]:
+        """The choices among `problems` that are dangerous, but can be intended. `apply` needs the code of each."""
+        return tuple(RecoveryRisk(code=risk.id, message=risk.message) for risk in self._list_risks())
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -125,7 +107,7 @@ class RecoveryProgress:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RecoveryReport(TabularReport):
+class RecoveryReport(WithProblems, TabularReport):
     """The result of a recovery, or of its undo.
 
     Attributes:
@@ -141,7 +123,7 @@ class RecoveryReport(TabularReport):
             revision.
         proof: What was checked, as text.
         members: The members.
-        warnings: The warnings.
+        problems: The warnings, each with its id.
         lost_revisions: An upper limit for the revisions that only the replaced data has, counted after etcd was
             stopped. `None` if too little of that data could be compared, or if it has another timeline.
         replaced: The members and the cluster whose other timeline was replaced, as text, or `None`.
@@ -157,7 +139,7 @@ class RecoveryReport(TabularReport):
     hash: int | None
     proof: str
     members: tuple[RecoveryMember, ...]
-    warnings: tuple[str, ...]
+    problems: tuple[Problem, ...]
     lost_revisions: int | None = None
     replaced: str | None = None
 
@@ -177,7 +159,7 @@ class RecoveryReport(TabularReport):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ReplacementReport(TabularReport):
+class ReplacementReport(WithProblems, TabularReport):
     """The result of the replacement of one member.
 
     Attributes:
@@ -189,7 +171,7 @@ class ReplacementReport(TabularReport):
         hash: The hash of the key space that they have all reported.
         kept: The directory on the host with the old data, or `None` if it had none.
         members: The members that were reached.
-        warnings: The warnings.
+        problems: The warnings, each with its id.
     """
 
     name: str
@@ -200,7 +182,7 @@ class ReplacementReport(TabularReport):
     hash: int
     kept: Path | None
     members: tuple[RecoveryMember, ...]
-    warnings: tuple[str, ...]
+    problems: tuple[Problem, ...]
 
     def _printable(self) -> PrintableReport:
         pairs = [("member", f"{self.name} ({self.member_id})"), ("cluster", self.cluster_id)]

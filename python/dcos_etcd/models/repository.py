@@ -15,7 +15,7 @@ from dcos_etcd._base.output.formats import (
 from dcos_etcd._base.output.options import either, option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportBlock, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay, TabularReport
-from dcos_etcd.models._warnings import WithWarnings
+from dcos_etcd.models._problems import WithNamedWarnings, WithProblems
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.snapshot import DatabaseCheck, describe_holds
@@ -147,7 +147,7 @@ class StoredBackup:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class DrillResult(ReportDisplay):
+class DrillResult(WithProblems, ReportDisplay):
     """The result of a test restore. The verdict is `ok`.
 
     Attributes:
@@ -156,8 +156,8 @@ class DrillResult(ReportDisplay):
         finished_at: The time when the test ended.
         seconds: The duration of the test.
         members: The number of etcd servers in the test. It is 0 if `verify` or `prune` has found the backup corrupt.
-        failure: The reason why the data can't be restored, or `None` if the test was successful.
-        warnings: Checks that were skipped, and a failure to store the result, each with the reason.
+        failure: The reason why the data can't be restored or is in doubt, or `None` if the test was successful.
+        problems: Checks that were skipped, a failure to store the result, and the risks that have failed the test.
         etcd_version: The version of the etcd in the test. It is `None` if the test needed no etcd for its verdict, and
             in results that were read from a repository, which does not store it.
         needs: What a restored cluster needs besides the data. A repository stores neither this nor the following.
@@ -172,7 +172,7 @@ class DrillResult(ReportDisplay):
     seconds: float
     members: int
     failure: str | None
-    warnings: tuple[str, ...] = ()
+    problems: tuple[Problem, ...] = field(default=(), compare=False)
     etcd_version: str | None = field(default=None, compare=False)
     needs: RestoreNeeds | None = field(default=None, compare=False)
     decrypted: int = field(default=0, compare=False)
@@ -190,9 +190,10 @@ class DrillResult(ReportDisplay):
         return self.backup or f"revision {self.revision}"
 
     def _summarize(self) -> str:
-        return (
-            f"{self.tested_data} can't be restored" if self.failure else f"{self.tested_data} {_describe_success(self)}"
-        )
+        return f"{self.tested_data} {self._name_failure() if self.failure else _describe_success(self)}"
+
+    def _name_failure(self) -> str:
+        return "has not passed" if self._list_risks() else "can't be restored"
 
     def _printable(self) -> PrintableReport:
         opened = f"{format_count(self.decrypted, 'value')} with {', '.join(self.decrypted_with)}"
@@ -205,10 +206,10 @@ class DrillResult(ReportDisplay):
             *needs_fields(self.needs),
             *([("opened", opened)] if self.decrypted else []),
             ("duration", f"{self.seconds:.1f} s"),
-            ("verdict", f"can't be restored: {self.failure}" if self.failure else success),
+            ("verdict", f"{self._name_failure()}: {self.failure}" if self.failure else success),
         ]
         fields = FieldList(pairs, highlight="critical" if self.failure else "warning" if self.unproven else "good")
-        return PrintableReport("Test restore", (fields,), self.warnings)
+        return PrintableReport("Test restore", (fields,), self._omit_risks())
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -316,7 +317,7 @@ class DamagedChangeFile:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class BackupList(WithWarnings, TabularReport):
+class BackupList(WithNamedWarnings, TabularReport):
     """The backups, the results of test restores, and the recorded changes in a repository.
 
     Attributes:
@@ -335,6 +336,7 @@ class BackupList(WithWarnings, TabularReport):
             hide gaps, so `restorable` may include times that a restore refuses.
         others: The backups of other tools, if the directory also has our own. Otherwise they are in `snapshots`.
         histories: The timelines that `backup` and `record` have stored, oldest first. Can be empty for old backups.
+        problems: The warnings, each with its id.
     """
 
     snapshots: tuple[StoredBackup, ...]
@@ -349,7 +351,7 @@ class BackupList(WithWarnings, TabularReport):
     others: tuple[StoredBackup, ...] = ()
     histories: tuple[StoredHistory, ...] = ()
     locked_files: int = 0
-    _problems: tuple[Problem, ...] = field(default=(), metadata={"json": False})
+    problems: tuple[Problem, ...] = ()
 
     @property
     def backups(self) -> tuple[StoredBackup, ...]:
@@ -434,12 +436,11 @@ class RepositoryAlarm:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RepositoryCheck(WithWarnings, TabularReport):
+class RepositoryCheck(WithNamedWarnings, TabularReport):
     """The result of checking a repository. The verdict is `ok`.
 
     Attributes:
         healthy: True if there is no alert, and no warning with `Problem.fails`. It does not cover `not_checked`.
-        alarms: The alerts, one for each problem.
         backups: The number of backups, including bad ones.
         total_size: The size of all archives in bytes.
         newest: The newest good backup, or `None`. A backup is bad if its time is in the future, if its archive is
@@ -459,10 +460,10 @@ class RepositoryCheck(WithWarnings, TabularReport):
             not decrypt.
         acceptable: The names with which `accept` ends these lasting warnings and alerts, apart from `cluster-reset`.
         strict: True if each of `named_warnings` fails the check.
+        problems: The alerts and the warnings, each with its id.
     """
 
     healthy: bool
-    alarms: tuple[RepositoryAlarm, ...]
     backups: int
     total_size: int
     newest: StoredBackup | None
@@ -471,11 +472,19 @@ class RepositoryCheck(WithWarnings, TabularReport):
     not_checked: tuple[str, ...] = ()
     acceptable: tuple[str, ...] = field(default=(), compare=False)
     strict: bool = False
-    _problems: tuple[Problem, ...] = field(default=(), metadata={"json": False})
+    problems: tuple[Problem, ...] = ()
+
+    _DERIVED = ("alarms", *WithNamedWarnings._DERIVED)
 
     def __post_init__(self) -> None:
         if any(warning.fails for warning in self.named_warnings):
             object.__setattr__(self, "healthy", False)
+
+    @property
+    def alarms(self) -> tuple[RepositoryAlarm, ...]:
+        """The alerts among `problems`."""
+        alerts = (problem for problem in self.problems if problem.severity == "alert")
+        return tuple(RepositoryAlarm(id=alert.id, message=alert.message) for alert in alerts)
 
     @property
     def ok(self) -> bool:
@@ -536,7 +545,7 @@ class PruneDecision:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class PruneReport(WithWarnings, TabularReport):
+class PruneReport(WithNamedWarnings, TabularReport):
     """The backups that were kept and deleted, or the plan if `dry_run` was set.
 
     Attributes:
@@ -546,6 +555,7 @@ class PruneReport(WithWarnings, TabularReport):
         change_files: The number of deleted files with recorded changes. The changes after a backup are deleted together
             with it. A small file is also deleted if a larger file contains its changes.
         dry_run: True if nothing was deleted.
+        problems: The warnings, each with its id.
     """
 
     decisions: tuple[PruneDecision, ...]
@@ -553,7 +563,7 @@ class PruneReport(WithWarnings, TabularReport):
     change_files: int
     dry_run: bool
     _change_names: tuple[str, ...] = field(default=(), repr=False, compare=False, metadata={"json": False})
-    _problems: tuple[Problem, ...] = field(default=(), metadata={"json": False})
+    problems: tuple[Problem, ...] = ()
 
     def _describe_freeze(self) -> str | None:
         """Say until when backups stay that the rules would delete."""

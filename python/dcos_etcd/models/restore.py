@@ -14,8 +14,10 @@ from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
 from dcos_etcd.exceptions import DataDefect
 from dcos_etcd.models._caches import RESTART_CACHES
+from dcos_etcd.models._problems import WithProblems
 from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
+from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.salvage import Salvage
 
 
@@ -63,7 +65,7 @@ def leased_fields(leased: Iterable[LeasedKeys]) -> list[tuple[str, object]]:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RestoreReport(TabularReport):
+class RestoreReport(WithProblems, TabularReport):
     """The result of a restore, or the plan if `dry_run` was set.
 
     Attributes:
@@ -86,7 +88,7 @@ class RestoreReport(TabularReport):
         dry_run: True if only the plan was made and nothing was written.
         steps: The steps of the restore, in order.
         changes: Only the steps that change the content of the snapshot.
-        warnings: The warnings. Read them before you start the member.
+        problems: The warnings, each with its id. Read them before you start the member.
         has_recorded_changes: True if recorded changes were added to a backup.
         history_at: The value of `at` that gives the other members the same data together with `revision`, even after
             the cluster has used this revision again. `None` without recorded changes, and for a single member.
@@ -115,7 +117,7 @@ class RestoreReport(TabularReport):
     dry_run: bool
     steps: tuple[str, ...]
     changes: tuple[str, ...]
-    warnings: tuple[str, ...]
+    problems: tuple[Problem, ...]
     has_recorded_changes: bool = False
     history_at: datetime | None = None
     salvage: Salvage | None = None

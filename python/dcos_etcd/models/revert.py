@@ -12,6 +12,8 @@ from dcos_etcd._base.output.options import either, option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportTable, ShellLine
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.models._caches import RESTART_CACHES
+from dcos_etcd.models._problems import WithProblems
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator
@@ -107,14 +109,14 @@ class NearbyChanges:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RevertReport(ReportDisplay):
+class RevertReport(WithProblems, ReportDisplay):
     """The result of `RevertPlan.apply`.
 
     Attributes:
         complete: True if nothing is `left`. That says nothing about changes that were not chosen, such as `nearby`.
         done: The steps that have changed the cluster, and were read back.
         left: What is not as it was before, each with the reason and a fix as its `detail`.
-        warnings: What is different although the result is complete, such as a lost owner.
+        problems: What is different although the result is complete, such as a lost owner.
         revisions: The first and the last revision of the span. Repeat a plan with these, and not with a time.
         ledger: Each key and object of the plan once, with its `state`.
         nearby: The changes next to the chosen ones that are not routine, and were not undone.
@@ -125,7 +127,7 @@ class RevertReport(ReportDisplay):
     complete: bool
     done: tuple[RevertStep, ...]
     left: tuple[RevertStep, ...]
-    warnings: tuple[str, ...]
+    problems: tuple[Problem, ...]
     revisions: tuple[int, int]
     ledger: tuple[RevertStep, ...] = ()
     nearby: tuple[NearbyChanges, ...] = ()

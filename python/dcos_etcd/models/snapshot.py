@@ -14,7 +14,7 @@ from dcos_etcd._base.output.formats import (
 )
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay, TabularReport
-from dcos_etcd.models._warnings import WithWarnings
+from dcos_etcd.models._problems import WithNamedWarnings, WithProblems
 from dcos_etcd.models.cluster import Member
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
 from dcos_etcd.models.problem import Problem
@@ -40,7 +40,7 @@ _FORMAT_DESCRIPTIONS = {
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class SnapshotStatus(ReportDisplay):
+class SnapshotStatus(WithProblems, ReportDisplay):
     """The values that `etcdutl snapshot status` prints.
 
     Attributes:
@@ -49,7 +49,7 @@ class SnapshotStatus(ReportDisplay):
         total_key: The number of live keys, as etcd 3.6 and later count them.
         total_size: The size of the database in bytes, without unused space at the end of the file.
         version: The storage version. Empty before etcd 3.6.
-        warnings: The warnings that `status` issued. They are not part of JSON output and of comparisons.
+        problems: The warnings that `status` issued. They are not part of JSON output and of comparisons.
     """
 
     hash: int
@@ -57,7 +57,9 @@ class SnapshotStatus(ReportDisplay):
     total_key: int
     total_size: int
     version: str
-    warnings: tuple[str, ...] = field(default=(), compare=False, repr=False, metadata={"json": False})
+    problems: tuple[Problem, ...] = field(default=(), compare=False, repr=False, metadata={"json": False})
+
+    _DERIVED = ()
 
     def to_pandas(self) -> Any:  # noqa: ANN401 - pandas has no types
         """Return the status as a `pandas.DataFrame` with one row."""
@@ -175,7 +177,7 @@ def describe_holds(reasons: Iterable[str]) -> str:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class BackupReport(WithWarnings, TabularReport):
+class BackupReport(WithNamedWarnings, TabularReport):
     """The result of a backup.
 
     Attributes:
@@ -189,6 +191,7 @@ class BackupReport(WithWarnings, TabularReport):
         kind: The format of the file, as in `VerifyReport`. `backup` always sets it.
         without_quorum: True if the member could not reach a quorum or has the alarm CORRUPT, so that the snapshot may
             lack the last writes of the cluster. A repository stores this with the backup.
+        corrupt_member: True if the member has the alarm CORRUPT.
         archive_blake3: The BLAKE3 hash of the file in hexadecimal, as `b3sum` prints it. `backup` always sets it.
         encrypted: True if the file is encrypted.
         pin: The reason for which the backup is pinned in its repository, or `None`.
@@ -196,6 +199,7 @@ class BackupReport(WithWarnings, TabularReport):
             has its name, and a value of `StoredBackup.held`. A backup with several reasons appears several times.
         needs: What a restored cluster needs besides the data. `None` for a corrupt or unchecked database.
         include_error: Names the paths of `include` that were not saved. Only the report of a failed job has it.
+        problems: The warnings, each with its id.
     """
 
     path: Path
@@ -207,13 +211,14 @@ class BackupReport(WithWarnings, TabularReport):
     duration_seconds: float
     kind: Literal["tar.gz", "tar.zst", "tar", "db"] | None = None
     without_quorum: bool = False
+    corrupt_member: bool = False
     archive_blake3: str | None = None
     encrypted: bool = False
     pin: str | None = None
     held: tuple[tuple[str, str], ...] = ()
     needs: RestoreNeeds | None = None
     include_error: str | None = None
-    _problems: tuple[Problem, ...] = field(default=(), metadata={"json": False})
+    problems: tuple[Problem, ...] = ()
 
     @property
     def revision(self) -> int:
@@ -254,7 +259,7 @@ class BackupReport(WithWarnings, TabularReport):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class VerifyReport(ReportDisplay):
+class VerifyReport(WithProblems, ReportDisplay):
     """The result of `verify` for a snapshot without defects.
 
     Attributes:
@@ -270,7 +275,7 @@ class VerifyReport(ReportDisplay):
         manifest: The manifest of the archive, or `None` if another program wrote the file.
         pages: The number of database pages.
         pages_free: The number of free database pages.
-        warnings: The warnings. The snapshot has no defects.
+        problems: The warnings, each with its id. The snapshot has no defects.
         entry: The name of the database in another tool's archive or in a data directory, or `None`.
         incr_revision: The revision up to which the recorded changes or Gardener's `Incr` files after the snapshot were
             checked too. `None` if there are none.
@@ -287,7 +292,7 @@ class VerifyReport(ReportDisplay):
     manifest: BackupManifest | None
     pages: int
     pages_free: int
-    warnings: tuple[str, ...]
+    problems: tuple[Problem, ...]
     entry: str | None = None
     incr_revision: int | None = None
     needs: RestoreNeeds | None = None

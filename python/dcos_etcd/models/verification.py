@@ -9,6 +9,8 @@ from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport, ReportTable
 from dcos_etcd._base.output.report import TabularReport
+from dcos_etcd.models._problems import WithProblems
+from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.repository import StoredBackup
 
 _PASSED = {"content": "valid", "hash": "unchanged (hash only)", "nothing": "not checked"}
@@ -42,19 +44,19 @@ class VerifiedBackup:
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class RepositoryVerification(TabularReport):
+class RepositoryVerification(WithProblems, TabularReport):
     """The result of `Repository.verify`. The verdict is `ok`.
 
     Attributes:
         backups: The result for each backup. The oldest backup is the first.
         failures: The failures that belong to none of these: missing archives, corrupt change files, and a private key
             that fits no backup.
-        warnings: What could not be checked or marked, with the reason.
+        problems: What could not be checked or marked, with the reason.
     """
 
     backups: tuple[VerifiedBackup, ...]
     failures: tuple[str, ...]
-    warnings: tuple[str, ...]
+    problems: tuple[Problem, ...]
 
     @property
     def ok(self) -> bool:

@@ -55,7 +55,7 @@ pub(super) struct SenderPriority {
 ///
 /// A corrupt member still answers reads. Its status lists the alarm as an error (`maintenance.go: Status` and
 /// `AlarmMember.String` in etcd). If no majority has the same data, etcd sets the alarm for the id 0, which means all.
-fn is_corrupt(status: &MemberStatus) -> bool {
+pub(super) fn is_corrupt(status: &MemberStatus) -> bool {
     let mut alarms = status.errors.iter().filter_map(|error| Alarm::from_status_error(error));
     alarms.any(|alarm| [0, status.member_id].contains(&alarm.member_id) && alarm.name == "CORRUPT")
 }

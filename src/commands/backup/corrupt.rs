@@ -9,7 +9,7 @@ use crate::base::clock::now_seconds;
 use crate::base::error::{Error, summarize_defects};
 use crate::base::hex::hex_id;
 use crate::base::option::SALVAGE;
-use crate::base::warning::WarningId;
+use crate::base::problem::ProblemId;
 use crate::client::{FailureKind, RequestFailure};
 use crate::repository::history::Decision;
 use crate::repository::{DrillResult, Repository, backup_name};
@@ -53,7 +53,7 @@ pub(super) fn mark(repository: &Repository, report: &mut BackupReport, defects: 
     let failure = describe(&name_sender(&report.manifest), defects);
     let mark = DrillResult::mark(backup_name(&report.path), now_seconds(), failure);
     if let Err(error) = repository.add_drill_result(&mark) {
-        report.warnings.push(WarningId::MarkNotStored, format!("the corrupt backup was not marked as bad: {error}"));
+        report.warnings.push(ProblemId::MarkNotStored, format!("the corrupt backup was not marked as bad: {error}"));
     }
 }
 

@@ -14,9 +14,9 @@ use tokio::time::timeout;
 use super::{BackupOptions, ReadConfig, privacy};
 use crate::base::error::strip_errno;
 use crate::base::option::{INCLUDE, STALL_TIMEOUT};
+use crate::base::problem::{Problem, ProblemId};
 use crate::base::size::format_size;
 use crate::base::threads::spawn_named;
-use crate::base::warning::{Warning, WarningId};
 use crate::repository::Danger;
 use crate::repository::inventory::NewFiles;
 use crate::snapshot::file::{Included, IncludedFile};
@@ -60,7 +60,7 @@ pub(super) fn examine(included: Included, read_config: ReadConfig) -> (Vec<Box<d
 }
 
 /// Returns warnings if the files of `backup` lack keys that the data needs. Without any configuration, that is only a note.
-pub(super) fn warn_about_keys(files: &NewFiles, backup: &Path) -> Vec<Warning> {
+pub(super) fn warn_about_keys(files: &NewFiles, backup: &Path) -> Vec<Problem> {
     let Some(KeyProof { lacks, .. }) = files.proof.as_ref().filter(|proof| !proof.lacks.is_empty()) else {
         return Vec::new();
     };
@@ -75,7 +75,7 @@ pub(super) fn warn_about_keys(files: &NewFiles, backup: &Path) -> Vec<Warning> {
          backup alone can't open those values. Add the API server's --encryption-provider-config file to {INCLUDE}",
         shorten(lacks.clone()).join(", ")
     );
-    vec![Warning::new(WarningId::KeyElsewhere, message)]
+    vec![Problem::new(ProblemId::KeyElsewhere, message)]
 }
 
 #[derive(Default)]

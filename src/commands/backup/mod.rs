@@ -37,10 +37,10 @@ use self::writer::BackupFileWriter;
 use crate::base::error::{Error, Result};
 use crate::base::facts::known_cluster;
 use crate::base::option::{INCLUDE, MAX_RATE, PIN, RECIPIENT, STALL_TIMEOUT};
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::base::threads::uncancellable;
 use crate::base::timing::timed;
-use crate::base::warning::{Warning, WarningId, Warnings};
 use crate::client::{ClusterAccess, EndpointConnector, FailureKind, RequestFailure};
 use crate::repository::continuity::Observation;
 use crate::repository::history::{HistoryId, Lineage};
@@ -109,13 +109,13 @@ impl BackupOptions {
     }
 
     /// Returns the warnings for a destination that is a single file.
-    fn warn_about_file(&self, file: &Location, format: SnapshotFileFormat) -> impl Iterator<Item = Warning> {
+    fn warn_about_file(&self, file: &Location, format: SnapshotFileFormat) -> impl Iterator<Item = Problem> {
         let name = format.warn_about_name(&strip_age(&file.to_path())).filter(|_| self.format.is_none());
         let pin = self.pin.as_ref().map(|_| {
             format!("{PIN} has no effect: this backup is a single file, and 'prune' deletes only in repositories")
         });
-        let name = name.map(|message| Warning::new(WarningId::FileName, message));
-        name.into_iter().chain(pin.map(|message| Warning::new(WarningId::SettingIgnored, message)))
+        let name = name.map(|message| Problem::new(ProblemId::FileName, message));
+        name.into_iter().chain(pin.map(|message| Problem::new(ProblemId::SettingIgnored, message)))
     }
 }
 
@@ -152,6 +152,8 @@ pub struct BackupReport {
     pub manifest: Manifest,
     /// True if the sender could not reach a quorum or has the alarm CORRUPT, so that the snapshot may lack writes.
     pub without_quorum: bool,
+    /// True if the sender has the alarm CORRUPT.
+    pub corrupt_member: bool,
     /// The history that a repository has stored with the backup.
     #[serde(skip)]
     pub history: Option<HistoryId>,
@@ -169,8 +171,8 @@ pub struct BackupReport {
     /// Duration of the backup in seconds, including the sync of the archive to disk.
     pub duration_seconds: f64,
     /// Warnings about the cluster or the snapshot. The backup is valid in spite of the warnings.
-    #[serde(flatten)]
-    pub warnings: Warnings,
+    #[serde(rename = "problems")]
+    pub warnings: Problems,
 }
 
 /// Saves a snapshot of the cluster as the archive `path`, or as a new backup if `path` is a repository.
@@ -193,13 +195,13 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
     options.check()?;
     let connector = EndpointConnector::new(&options.access)?;
     let location = &locate(location, options)?;
-    let (mut choice, mut last_break, mut warnings) = (SenderChoice::default(), None, Warnings::default());
+    let (mut choice, mut last_break, mut warnings) = (SenderChoice::default(), None, Problems::default());
     loop {
         let error =
             match Box::pin(attempt(location, options, &connector, &mut choice, &warnings, Arc::clone(&progress))).await
             {
                 Ok(Outcome::Rejected(warning)) => {
-                    warnings.push(WarningId::MemberCorrupt, warning);
+                    warnings.push(ProblemId::MemberCorrupt, warning);
                     continue;
                 }
                 Ok(Outcome::Saved(saved)) if !saved.defects.is_empty() => {
@@ -208,7 +210,7 @@ pub async fn backup(location: &Location, options: &BackupOptions, progress: Arc<
                 Ok(Outcome::Saved(saved)) => {
                     let mut report = saved.report;
                     report.warnings.push_each(
-                        WarningId::DownloadRepeated,
+                        ProblemId::DownloadRepeated,
                         last_break.map(|error| {
                             format!("a download has failed, so another member sent the snapshot: {error}")
                         }),
@@ -249,7 +251,7 @@ async fn attempt(
     options: &BackupOptions,
     connector: &EndpointConnector,
     choice: &mut SenderChoice,
-    rejections: &Warnings,
+    rejections: &Problems,
     progress: Arc<dyn Progress>,
 ) -> Result<Outcome> {
     let recipients = Recipients::parse(&options.recipients)?;
@@ -262,7 +264,7 @@ async fn attempt(
     let StartedDownload { stream, sender, is_last, mut manifest, skipped, mut warnings } =
         timed!("choosing a member", Box::pin(state.with_progress(start)).await)?;
     manifest.included = included.summary();
-    warnings.push_each(WarningId::FileSkipped, skipped_files);
+    warnings.push_each(ProblemId::FileSkipped, skipped_files);
     // No quorum confirms the data of a member with the alarm CORRUPT either, so it must replace no other backup.
     let (connection, without_quorum, member) =
         (&sender.connection, sender.unhealthy_reason.is_some(), corrupt::name_sender(&manifest));
@@ -300,6 +302,7 @@ async fn attempt(
         skipped,
         manifest,
         without_quorum,
+        corrupt_member: candidates::is_corrupt(&sender.status),
         history: None,
         lost_revision: None,
         pin: None,
@@ -349,7 +352,7 @@ async fn attempt(
         publisher.note_write_only(&mut saved.report.warnings);
         publisher.finish(&mut saved.report, reset);
     }
-    saved.report.warnings.push_each(WarningId::Store, location.take_warnings());
+    saved.report.warnings.extend(location.take_warnings());
     Ok(Outcome::Saved(Box::new(saved)))
 }
 

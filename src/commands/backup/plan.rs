@@ -6,8 +6,8 @@ use super::publish::Publisher;
 use super::sender::{SenderChoice, StartedDownload, open_download};
 use super::{BackupOptions, SkippedEndpoint, choose_destination, include, locate};
 use crate::base::error::{Error, Result};
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::NoProgress;
-use crate::base::warning::{WarningId, Warnings};
 use crate::client::{EndpointConnector, SnapshotStream};
 use crate::repository::SNAPSHOT_DIR;
 use crate::snapshot::verify::{EntryList, ReceivedDatabase, StreamCheck};
@@ -36,8 +36,8 @@ pub struct BackupPlan {
     /// Names the included paths that can't be saved.
     pub include_error: Option<String>,
     /// Warnings about the cluster or the destination.
-    #[serde(flatten)]
-    pub warnings: Warnings,
+    #[serde(rename = "problems")]
+    pub warnings: Problems,
 }
 
 /// Makes the checks with which [`backup`](super::backup) begins. The download is opened and dropped, because only this
@@ -64,7 +64,7 @@ pub async fn plan(location: &Location, options: &BackupOptions) -> Result<Backup
         Box::pin(open_download(&connector, options, repository.as_ref(), &SenderChoice::default())).await?;
     manifest.included = included.summary();
     let (_, files) = include::examine(included, options.read_config);
-    warnings.push_each(WarningId::FileSkipped, skipped_files);
+    warnings.push_each(ProblemId::FileSkipped, skipped_files);
     if let Some(repository) = repository {
         let publisher = Publisher::new(repository, options, &manifest)?;
         let mut keys = None;
@@ -86,7 +86,7 @@ pub async fn plan(location: &Location, options: &BackupOptions) -> Result<Backup
     } else {
         warnings.extend(options.warn_about_file(location, format));
     }
-    warnings.push_each(WarningId::Store, location.take_warnings());
+    warnings.extend(location.take_warnings());
     let (endpoint, revision, size) = (manifest.endpoint, manifest.revision, manifest.size);
     let (included_files, include_error) = (files.included.saved.len(), include::error(&files.included));
     Ok(BackupPlan {

@@ -10,8 +10,8 @@ use super::{BackupOptions, BackupReport, corrupt, states};
 use crate::base::clock::now_millis;
 use crate::base::error::Result;
 use crate::base::option::command;
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::threads::uncancellable;
-use crate::base::warning::{Warning, WarningId, Warnings};
 use crate::repository::continuity::{FileHold, NewBackup, Observation, Review};
 use crate::repository::history::Decision;
 use crate::repository::inventory::{Files, Inventory, NewFiles};
@@ -78,15 +78,15 @@ impl Publisher {
 
     /// Adds the warning of a denied listing if the key may list, but not read. A job then leaves out its check, which
     /// would report each backup as unreadable.
-    pub(super) fn note_write_only(&self, warnings: &mut Warnings) {
+    pub(super) fn note_write_only(&self, warnings: &mut Problems) {
         let is_write_only = self.repository.location().as_remote().is_some_and(Remote::is_write_only);
-        if is_write_only && !warnings.iter().any(|warning| warning.id == WarningId::ListingDenied) {
-            warnings.push(WarningId::ListingDenied, "the repository can't be checked, because the key may not read it");
+        if is_write_only && !warnings.iter().any(|warning| warning.id == ProblemId::ListingDenied) {
+            warnings.push(ProblemId::ListingDenied, "the repository can't be checked, because the key may not read it");
         }
     }
 
     /// Returns the warnings that are known before the download.
-    pub(super) fn warnings(&self) -> Warnings {
+    pub(super) fn warnings(&self) -> Problems {
         self.admission.warnings.clone()
     }
 
@@ -109,7 +109,7 @@ impl Publisher {
     }
 
     /// Returns the warning for a hold, if files were dropped, or if the backups begin to lack a key.
-    pub(super) fn warn_about_files(&self, FileHold { held, reason, gap }: &FileHold) -> Option<Warning> {
+    pub(super) fn warn_about_files(&self, FileHold { held, reason, gap }: &FileHold) -> Option<Problem> {
         let repository = self.repository.location().clone();
         if *reason != HoldReason::FilesDropped {
             return None;
@@ -126,7 +126,7 @@ impl Publisher {
             held.name,
             command(format_args!("unpin {} {}", repository.quoted(), held.name))
         );
-        gap.needs_config.then(|| Warning::new(WarningId::KeyNotIncluded, message))
+        gap.needs_config.then(|| Problem::new(ProblemId::KeyNotIncluded, message))
     }
 
     /// Returns a new path for the archive, and creates its directory.
@@ -136,7 +136,7 @@ impl Publisher {
     }
 
     /// Checks that a snapshot is of the repository's cluster. Returns a warning if that is not certain.
-    pub(super) fn admit(&self, manifest: &Manifest, keys: Option<&[HashedEntry]>) -> Result<Option<Warning>> {
+    pub(super) fn admit(&self, manifest: &Manifest, keys: Option<&[HashedEntry]>) -> Result<Option<Problem>> {
         let has_same_keys = || self.review(manifest, keys, None).is_same_cluster;
         self.admission.check_cluster(&ClusterIdentity::from(manifest), has_same_keys)
     }
@@ -173,14 +173,14 @@ impl Publisher {
         // Marks come before the manifest, so that no other command sees the backup without them.
         if let Err(error) = review.protect(repository, &name) {
             let message = format!("an older backup has data that this one lacks, but can't be marked: {error}");
-            report.warnings.push(WarningId::HoldNotStored, message);
+            report.warnings.push(ProblemId::HoldNotStored, message);
             // Without a decision, the next backup is compared with the older one too, which `prune` keeps until then.
             review = Review::default();
         }
         if let Err(error) = repository.mark_as_original(&name, self.admission.past.as_ref()) {
             let message =
                 format!("if this repository was a copy, it still counts as one, and 'copy' may prune it: {error}");
-            report.warnings.push(WarningId::MarkNotStored, message);
+            report.warnings.push(ProblemId::MarkNotStored, message);
         }
         if !defects.is_empty() {
             corrupt::mark(repository, report, defects);
@@ -208,6 +208,7 @@ impl Publisher {
             archive_size: report.archive_size,
             archive_blake3: &report.archive_blake3,
             without_quorum: report.without_quorum,
+            corrupt_member: report.corrupt_member,
             manifest: &report.manifest,
             history: decision.map(|decision| &decision.entry),
             recipients: &self.fingerprints,
@@ -218,7 +219,7 @@ impl Publisher {
         repository.end_upload(&name);
         if let Err(error) = review.release(repository, &name) {
             let message = format!("the lost data is back, but the end of its alert was not stored: {error}");
-            self.add_late(report, Warning::new(WarningId::MarkNotStored, message));
+            self.add_late(report, Problem::new(ProblemId::MarkNotStored, message));
         }
         reset.may_follow_reset |= review.follows_loss;
         report.history = decision.map(|decision| decision.entry.history.name);
@@ -226,8 +227,8 @@ impl Publisher {
     }
 
     /// Adds a warning to the report of a listed backup, whose other events are stored already.
-    fn add_late(&self, report: &mut BackupReport, warning: Warning) {
-        let mut warnings = Warnings::from_iter([warning]);
+    fn add_late(&self, report: &mut BackupReport, warning: Problem) {
+        let mut warnings = Problems::from_iter([warning]);
         uncancellable(|| self.repository.add_events(&backup_name(&report.path), &mut warnings));
         report.warnings.extend(warnings);
     }
@@ -243,18 +244,18 @@ impl Publisher {
     }
 
     /// Returns the warning for a new hold, unless its cause has a warning or an alert of its own.
-    fn explain_hold(&self, name: &str, reason: HoldReason, is_replaced: bool) -> Option<Warning> {
+    fn explain_hold(&self, name: &str, reason: HoldReason, is_replaced: bool) -> Option<Problem> {
         let (id, cause) = match reason {
             HoldReason::KeysDeleted if is_replaced => (
-                WarningId::KeysReplaced,
+                ProblemId::KeysReplaced,
                 "nearly all keys were replaced, which an application may have intended, after",
             ),
-            HoldReason::KeysDeleted => (WarningId::KeysDeleted, "many keys were deleted after"),
+            HoldReason::KeysDeleted => (ProblemId::KeysDeleted, "many keys were deleted after"),
             HoldReason::YoungKeysDeleted => {
-                (WarningId::YoungKeysDeleted, "many recently created keys were deleted after")
+                (ProblemId::YoungKeysDeleted, "many recently created keys were deleted after")
             }
-            HoldReason::BeforeRestore => (WarningId::BeforeRestore, "the cluster was restored after"),
-            HoldReason::NotCompared => (WarningId::NotCompared, "the new data could not be compared with"),
+            HoldReason::BeforeRestore => (ProblemId::BeforeRestore, "the cluster was restored after"),
+            HoldReason::NotCompared => (ProblemId::NotCompared, "the new data could not be compared with"),
             HoldReason::RecipientDropped
             | HoldReason::FilesDropped
             | HoldReason::FilesDiffer
@@ -266,16 +267,16 @@ impl Publisher {
              release it with: {}",
             command(format_args!("unpin {} {name}", self.repository.location().quoted()))
         );
-        Some(Warning::new(id, message))
+        Some(Problem::new(id, message))
     }
 
     /// The manifest has the whole history too. So the first one needs no file, and the next writer adds a lost one.
-    fn store_history(&self, decision: &Decision, reset: &mut ResetCheck) -> Option<Warning> {
+    fn store_history(&self, decision: &Decision, reset: &mut ResetCheck) -> Option<Problem> {
         if decision.entry.history.number <= 1 {
             return None;
         }
         reset.has_new_history |= decision.needs_file;
         let error = self.repository.add_history(decision, self.started_at_millis / 1000).err()?;
-        Some(Warning::new(WarningId::MarkNotStored, format!("the new timeline of the cluster was not stored: {error}")))
+        Some(Problem::new(ProblemId::MarkNotStored, format!("the new timeline of the cluster was not stored: {error}")))
     }
 }

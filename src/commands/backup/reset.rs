@@ -4,8 +4,8 @@ use std::path::Path;
 
 use crate::base::clock::now_seconds;
 use crate::base::error::Result;
+use crate::base::problem::{Problem, ProblemId};
 use crate::base::progress::NoProgress;
-use crate::base::warning::{Warning, WarningId};
 use crate::client::Connection;
 use crate::repository::marks::MarkKind;
 use crate::repository::{Admission, Repository, Survey, backup_name};
@@ -36,7 +36,7 @@ impl ResetCheck {
     }
 
     /// Returns a warning if the saved backup follows a reset.
-    pub(super) fn finish(self, repository: &Repository, archive: &Path) -> Option<Warning> {
+    pub(super) fn finish(self, repository: &Repository, archive: &Path) -> Option<Problem> {
         let name = backup_name(archive);
         let explain = || -> Result<_> {
             if self.is_behind {
@@ -59,13 +59,13 @@ impl ResetCheck {
             if alarm.is_some() { Ok(alarm) } else { listed.map(|()| None) }
         };
         match (self.may_follow_reset || self.has_new_history).then(explain)? {
-            Ok(alarm) => alarm.map(|message| Warning::new(WarningId::ClusterReset, message)),
+            Ok(alarm) => alarm.map(|message| Problem::new(ProblemId::ClusterReset, message)),
             Err(error) => {
                 let message = format!(
                     "can't check whether the cluster has lost its data, although it seems to have gone back: {error}; \
                      run 'dcos-etcdctl check'"
                 );
-                Some(Warning::new(WarningId::ClusterNotChecked, message))
+                Some(Problem::new(ProblemId::ClusterNotChecked, message))
             }
         }
     }

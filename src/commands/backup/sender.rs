@@ -18,8 +18,8 @@ use crate::base::error::{Error, Result};
 use crate::base::facts::{Alarm, Member, MemberList, MemberStatus};
 use crate::base::hex::hex_id;
 use crate::base::option::{CERT, KEY};
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::version::EtcdVersion;
-use crate::base::warning::{Warning, WarningId, Warnings};
 use crate::client::{
     Connection, EndpointConnector, EndpointUrl, FailureKind, RequestFailure, RequestResult, SnapshotOpenError,
     SnapshotStream, all_failed,
@@ -45,7 +45,7 @@ pub(super) struct StartedDownload {
     pub(super) manifest: Manifest,
     /// Endpoints that could not be used.
     pub(super) skipped: Vec<SkippedEndpoint>,
-    pub(super) warnings: Warnings,
+    pub(super) warnings: Problems,
 }
 
 /// What limits the choice of the sender.
@@ -112,9 +112,9 @@ pub(super) async fn open_download(
     }
     let repository = repository.filter(|_| !options.allow_other_cluster);
     let strays = find_strays(&sources, choice.cluster_id.clone(), repository).await?;
-    let mut warnings = Warnings::default();
+    let mut warnings = Problems::default();
     for stray in &strays {
-        warnings.push(WarningId::MemberSplit, warn_about_stray(stray));
+        warnings.push(ProblemId::MemberSplit, warn_about_stray(stray));
     }
     for SkippedEndpoint { endpoint, reason } in strays {
         sources.retain(|source| source.connection.endpoint().to_string() != endpoint);
@@ -228,7 +228,7 @@ fn into_download(
     }
     let senders = known_ids(statuses_after_start.iter().chain([&status]).map(|status| status.member_id));
     if senders.len() > 1 {
-        warnings.push(WarningId::ManifestIncomplete, format!(
+        warnings.push(ProblemId::ManifestIncomplete, format!(
             "{} members answer at this endpoint ({}), which may be a load balancer: the id of the sender is unknown, \
              and is missing in the manifest",
             senders.len(),
@@ -248,11 +248,11 @@ fn join_hex_ids(ids: &BTreeSet<u64>) -> String {
     ids.iter().copied().map(hex_id).collect::<Vec<_>>().join(", ")
 }
 
-fn sender_warnings(source: &SenderCandidate, status: &MemberStatus) -> Warnings {
-    let mut warnings = Warnings::default();
+fn sender_warnings(source: &SenderCandidate, status: &MemberStatus) -> Problems {
+    let mut warnings = Problems::default();
     if let Some(unhealthy_reason) = &source.unhealthy_reason {
         warnings.push(
-            WarningId::NoQuorum,
+            ProblemId::NoQuorum,
             format!(
                 "no endpoint is healthy, so the snapshot may lack the newest writes. It is from {}, which has this \
              problem: {unhealthy_reason}",
@@ -262,7 +262,7 @@ fn sender_warnings(source: &SenderCandidate, status: &MemberStatus) -> Warnings 
     }
     if status.version.is_empty() {
         warnings.push(
-            WarningId::ManifestIncomplete,
+            ProblemId::ManifestIncomplete,
             "the user can't read the member's status: version, revision and raft index are missing in the manifest",
         );
     }
@@ -272,14 +272,14 @@ fn sender_warnings(source: &SenderCandidate, status: &MemberStatus) -> Warnings 
                 let message =
                     format!("etcd has the alarm {name} for member {member_id:x}: run 'dcos-etcdctl diagnostic'");
                 // A full database still gives a valid backup.
-                warnings.extend([Warning::new(WarningId::EtcdAlarm, message).fails_if(name == "CORRUPT")]);
+                warnings.extend([Problem::new(ProblemId::EtcdAlarm, message).fails_if(name == "CORRUPT")]);
             }
-            None => warnings.push(WarningId::MemberError, format!("the member reports: {}", error.trim())),
+            None => warnings.push(ProblemId::MemberError, format!("the member reports: {}", error.trim())),
         }
     }
     if EtcdVersion::parse(&status.version).is_some_and(EtcdVersion::has_data_loss_bug) {
         warnings.push(
-            WarningId::EtcdOutdated,
+            ProblemId::EtcdOutdated,
             format!(
                 "etcd {} can lose data when a server is killed. Upgrade etcd. Until then, check that the members \
              have the same data with 'dcos-etcdctl diagnostic'",

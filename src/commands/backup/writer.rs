@@ -15,10 +15,10 @@ use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::facts::Member;
 use crate::base::hex::hex;
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::threads::{set_cancel_flag, spawn_named};
 use crate::base::version::EtcdVersion;
-use crate::base::warning::{Warning, WarningId, Warnings};
 use crate::repository::inventory::NewFiles;
 use crate::repository::{Danger, backup_name};
 use crate::snapshot::file::{ArchiveWriter, HASH_LEN, Included, KeyRevisionCollector, Manifest, SnapshotFileFormat};
@@ -216,22 +216,22 @@ impl<W: Write> SnapshotWriter<W> {
 
 /// Adds what only the database shows to the manifest. Returns warnings if the endpoint has said something else.
 /// `last_revision` is that of the previous backup, or 0.
-fn complete_manifest(manifest: &mut Manifest, received: &ReceivedDatabase, last_revision: i64) -> Warnings {
+fn complete_manifest(manifest: &mut Manifest, received: &ReceivedDatabase, last_revision: i64) -> Problems {
     manifest.check = Some(received.check);
-    let mut warnings = Warnings::default();
+    let mut warnings = Problems::default();
     let reported_revision = manifest.revision;
     if let Some(message) = correct_revision(manifest) {
         // A proxy, which lists no members, lets a follower send the snapshot. That is always a moment behind its leader.
         let is_following =
             manifest.revision > last_revision && reported_revision - manifest.revision <= MAX_FOLLOWER_LAG;
         let is_serious = !(manifest.members.is_empty() && is_following);
-        warnings.extend([Warning::new(WarningId::SnapshotBehind, message).fails_if(is_serious)]);
+        warnings.extend([Problem::new(ProblemId::SnapshotBehind, message).fails_if(is_serious)]);
     }
     if !manifest.members.is_empty() {
-        warnings.push_each(WarningId::MembersStale, warn_about_members(manifest, &received.members));
+        warnings.push_each(ProblemId::MembersStale, warn_about_members(manifest, &received.members));
     } else if received.members.is_empty() {
         let message = "the members are missing in the manifest: the endpoint did not list them";
-        warnings.push(WarningId::ManifestIncomplete, message);
+        warnings.push(ProblemId::ManifestIncomplete, message);
     } else {
         // A proxy does not list the members.
         manifest.members.clone_from(&received.members);

@@ -9,8 +9,9 @@ pub use keys::{KeyChangeKind, KeyDiffCounts, KeyDifference, KeySource, KeySpaceC
 use super::open::{Input, Opened, read_metadata};
 use crate::base::error::{Error, Result};
 use crate::base::option::{Choice, PREFIX};
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::progress::Progress;
-use crate::base::risk::{Accepted, PREFIX_UNMATCHED, Risk};
+use crate::base::risk::Accepted;
 use crate::base::timing::timed;
 use crate::client::{ClusterAccess, ClusterKeyReader, ClusterMetadata};
 use crate::snapshot::read::{KeyRange, SnapshotReader};
@@ -60,7 +61,7 @@ pub struct Comparison {
     /// Metadata of A and B, see [`CompareOptions::with_metadata`].
     pub metadata: Option<(ClusterMetadata, ClusterMetadata)>,
     /// Warnings about the opened files.
-    pub warnings: Vec<String>,
+    pub warnings: Problems,
 }
 
 /// Compares the keys of `a` and `b`, and passes the differences to `found` in batches, in key order.
@@ -76,7 +77,7 @@ pub async fn compare(
     // Clusters are contacted first, because opening a file can take minutes.
     let newest_a = a.probe(range, options.revision_a).await?;
     let newest_b = b.probe(range, options.revision_b).await?;
-    let mut warnings = Vec::new();
+    let mut warnings = Problems::default();
     let a = timed!("opening A", a.open(options.revision_a, Choice::A, &mut warnings, progress))?;
     let b = timed!("opening B", b.open(options.revision_b, Choice::B, &mut warnings, progress))?;
     let with_metadata = options.with_metadata
@@ -93,13 +94,13 @@ pub async fn compare(
     } else {
         (a.await?, b.await?)
     };
-    let mut risks = Vec::new();
+    let mut risks = Problems::default();
     for prefix in options.given_prefixes.iter().filter(|prefix| !prefix.is_empty()) {
         let wanted = &KeyRange::with_prefix(prefix);
         if !(a.has_key(wanted, range, progress).await? || b.has_key(wanted, range, progress).await?) {
             let given = PREFIX.text(&prefix.escape_ascii().to_string());
             let message = format!("{given} matches no key of A or B, so it compares nothing; check its spelling");
-            risks.push(Risk::new(PREFIX_UNMATCHED, message));
+            risks.extend([Problem::risk(ProblemId::PrefixUnmatched, message)]);
         }
     }
     warnings.extend(options.accepted.check(risks)?);
@@ -138,7 +139,7 @@ impl Side {
         self,
         revision: Option<i64>,
         choice: Choice,
-        warnings: &mut Vec<String>,
+        warnings: &mut Problems,
         progress: &dyn Progress,
     ) -> Result<OpenSide> {
         match self {

@@ -25,6 +25,8 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 /// Maximum number of times that a diagnosis waits for [`CATCH_UP_PAUSE`].
 const MAX_CATCH_UP_PAUSES: usize = 10;
 
+/// Maximum number of times that a member hashes its keys while the compactions of the members differ.
+const MAX_HASH_REQUESTS: usize = 4;
 /// Time limit for reading all keys of a member, as a multiple of the command timeout.
 const READ_TIMEOUT_FACTOR: u32 = 10;
 
@@ -48,7 +50,8 @@ async fn probe_cluster(mut members: Vec<ProbedMember<'_>>, command_timeout: Dura
     if members.len() > 1 {
         locate_members(&mut members).await;
     }
-    let is_overloaded = request_hashes(&mut members).await;
+    // A single timeout can come from a pause of the disk.
+    let is_overloaded = request_hashes(&mut members).await && request_hashes(&mut members).await;
     members.retain(|(connection, _)| connection.login_failure().is_none());
     let facts: Vec<&EndpointFacts> = members.iter().map(|(_, facts)| &**facts).collect();
     // Reading the keys is more work for a member than hashing them.
@@ -100,8 +103,8 @@ async fn common_revision(members: &[ProbedMember<'_>]) -> Option<i64> {
 
 /// Stores the hash of each member, or the reason why it is missing. Returns true if a request timed out.
 async fn request_hashes(members: &mut [ProbedMember<'_>]) -> bool {
-    // A compaction between two requests makes the hashes incomparable. So they are requested once more.
-    for _ in 0..2 {
+    // A compaction that only some members have reached makes the hashes incomparable. So they are requested again.
+    for _ in 0..MAX_HASH_REQUESTS {
         let Some(revision) = common_revision(members).await else {
             for (_, facts) in members {
                 (facts.hash_kv, facts.hash_kv_error) = (None, Some("no revision is known".to_owned()));
@@ -121,6 +124,7 @@ async fn request_hashes(members: &mut [ProbedMember<'_>]) -> bool {
         if compactions.len() <= 1 && !failures().any(RequestFailure::is_compacted) {
             break;
         }
+        sleep(CATCH_UP_PAUSE).await;
     }
     false
 }

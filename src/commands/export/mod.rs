@@ -18,6 +18,7 @@ use crate::base::clock::{format_rfc3339, now_seconds};
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex;
 use crate::base::option::{NO_ENCRYPTION, RECIPIENT};
+use crate::base::problem::ProblemId;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::repository::Repository;
 use crate::snapshot::file::{Manifest, SnapshotFile, SnapshotFileFormat};
@@ -77,8 +78,9 @@ pub fn export(
         (data, Some(size), Some(sha256))
     };
     let is_misnamed = form == Form::Plain && name.extension().is_some_and(|extension| extension != "snap");
-    data.warnings.extend(SnapshotFileFormat::DATABASE.warn_about_name(&name).filter(|_| is_misnamed));
-    data.warnings.extend(warn_about_files(&data));
+    data.warnings
+        .push_each(ProblemId::FileName, SnapshotFileFormat::DATABASE.warn_about_name(&name).filter(|_| is_misnamed));
+    data.warnings.push_each(ProblemId::FilesLeftOut, warn_about_files(&data));
     data.warnings.extend(target.take_warnings());
     Ok(ExportReport { path, kind: form.kind(), file_size, sha256, data, dry_run: options.dry_run })
 }

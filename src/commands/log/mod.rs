@@ -53,6 +53,7 @@ pub use self::span::{MANAGER, Span, Touch};
 pub use self::times::recorded_times;
 pub use self::versions::Versions;
 use crate::base::error::{Error, Result};
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::repository::KeyHash;
 pub use crate::repository::timeline::Window;
@@ -188,7 +189,7 @@ pub struct Log {
     /// The files of the window that can't be used, and whose changes are in no other file.
     pub damaged: Vec<String>,
     /// Other warnings.
-    pub warnings: Vec<String>,
+    pub warnings: Problems,
 }
 
 /// Lists the changes in a repository or a snapshot. `on_change` gets each listed change.
@@ -253,16 +254,18 @@ pub fn log(
             let reset = survey.ask(|timeline| timeline.health().reset_alarm())?;
             let sharing = survey.warn_about_sharing(None);
             let timeline = survey.timeline();
-            (log.is_recorded, log.warnings) = (true, timeline.remarks().to_vec());
-            log.warnings
-                .extend(reset.into_iter().chain(sharing).chain(location.warnings()).chain(notes.warning.clone()));
+            (log.is_recorded, log.warnings) = (true, timeline.remarks(0));
+            log.warnings.push_each(ProblemId::ClusterReset, reset);
+            log.warnings.extend(sharing.into_iter().chain(location.warnings()));
+            log.warnings.push_each(ProblemId::EarlierRevert, notes.warning.clone());
             let flaws = timeline.flaws_in(window).into_iter();
-            log.warnings.extend(flaws.filter_map(|(message, has_copy)| has_copy.then_some(message)));
+            log.warnings
+                .push_each(ProblemId::FileDamaged, flaws.filter_map(|(message, has_copy)| has_copy.then_some(message)));
         }
         Source::Snapshot(reader, periods) => {
             log.periods = periods.clone();
             let compacted = reader.compact_revision().unwrap_or_default();
-            (log.compact_revision, log.warnings) = (compacted, reader.warnings().to_vec());
+            (log.compact_revision, log.warnings) = (compacted, reader.warnings().clone());
             log.gaps.extend((compacted > 1 && window.first <= compacted).then(|| {
                 format!(
                     "etcd has compacted the history up to revision {compacted}, so earlier changes and deleted keys \

@@ -11,7 +11,9 @@ use super::{KeyFilter, LEADS, Pulse, Versions, Window};
 use crate::base::clock::{format_rfc3339, now_seconds};
 use crate::base::error::{Error, Result};
 use crate::base::option::{Choice, REVISIONS, SINCE, UNTIL};
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
+use crate::member::list_problems;
 use crate::repository::continuity::Past;
 use crate::repository::{KeyHash, Repository, RevertNote, Selection, open_reader};
 use crate::snapshot::read::KeyCursor;
@@ -67,7 +69,7 @@ pub struct Span {
     /// Their values.
     pub versions: Arc<Versions>,
     /// Why the span may be another one than the window.
-    pub warnings: Vec<String>,
+    pub warnings: Problems,
     /// Number of writes of an earlier `revert` that are left out.
     pub reverted: u64,
     /// True if the window has no last revision, so that it can have the writes of a `revert` by accident.
@@ -225,17 +227,20 @@ impl Span {
             }
             Ok(())
         })?;
-        let (mut warnings, damaged) = source.list_flaws(window);
-        let (first, last) = found.check(window, &source, &[&warnings[..], &damaged[..]].concat())?;
+        let (gaps, damaged) = source.list_flaws(window);
+        let (first, last) = found.check(window, &source, &[&gaps[..], &damaged[..]].concat())?;
         // At the edge of a window of time, only the name of a damaged file shows that changes are missing.
         if !damaged.is_empty() {
             return Err(Error::invalid_argument(format!("{}; choose other {REVISIONS}", damaged.join("; "))));
         }
+        let mut warnings = Problems::of(ProblemId::ChangesMissing, gaps);
         if found.has_late && window.first == 0 {
-            warnings.push("the recorder has received some of these changes late, so they can be older".to_owned());
+            let message = "the recorder has received some of these changes late, so they can be older";
+            warnings.push(ProblemId::TimeUncertain, message);
         }
-        warnings.extend(source.notes().and_then(|notes| notes.warning.clone()));
-        warnings.extend(
+        warnings.push_each(ProblemId::EarlierRevert, source.notes().and_then(|notes| notes.warning.clone()));
+        warnings.push_each(
+            ProblemId::EarlierRevert,
             found.has_own.then(|| "these revisions are those of a revert, so its mistake comes back".to_owned()),
         );
         let Collector { mut keys, start, reverted, signed, .. } = found;
@@ -249,7 +254,9 @@ impl Span {
         }
         let versions = Arc::new(source.versions(location, first.revision - 1, last));
         let (first, last) = (first.revision, last.revision);
-        warnings.extend_from_slice(versions.open(last, progress)?.warnings());
+        // The span can be the very deletion that has emptied the cluster.
+        let of_data = list_problems(&*versions.open(last, progress)?, progress)?;
+        warnings.extend(of_data.rename(ProblemId::EmptiedCluster, ProblemId::ClusterReset));
         let (path, location, identities) = (source.path(location), location.clone(), identities.clone());
         Ok(Self {
             path,
@@ -301,7 +308,7 @@ impl Span {
             last,
             filter,
             keys,
-            warnings: reader.warnings().to_vec(),
+            warnings: list_problems(&reader, progress)?,
             versions: Arc::new(Versions::of_snapshot(reader)),
             reverted: 0,
             is_moving: false,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::source::Arrival;
 use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::{NoProgress, Progress, ProgressStage};
 use crate::repository::changes::{ChangeFileName, RecordedRevision};
 use crate::repository::{Repository, Survey};
@@ -25,7 +26,7 @@ pub fn recorded_times(
     at: Option<u64>,
     identities: &Identities,
     progress: &dyn Progress,
-) -> Result<(BTreeMap<i64, u64>, Vec<String>)> {
+) -> Result<(BTreeMap<i64, u64>, Problems)> {
     let survey = Survey::new(repository, identities, now_seconds(), progress)?;
     let mut files: BTreeMap<ChangeFileName, BTreeSet<i64>> = BTreeMap::new();
     for revision in revisions {
@@ -33,7 +34,7 @@ pub fn recorded_times(
             files.entry(file).or_default().insert(*revision);
         }
     }
-    let (mut times, mut warnings, mut done) = (BTreeMap::new(), Vec::new(), 0);
+    let (mut times, mut warnings, mut done) = (BTreeMap::new(), Problems::default(), 0);
     for (name, mut wanted) in files.into_iter().rev() {
         wanted.retain(|revision| !times.contains_key(revision));
         let Some(last) = wanted.last() else { continue };
@@ -50,7 +51,9 @@ pub fn recorded_times(
         });
         match read {
             Err(Error::Interrupted) => return Err(Error::Interrupted),
-            Err(error) if warnings.is_empty() => warnings.push(format!("some times are missing: {error}")),
+            Err(error) if warnings.is_empty() => {
+                warnings.push(ProblemId::TimeUncertain, format!("some times are missing: {error}"));
+            }
             _ => {}
         }
     }

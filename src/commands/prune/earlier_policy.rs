@@ -5,8 +5,7 @@
 
 use super::{KeepRules, PruneDecision, PruneOptions, choose_kept};
 use crate::base::option::command;
-use crate::base::risk::SHORTER_POLICY;
-use crate::base::warning::{Warning, WarningId};
+use crate::base::problem::{Problem, ProblemId};
 use crate::repository::timeline::{Among, Timeline};
 use crate::storage::Location;
 
@@ -64,19 +63,24 @@ pub(super) fn spare(
 }
 
 /// Returns the warning about `count` spared backups, with the command that deletes them.
-pub(super) fn warn(count: usize, rules: KeepRules, stored: Option<KeepRules>, repository: &Location) -> Warning {
+pub(super) fn warn(count: usize, rules: KeepRules, stored: Option<KeepRules>, repository: &Location) -> Problem {
     let backups = if count == 1 { "1 backup".to_owned() } else { format!("{count} backups") };
     let cause = stored.map_or_else(
         || "a longer policy that may have been in use, since these flags don't reach that far back".to_owned(),
         |stored| format!("an earlier policy ({})", write_flags(stored)),
     );
-    let adopt = format!("prune {} {} --accept {SHORTER_POLICY} --yes", repository.quoted(), write_flags(rules));
+    let adopt = format!(
+        "prune {} {} --accept {} --yes",
+        repository.quoted(),
+        write_flags(rules),
+        ProblemId::ShorterPolicy.name()
+    );
     let message = format!(
         "'prune' keeps {backups} only for {cause}. Give every job the same --keep flags. To shorten the policy, and delete \
          what it no longer keeps, run: {}",
         command(adopt)
     );
-    Warning::new(WarningId::ShorterPolicy, message)
+    Problem::new(ProblemId::ShorterPolicy, message)
 }
 
 fn write_flags(rules: KeepRules) -> String {

@@ -13,9 +13,9 @@ use std::time::UNIX_EPOCH;
 use self::retention::{NEWEST, WITHIN};
 use crate::base::error::{Error, Result};
 use crate::base::option::IDENTITY;
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
-use crate::base::warning::{WarningId, Warnings};
 pub use crate::repository::KeepRules;
 use crate::repository::changes::ChangeFileName;
 use crate::repository::history::HistoryFile;
@@ -72,7 +72,7 @@ pub struct PruneReport {
     /// True if nothing was deleted.
     pub dry_run: bool,
     /// Damage that was found, and files that could not be checked.
-    pub warnings: Warnings,
+    pub warnings: Problems,
 }
 
 /// Prunes a repository. `now` is a Unix time in seconds.
@@ -94,7 +94,7 @@ pub fn prune(
         let store = if options.adopts { Repository::adopt_policy } else { Repository::add_policy };
         // A full disk must not prevent the deletion.
         if knows_policy && let Err(error) = store(repository, options.rules, marks, now) {
-            report.warnings.push(WarningId::MarkNotStored, format!("the retention policy was not stored: {error}"));
+            report.warnings.push(ProblemId::MarkNotStored, format!("the retention policy was not stored: {error}"));
         }
         repository
             .add_events(&options.confirmed.clone().unwrap_or_else(|| new_backup_name(now, 1)), &mut report.warnings);
@@ -127,7 +127,7 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     let reset = survey.ask(|timeline| timeline.health().reset_alarm())?;
     let tampering = survey.ask(|timeline| timeline.health().tampering_warning())?;
     let freeze = reset.as_ref().map(|_| "open-reset").or(tampering.as_ref().map(|_| "open-tampering"));
-    warnings.push_each(WarningId::ClusterReset, reset);
+    warnings.push_each(ProblemId::ClusterReset, reset);
     warnings.extend(tampering);
     let mut decisions = timed!("choosing the backups", survey.ask(|timeline| decide(timeline, &rules)))??;
     let distant = survey.ask(|timeline| earlier_policy::find_distant(timeline, options))?;
@@ -166,7 +166,7 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
     survey.timeline().check_all_readable()?;
     survey.learn_flaws(hopeless);
     if !options.dry_run {
-        warnings.push_each(WarningId::MarkNotStored, survey.mark_flaws(kept));
+        warnings.push_each(ProblemId::MarkNotStored, survey.mark_flaws(kept));
     }
     decisions.extend(decide_stale(survey.timeline(), &rules).into_iter().map(spare));
     decisions.sort_by_key(|decision| decision.backup.place());
@@ -193,12 +193,12 @@ fn plan(survey: &mut Survey<'_>, options: &PruneOptions, now: u64) -> Result<Pla
 }
 
 /// Adds the warnings about files that stay. `locked` is the number of change files that could go with a private key.
-fn warn_about_files(survey: &mut Survey<'_>, locked: usize, warnings: &mut Warnings) -> Result<()> {
+fn warn_about_files(survey: &mut Survey<'_>, locked: usize, warnings: &mut Problems) -> Result<()> {
     let damaged = survey.timeline().damaged_files();
-    warnings.push_each(WarningId::ChangesDamaged, damaged.into_iter().map(|file| file.message));
+    warnings.push_each(ProblemId::ChangesDamaged, damaged.into_iter().map(|file| file.message));
     if locked > 0 {
         warnings.push(
-            WarningId::ChangesKept,
+            ProblemId::ChangesKept,
             format!(
                 "{locked} small change files are kept until their backup is deleted, because the encrypted files that \
              replace them can't be checked. To delete them earlier, pass {IDENTITY}"
@@ -209,7 +209,7 @@ fn warn_about_files(survey: &mut Survey<'_>, locked: usize, warnings: &mut Warni
     let is_searched = survey.repository().location().as_local().is_some() || survey.timeline().positions().is_empty();
     if is_searched && let others @ [.., newest] = survey.others()? {
         warnings.push(
-            WarningId::OtherBackups,
+            ProblemId::OtherBackups,
             format!(
                 "the backups of other tools are left alone, and no rule counts them: {} in all, such as {}",
                 others.len(),
@@ -223,7 +223,7 @@ fn warn_about_files(survey: &mut Survey<'_>, locked: usize, warnings: &mut Warni
 /// The result of [`check_newest`].
 #[derive(Default)]
 struct Findings {
-    warnings: Warnings,
+    warnings: Problems,
     /// Corrupt backups that no intact one can replace. None of them is better than another, so the rules alone decide
     /// about them, and the timeline has not learned their flaws.
     hopeless: Vec<(usize, Error)>,
@@ -275,15 +275,15 @@ fn check_group(
     let mut flaws = Vec::new();
     let Some((backup, checked)) = survey.find_intact(backups.iter().copied().rev(), &mut flaws)? else {
         let message = flaws.first().map(|(_, error)| format!("no backup is intact: {error}"));
-        findings.warnings.push_each(WarningId::BackupCorrupt, message);
+        findings.warnings.push_each(ProblemId::BackupCorrupt, message);
         findings.hopeless.extend(flaws);
         return Ok(None);
     };
     let messages = flaws.iter().map(|(_, error)| format!("{error}; an older backup is kept"));
-    findings.warnings.push_each(WarningId::BackupCorrupt, messages);
+    findings.warnings.push_each(ProblemId::BackupCorrupt, messages);
     survey.learn_flaws(flaws);
     if checked == Checked::Nothing {
-        findings.warnings.push(WarningId::HashMissing, format!(
+        findings.warnings.push(ProblemId::HashMissing, format!(
             "the backup {} can't be checked, although it replaces older ones: it is encrypted, and the release that \
              wrote it stored no hash. Pass {IDENTITY}, or take a new backup before you prune",
             survey.timeline().stored(backup).name

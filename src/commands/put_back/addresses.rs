@@ -2,13 +2,14 @@
 
 use super::{Live, PutBackPlan};
 use crate::base::error::Result;
+use crate::base::problem::{Problem, ProblemId};
 use crate::base::progress::Progress;
 use crate::snapshot::calico;
 use crate::snapshot::schema::KeyVersion;
 
 impl PutBackPlan {
     /// Returns a warning if a selected block loses an assignment. Reads nothing if the plan changes no block.
-    pub(super) async fn warn_about_addresses(&self, progress: &dyn Progress) -> Result<Option<String>> {
+    pub(super) async fn warn_about_addresses(&self, progress: &dyn Progress) -> Result<Option<Problem>> {
         let Some(selection) = &self.selection else { return Ok(None) };
         let mut live = Live::new(self, progress);
         for wanted in &selection.keys {
@@ -28,9 +29,12 @@ impl PutBackPlan {
             let Some(newer) = newer else { continue };
             let restored = read(wanted.revision)?.map(|version| version.value);
             // For a value of an unknown format, only a span without an end is likely to include new containers.
-            if calico::loses_assignments(&newer.value, restored.as_deref()).unwrap_or(selection.is_moving) {
-                return Ok(Some(calico::ROLLBACK_WARNING.to_owned()));
-            }
+            let id = match calico::loses_assignments(&newer.value, restored.as_deref()) {
+                Some(true) => ProblemId::AddressesFreed,
+                None if selection.is_moving => ProblemId::CalicoRollback,
+                _ => continue,
+            };
+            return Ok(Some(Problem::new(id, calico::ROLLBACK_WARNING)));
         }
         Ok(None)
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use crate::base::error::Result;
 use crate::base::option::Choice;
 use crate::base::option::{DELETED, REVISION};
+use crate::base::problem::Problems;
 use crate::base::progress::Progress;
 use crate::commands::compare::{KeyChangeKind, KeyDifference};
 use crate::commands::open::{Input, Opened};
@@ -26,14 +27,14 @@ impl Deletion {
         if let Input::Stored { keep_history, .. } = &mut input {
             *keep_history = true;
         }
-        let Opened { reader: after, mut warnings, .. } = input.clone().open(Some(last), Choice::ONLY, progress)?;
+        let Opened { reader: after, .. } = input.clone().open(Some(last), Choice::ONLY, progress)?;
         after.resolve_revision(Some(last))?;
         let (mut reader, revision) = (Arc::clone(&after), Some(first - 1));
         // A backup between both revisions can have compacted the first one.
         if after.resolve_revision(revision).is_err() {
-            let before = input.open(revision, Choice::ONLY, progress)?;
-            (reader, warnings) = (before.reader, [warnings, before.warnings].concat());
+            reader = input.open(revision, Choice::ONLY, progress)?.reader;
         }
+        let warnings = Problems::default();
         Ok((Opened { reader, revision, warnings, continued: None }, Self { after, last, recreated: 0 }))
     }
 

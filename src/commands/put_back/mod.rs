@@ -32,13 +32,16 @@ use self::leases::{Leased, Leases};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
 use crate::base::option::{AT, Choice, EXACT_KEY, FORCE, PREFIX};
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
-use crate::base::risk::{Accepted, PREFIX_UNMATCHED, Risk};
+use crate::base::risk::{Accepted, accept_option};
 use crate::base::timing::timed;
 use crate::client::{ClusterAccess, ClusterKeyReader, EndpointUrl};
 use crate::commands::compare::{KeyChangeKind, KeyDifference, KeySource, KeySpaceComparer};
 use crate::commands::log::KeyFilter;
 use crate::commands::open::{Input, Opened};
+use crate::commands::risks::{self, Effect, NewData, OldData};
+use crate::member::list_problems;
 use crate::repository::StoredBackup;
 use crate::snapshot::calico;
 use crate::snapshot::read::{KeyRange, SnapshotReader};
@@ -67,7 +70,7 @@ pub struct PutBackOptions {
     pub delete_extra: bool,
     /// If true, keys that the cluster has keep their values.
     pub only_missing: bool,
-    /// If true, keys that other leases hold are changed too, and leases that have ended are granted again.
+    /// If true, leases that have ended are granted again.
     pub force: bool,
     /// True if an uncompressed snapshot with a wrong SHA-256 is accepted.
     pub skip_hash_check: bool,
@@ -166,9 +169,9 @@ pub struct PutBackPlan {
     /// Numbers of the keys that will be created, updated and deleted, and of the keys that stay as they are.
     pub counts: PutBackPlanCounts,
     /// Warnings about the snapshot file.
-    pub warnings: Vec<String>,
+    pub warnings: Problems,
     /// Warnings about the effects of the changes, such as those on the leases of the cluster.
-    pub effects: Vec<String>,
+    pub effects: Problems,
 }
 
 impl PutBackPlan {
@@ -181,10 +184,9 @@ impl PutBackPlan {
         let is_default = options.revision.is_none() && matches!(snapshot, Input::Stored { at: None, .. });
         let open = || match options.deleted_from.zip(options.revision) {
             Some((first, last)) => Deletion::open(snapshot, first, last, progress).map(|(one, of)| (one, Some(of))),
-            None => snapshot.open(options.revision, Choice::ONLY, progress).map(|opened| (opened, None)),
+            None => snapshot.open(options.revision, Choice::WRITTEN, progress).map(|opened| (opened, None)),
         };
-        let (Opened { reader: store, revision, mut warnings, continued }, mut deletion) =
-            timed!("opening the snapshot", open())?;
+        let (Opened { reader: store, revision, continued, .. }, mut deletion) = timed!("opening the snapshot", open())?;
         if let Some(backup) = continued.filter(|_| is_default) {
             return Err(ask_for_time(&backup, &options.source));
         }
@@ -207,12 +209,12 @@ impl PutBackPlan {
         let live = open().await?;
         // Keys can be put back from a snapshot whose list of members is corrupt.
         let is_other = matches!(selection::shares_member(std::slice::from_ref(&store), &live).await, Ok(Some(false)));
-        let effects = Vec::from_iter(is_other.then(|| selection::describe_other(&live)));
+        let effects = Problems::of(ProblemId::OtherCluster, is_other.then(|| selection::describe_other(&live)));
         let (cluster_id, cluster_revision, endpoint) =
             (live.cluster_id(), live.revision(), live.endpoint().to_string());
         let mut live = KeySource::from_cluster(live);
-        let risks = Box::pin(find_unmatched(&mut stored, &mut live, first, options, progress)).await?;
-        warnings.extend(options.accepted.check(risks)?);
+        let mut warnings = list_problems(&store, progress)?;
+        warnings.extend(Box::pin(find_unmatched(&mut stored, &mut live, first, options, progress)).await?);
         let mut plan = Self {
             store,
             selection: None,
@@ -244,17 +246,21 @@ impl PutBackPlan {
         };
         timed!("planning the changes", Box::pin(walk).await)?;
         plan.counts.unchanged += comparer.counts_so_far().same;
-        if !leased.is_empty() {
-            Box::pin(plan.add_leased(leased, options)).await?;
-        }
+        let moved_locks =
+            if leased.is_empty() { Vec::new() } else { Box::pin(plan.add_leased(leased, options)).await? };
         if let Some(deletion) = deletion {
             let counts = comparer.counts_so_far();
             plan.counts.extra = counts.removed;
             plan.counts.unchanged += counts.value + counts.lease + counts.rewritten;
-            plan.warnings.extend(deletion.warning(revision));
+            // The deletion can be the one that has emptied the cluster.
+            plan.warnings = plan.warnings.rename(ProblemId::EmptiedCluster, ProblemId::ClusterReset);
+            plan.warnings.push_each(ProblemId::NotReverted, deletion.warning(revision));
         } else if plan.changes.iter().any(|change| calico::is_ipam_key(&change.key)) {
-            plan.effects.push(calico::ROLLBACK_WARNING.to_owned());
+            plan.effects.push(ProblemId::CalicoRollback, calico::ROLLBACK_WARNING);
         }
+        let old = OldData { place: format!("at {}", plan.endpoint), moved_locks, ..OldData::default() };
+        plan.warnings =
+            options.accepted.check(risks::find(plan.warnings, &NewData::default(), &[old], &Effect::Keys))?;
         Ok(plan)
     }
 
@@ -326,9 +332,9 @@ impl PutBackPlan {
         None
     }
 
-    /// Adds the changes that their leases allow, or with `force` all of them.
-    async fn add_leased(&mut self, changes: Vec<Leased>, options: &PutBackOptions) -> Result<()> {
-        let force = options.force;
+    /// Adds the changes that their leases and the options allow. Returns the keys that would go back to an earlier holder.
+    async fn add_leased(&mut self, changes: Vec<Leased>, options: &PutBackOptions) -> Result<Vec<String>> {
+        let mut moved = Vec::new();
         let leases = Leases::ask(&changes, std::slice::from_ref(&self.store), &self.read_cluster().await?).await?;
         let [mut held, mut expiring, mut skipped, mut granted] = <[Named; 4]>::default();
         for one in changes {
@@ -343,13 +349,17 @@ impl PutBackPlan {
                     expiring.add(key, holder);
                     self.push(one.change);
                 }
-                Err(Obstacle::Held(_)) if force => self.push(one.change),
+                Err(Obstacle::Held(_)) if one.change.is_put() => {
+                    moved.push(key.escape_ascii().to_string());
+                    self.push(one.change);
+                }
+                Err(Obstacle::Held(_)) if options.accepted.has(ProblemId::LockMoved) => self.push(one.change),
                 Err(holder @ Obstacle::Held(_)) => {
                     held.add(key, holder);
                     self.fail(one.change);
                 }
                 // The lease gets its old id, so that a client that moves to this cluster can go on renewing it.
-                Err(obstacle) if force => {
+                Err(obstacle) if options.force => {
                     granted.add(key, obstacle);
                     self.old_leases.insert(old);
                     self.grants.insert(old, leases.stored_ttl(old));
@@ -368,8 +378,9 @@ impl PutBackPlan {
         let effects = [
             held.describe(|count, keys| {
                 format!(
-                    "other clients hold {count} now, such as {keys}. Such keys stay as they are. {FORCE} changes them \
-                     anyway, which can give a lock two holders"
+                    "other clients hold {count} now, such as {keys}. Such keys are not deleted. {} deletes them \
+                     anyway, which can give a lock two holders",
+                    accept_option([ProblemId::LockMoved])
                 )
             }),
             expiring.describe(|_, keys| {
@@ -387,8 +398,8 @@ impl PutBackPlan {
                 )
             }),
         ];
-        self.effects.extend(effects.into_iter().flatten());
-        Ok(())
+        self.effects.push_each(ProblemId::LeasesChanged, effects.into_iter().flatten());
+        Ok(moved)
     }
 
     /// Leaves a change out, so that the put-back fails.
@@ -409,7 +420,7 @@ impl PutBackPlan {
     }
 }
 
-/// Returns a risk for each prefix or key that chooses nothing to write, and nothing to delete. Both sources begin with
+/// Returns a problem for each prefix or key that chooses nothing to write, and nothing to delete. Both sources begin with
 /// `first`.
 async fn find_unmatched(
     stored: &mut KeySource,
@@ -417,13 +428,13 @@ async fn find_unmatched(
     first: &KeyRange,
     options: &PutBackOptions,
     progress: &dyn Progress,
-) -> Result<Vec<Risk>> {
+) -> Result<Problems> {
     let mut wanted = Vec::new();
     for prefix in options.given_prefixes.iter().filter(|prefix| !prefix.is_empty()) {
         wanted.push((PREFIX, prefix, KeyRange::with_prefix(prefix)));
     }
     wanted.extend(options.filter.keys.iter().map(|key| (EXACT_KEY, key, KeyRange::single_key(key))));
-    let mut risks = Vec::new();
+    let mut unmatched = Problems::default();
     for (option, name, range) in wanted {
         if stored.has_key(&range, first, progress).await?
             || (options.delete_extra && live.has_key(&range, first, progress).await?)
@@ -436,9 +447,9 @@ async fn find_unmatched(
             option.text(&name.escape_ascii().to_string()),
             stored.revision()
         );
-        risks.push(Risk::new(PREFIX_UNMATCHED, message));
+        unmatched.push(ProblemId::PrefixUnmatched, message);
     }
-    Ok(risks)
+    Ok(unmatched)
 }
 
 /// Keys with the same obstacle, of which a warning names the first.

@@ -9,6 +9,7 @@ use super::leases::{Leased, Leases};
 use super::{Live, Obstacle, PlannedChange, PlannedChangeKind, PutBackPlan, PutBackPlanCounts};
 use crate::base::error::{Error, Result};
 use crate::base::option::ALLOW_OTHER_CLUSTER;
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::client::{ClusterAccess, ClusterKeyReader};
 use crate::commands::log::{Span, Touch, Versions};
@@ -273,8 +274,8 @@ impl PutBackPlan {
             old_leases: HashSet::new(),
             grants: HashMap::new(),
             counts: PutBackPlanCounts::default(),
-            warnings: Vec::from_iter(warning),
-            effects: Vec::new(),
+            warnings: Problems::of(ProblemId::OtherCluster, warning),
+            effects: Problems::default(),
         };
         let keys: Vec<_> = selection.keys.iter().map(|one| one.key.as_slice()).collect();
         let mut digests = vec![None; keys.len()];

@@ -21,9 +21,9 @@ use super::{JobEvent, JobFunction, Notice, NoticeFunction, RecordingOptions, now
 use crate::base::error::{Error, Result};
 use crate::base::facts::{Member, clusters_differ};
 use crate::base::hex::hex_id;
+use crate::base::problem::ProblemId;
 use crate::base::progress::{NoProgress, Progress, ProgressStage};
 use crate::base::threads::{CancelFlag, cancel_flag};
-use crate::base::warning::WarningId;
 use crate::client::{Connection, ReceivedRevision};
 use crate::commands::backup::history::observe;
 use crate::commands::backup::{BackupOptions, BackupReport, backup, note_unknown_history};
@@ -210,7 +210,7 @@ impl Backups {
         let now = Instant::now();
         let pause = if error.is_damage() { self.schedule.saved_corrupt(now) } else { self.schedule.failed(now) };
         notify(
-            Notice::Warning(WarningId::BackupFailed),
+            Notice::Warning(ProblemId::BackupFailed),
             format!("the backup has failed: {error}; trying again in {} seconds", pause.as_secs()),
         );
         self.failure = Some(error.to_string());
@@ -256,7 +256,7 @@ impl Backups {
         }
         if self.reported_rival.replace(rival.cluster_id.clone()).as_ref() != Some(&rival.cluster_id) {
             notify(
-                Notice::Warning(WarningId::SecondCluster),
+                Notice::Warning(ProblemId::SecondCluster),
                 format!(
                     "warning: the cluster {} writes to this repository too, so a restore can give its data; give each \
                  cluster its own repository",

@@ -7,7 +7,7 @@ use super::background_work::DoublingPause;
 use super::delayed_cancellation::Cancelled;
 use super::{NOTICE_INTERVAL, Notice, NoticeFunction};
 use crate::base::error::Error;
-use crate::base::warning::WarningId;
+use crate::base::problem::ProblemId;
 use crate::client::{EndpointUrl, RequestFailure};
 
 /// Pause before the next endpoint is used. It is doubled each time all endpoints have failed. Fast retries with a wrong
@@ -109,7 +109,7 @@ impl ConnectionFailures {
     pub(super) fn report(&mut self, notify: &NoticeFunction, message: String) {
         if self.reported_at.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) {
             self.reported_at = Some(Instant::now());
-            notify(Notice::Warning(WarningId::RecordingInterrupted), message);
+            notify(Notice::Warning(ProblemId::RecordingInterrupted), message);
         }
     }
 

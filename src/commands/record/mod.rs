@@ -41,8 +41,8 @@ use self::recorder::Recorder;
 use crate::base::clock::now_millis;
 use crate::base::error::{Error, Result};
 use crate::base::option::{BACKUP_EVERY, MAX_DELAY};
+use crate::base::problem::ProblemId;
 use crate::base::progress::Progress;
-use crate::base::warning::WarningId;
 use crate::commands::backup::{BackupOptions, BackupReport};
 use crate::storage::Location;
 
@@ -92,7 +92,7 @@ pub enum Notice {
     /// A step of the normal work.
     Info,
     /// A problem.
-    Warning(WarningId),
+    Warning(ProblemId),
 }
 
 /// Report of a recorder that was stopped.

@@ -22,9 +22,9 @@ use super::{JobEvent, JobFunction, Notice, NoticeFunction, RecordingOptions, now
 use crate::base::error::{Error, Result};
 use crate::base::facts::{AuthStatus, Member};
 use crate::base::hex::hex_id;
+use crate::base::problem::ProblemId;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::version::EtcdVersion;
-use crate::base::warning::WarningId;
 use crate::client::{
     Connection, EndpointConnector, EndpointUrl, KeySpaceWatch, RequestFailure, WatchMessage, all_failed,
 };
@@ -171,7 +171,7 @@ impl Recorder {
                 }
                 ConnectionEnd::Disconnected(failure) => self.note_disconnection(endpoint, &failure),
                 ConnectionEnd::Reconnect(reason) => {
-                    (self.notify)(Notice::Warning(WarningId::RecordingInterrupted), reason);
+                    (self.notify)(Notice::Warning(ProblemId::RecordingInterrupted), reason);
                 }
             }
             if self.failures.count > endpoints.len() {
@@ -548,7 +548,7 @@ impl Recorder {
         }
         if let Some(error) = report.include_error.as_ref().filter(|_| !self.options.has_job) {
             (self.notify)(
-                Notice::Warning(WarningId::IncludeFailed),
+                Notice::Warning(ProblemId::IncludeFailed),
                 format!("error: the data is saved, but {error} [include-failed]"),
             );
         }

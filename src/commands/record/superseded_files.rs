@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use super::{Notice, NoticeFunction};
-use crate::base::warning::WarningId;
+use crate::base::problem::ProblemId;
 use crate::repository::Repository;
 use crate::repository::changes::ChangeFileName;
 
@@ -88,7 +88,7 @@ impl Cleaner {
                 let Ok(stored) = repository.changes().read_stored(&merge.name) else { continue };
                 if blake3::hash(&stored) != merge.hash {
                     notify(
-                        Notice::Warning(WarningId::ChangesDamaged),
+                        Notice::Warning(ProblemId::ChangesDamaged),
                         format!("{} is corrupt, so the files that it replaces are kept", merge.name),
                     );
                     continue;

@@ -13,8 +13,8 @@ use super::background_work::CancellableThread;
 use super::superseded_files::{Cleaner, Merge};
 use super::{JobEvent, JobFunction, NOTICE_INTERVAL, Notice, NoticeFunction, RecordingReport};
 use crate::base::error::{Error, Result};
+use crate::base::problem::ProblemId;
 use crate::base::threads::is_cancelled;
-use crate::base::warning::WarningId;
 use crate::repository::Repository;
 use crate::repository::changes::{ChangeFile, ChangeFileName, MergedChangeFile, RecordingStatus};
 use crate::storage::cloud::has_expired_credentials;
@@ -173,7 +173,7 @@ impl WriterThread {
                     }
                     if let Some(error) = failure.as_ref().filter(|_| !has_status_failed) {
                         (self.notify)(
-                            Notice::Warning(WarningId::Store),
+                            Notice::Warning(ProblemId::Store),
                             format!("{error}; until this works, 'check' reports missing changes"),
                         );
                     }
@@ -208,7 +208,7 @@ impl WriterThread {
                     if notice_at.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) {
                         notice_at = Some(Instant::now());
                         (self.notify)(
-                            Notice::Warning(WarningId::Store),
+                            Notice::Warning(ProblemId::Store),
                             format!("{error}; trying again until it succeeds"),
                         );
                     }
@@ -238,7 +238,7 @@ impl WriterThread {
         let had_failed = std::mem::replace(&mut lock(&self.written).has_hash_failed, failure.is_some());
         if let Some(error) = failure.filter(|_| !had_failed) {
             (self.notify)(
-                Notice::Warning(WarningId::Store),
+                Notice::Warning(ProblemId::Store),
                 format!("{error}; until this works, only the private key can check new changes"),
             );
         }

@@ -13,11 +13,16 @@ use crate::snapshot::verify::VerifiedSnapshot;
 /// Length in bytes of the options digest. The cluster token contains it as 16 hexadecimal digits.
 const DIGEST_LEN: usize = 8;
 
-/// Returns the token of the new cluster: the given one, and the suffix.
-pub(super) fn new_token(source: &Source, options: &RestoreOptions, snapshot: &VerifiedSnapshot) -> String {
+/// Returns the token of the new cluster: the given one, and the suffix. `bump` is what is added to the revision.
+pub(super) fn new_token(
+    source: &Source,
+    options: &RestoreOptions,
+    snapshot: &VerifiedSnapshot,
+    bump: Option<u64>,
+) -> String {
     let (contents, given) = (snapshot.contents(), &options.bootstrap.initial_cluster_token);
     let revision = contents.current_revision();
-    let token = format!("{given}{}", token_suffix(options, &snapshot.database_sha256(), revision));
+    let token = format!("{given}{}", token_suffix(&options.rewrite, bump, &snapshot.database_sha256(), revision));
     match source {
         // The SHA-256 is that of the backup. The revision and the CRC of all entries identify the added changes.
         Source::BackupWithChanges(_) => format!("{token}-r{revision}-{:08x}", contents.hash),
@@ -32,8 +37,8 @@ pub(super) fn new_token(source: &Source, options: &RestoreOptions, snapshot: &Ve
 /// the digest is calculated from all options that change the content. The order of the options doesn't matter. Two
 /// options are left out because they don't change the content: `--compact`, and `--revision` if its value is
 /// `snapshot_revision`.
-fn token_suffix(options: &RestoreOptions, snapshot_sha256: &str, snapshot_revision: i64) -> String {
-    let changes = encode_options(options, snapshot_revision);
+fn token_suffix(options: &RewriteOptions, bump: Option<u64>, snapshot_sha256: &str, snapshot_revision: i64) -> String {
+    let changes = encode_options(options, bump, snapshot_revision);
     if changes.is_empty() {
         return format!("-{snapshot_sha256}");
     }
@@ -43,11 +48,11 @@ fn token_suffix(options: &RestoreOptions, snapshot_sha256: &str, snapshot_revisi
 
 /// Encodes the options that change the content of the snapshot. Each option is its name, the number of its values, and
 /// each value with its length. The result is empty if no option changes the content.
-fn encode_options(options: &RestoreOptions, snapshot_revision: i64) -> Vec<u8> {
-    let RewriteOptions { revision, prefixes, exclude_prefixes, compact: _, removals } = &options.rewrite;
-    let ResetOptions { disable_auth, drop_leases } = *removals;
+fn encode_options(options: &RewriteOptions, bump: Option<u64>, snapshot_revision: i64) -> Vec<u8> {
+    let RewriteOptions { revision, prefixes, exclude_prefixes, compact: _, removals } = options;
+    let ResetOptions { disable_auth, drop_leases, drop_missing_leases } = *removals;
     let revision = revision.filter(|revision| *revision != snapshot_revision).map(i64::to_be_bytes);
-    let bump = options.bump_revision.map(u64::to_be_bytes);
+    let bump = bump.map(u64::to_be_bytes);
     let mut changes = Vec::new();
     let mut add = |name: &str, values: &[&[u8]]| {
         if !values.is_empty() {
@@ -63,6 +68,7 @@ fn encode_options(options: &RestoreOptions, snapshot_revision: i64) -> Vec<u8> {
     add("prefix", &dedup_prefixes(prefixes));
     add("exclude-prefix", &dedup_prefixes(exclude_prefixes));
     add("drop-leases", flag(drop_leases));
+    add("drop-missing-leases", flag(drop_missing_leases));
     add("disable-auth", flag(disable_auth));
     add("bump-revision", bump.as_ref().map(<[u8; 8]>::as_slice).as_slice());
     changes
@@ -81,14 +87,9 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::snapshot::raft::fixture::create_single_member_config;
 
-    fn options(rewrite: RewriteOptions) -> RestoreOptions {
-        RestoreOptions { rewrite, ..RestoreOptions::new("m".into(), create_single_member_config()) }
-    }
-
-    fn token(rewrite: RewriteOptions) -> String {
-        token_suffix(&options(rewrite), "abc", 20)
+    fn token(rewrite: &RewriteOptions) -> String {
+        token_suffix(rewrite, None, "abc", 20)
     }
 
     fn prefixes(listed: &[&str]) -> Vec<Vec<u8>> {
@@ -102,14 +103,14 @@ mod tests {
             RewriteOptions { compact: true, ..RewriteOptions::default() },
             RewriteOptions { revision: Some(20), ..RewriteOptions::default() },
         ] {
-            assert_eq!(token(plain), "-abc");
+            assert_eq!(token(&plain), "-abc");
         }
     }
 
     #[test]
     fn each_change_of_the_content_changes_the_token() {
         let removals = |disable_auth, drop_leases| RewriteOptions {
-            removals: ResetOptions { disable_auth, drop_leases },
+            removals: ResetOptions { disable_auth, drop_leases, drop_missing_leases: false },
             ..RewriteOptions::default()
         };
         let rewrites = [
@@ -129,13 +130,9 @@ mod tests {
             removals(false, true),
             removals(true, true),
         ];
-        let mut tokens: BTreeSet<String> = rewrites.iter().cloned().map(token).collect();
+        let mut tokens: BTreeSet<String> = rewrites.iter().map(token).collect();
         for by in [1, 2] {
-            tokens.insert(token_suffix(
-                &RestoreOptions { bump_revision: Some(by), ..options(RewriteOptions::default()) },
-                "abc",
-                20,
-            ));
+            tokens.insert(token_suffix(&RewriteOptions::default(), Some(by), "abc", 20));
         }
 
         assert_eq!(tokens.len(), rewrites.len() + 2);

@@ -10,8 +10,8 @@ use super::options::{RewriteOptions, quote_prefix};
 use super::rewrite::{self, EmptyPrefix, RewriteInputs, RewriteOutcome};
 use crate::base::error::{Error, Result};
 use crate::base::option::{EXCLUDE_PREFIX, PREFIX};
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::progress::Progress;
-use crate::base::risk::{self, Risk};
 use crate::base::size::format_size;
 use crate::snapshot::calico;
 use crate::snapshot::extend::read_bucket;
@@ -56,6 +56,7 @@ impl Content<'_> {
             rewrite: options,
             revision: self.revision,
             is_history_compacted: self.is_bumped,
+            missing_leases: &self.leased.missing,
             changes,
             to: path_in_errors,
         };
@@ -70,14 +71,8 @@ impl Content<'_> {
 }
 
 impl<R: ReadAt> Content<'_, R> {
-    /// Returns the risks that need no old data as evidence.
-    pub(super) fn list_risks(&self, outcome: Option<&RewriteOutcome>) -> Vec<Risk> {
-        let unread = self.snapshot.unread_wal().map(|warning| Risk::new(risk::WAL_UNREAD, warning.clone()));
-        unread.into_iter().chain(outcome.into_iter().flat_map(|outcome| self.check_prefixes(outcome))).collect()
-    }
-
-    /// Returns a risk for each `--prefix` that keeps no live key, and each `--exclude-prefix` that leaves out nothing.
-    fn check_prefixes(&self, outcome: &RewriteOutcome) -> Vec<Risk> {
+    /// Returns a problem for each `--prefix` that keeps no live key, and each `--exclude-prefix` that leaves out nothing.
+    fn check_prefixes(&self, outcome: &RewriteOutcome) -> Problems {
         let place = format!("{} at revision {}", self.path.display(), self.revision);
         let kept = outcome.empty_prefixes.iter().map(|EmptyPrefix { prefix, versions }| {
             let found = if *versions > 0 { "only deleted keys" } else { "no live key" };
@@ -88,13 +83,13 @@ impl<R: ReadAt> Content<'_, R> {
             format!("{EXCLUDE_PREFIX} {} matches no key of {place}, so it leaves out nothing", quote_prefix(prefix))
         });
         let advise = |problem| format!("{problem}. A prefix has no wildcards, and 'dcos-etcdctl keys' lists the keys");
-        kept.chain(excluded).map(|problem| Risk::new(risk::PREFIX_UNMATCHED, advise(problem))).collect()
+        Problems::of(ProblemId::PrefixUnmatched, kept.chain(excluded).map(advise))
     }
 
     /// Returns the warning for data that is older than that of the cluster which it replaces.
-    pub(super) fn rollback_warning(&self, outcome: Option<&RewriteOutcome>) -> Option<String> {
+    pub(super) fn rollback_warning(&self, outcome: Option<&RewriteOutcome>) -> Option<Problem> {
         let restored = outcome.map_or(self.snapshot.contents(), |outcome| &outcome.contents);
-        restored.has_ipam_keys.then(|| calico::ROLLBACK_WARNING.to_owned())
+        restored.has_ipam_keys.then(|| Problem::new(ProblemId::CalicoRollback, calico::ROLLBACK_WARNING))
     }
 
     /// Returns what the restored cluster needs besides its data.
@@ -105,12 +100,12 @@ impl<R: ReadAt> Content<'_, R> {
     }
 
     /// Returns warnings about the restored content, for example about an alarm.
-    pub(super) fn warnings(&self, outcome: Option<&RewriteOutcome>) -> Vec<String> {
+    pub(super) fn warnings(&self, outcome: Option<&RewriteOutcome>) -> Problems {
         let (options, revision) = (self.options, self.revision);
         let mut contents = self.snapshot.contents().clone();
         contents.auth_enabled &= !options.removals.disable_auth;
         let Some(outcome) = outcome else { return contents.warnings() };
-        let mut warnings = Vec::new();
+        let mut warnings = self.check_prefixes(outcome);
         contents.keys_with_missing_lease = outcome.contents.keys_with_missing_lease;
         contents.leases_unchecked = outcome.contents.leases_unchecked;
         contents.leases = outcome.contents.leases;
@@ -121,16 +116,21 @@ impl<R: ReadAt> Content<'_, R> {
         }
         if self.is_bumped && options.compact && take_nospace(&mut contents) {
             // The usual advice for this alarm is to pass this flag.
-            warnings.push(format!(
-                "alarm NOSPACE is active in the snapshot; a restore removes it. The live keys need {}: if this is \
+            warnings.push(
+                ProblemId::StoredAlarm,
+                format!(
+                    "alarm NOSPACE is active in the snapshot; a restore removes it. The live keys need {}: if this is \
                  close to the quota, start etcd with a larger --quota-backend-bytes",
-                format_size(outcome.size)
-            ));
+                    format_size(outcome.size)
+                ),
+            );
         }
-        warnings.extend(contents.warnings().into_iter().chain(self.leased.warning()));
+        warnings.extend(contents.warnings());
+        warnings.push_each(ProblemId::LeasesChanged, self.leased.warning());
         let chooses = options.revision.is_some() || !options.exclude_prefixes.is_empty();
         if chooses && options.prefixes.is_empty() && outcome.live_key_count() == 0 {
-            warnings.push(format!("no live key is restored: the options match none at revision {revision}"));
+            let message = format!("no live key is restored: the options match none at revision {revision}");
+            warnings.push(ProblemId::NoKeys, message);
         }
         warnings
     }

@@ -27,7 +27,7 @@ pub(super) struct Database {
 impl Database {
     /// Takes a database without recorded changes.
     pub(super) fn new(mut snapshot: VerifiedSnapshot, progress: &dyn Progress) -> Result<Self> {
-        if snapshot.unread_wal().is_some() && is_up_to_date(&snapshot, progress)? {
+        if snapshot.has_unread_wal() && is_up_to_date(&snapshot, progress)? {
             snapshot.clear_unread_wal();
         }
         Ok(Self { snapshot, built: None })

@@ -4,13 +4,16 @@ use super::cluster_token::new_token;
 use super::database::Database;
 use super::inputs::RestoreDestination;
 use super::missing_keys;
-use super::options::RestoreOptions;
+use super::old_revisions::{choose_bump, has_several_members};
+use super::options::{Bump, RestoreOptions};
 use super::report::RestoreReport;
 use super::run::restore_source;
 use super::staged_member::MoveHooks;
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
+use crate::base::option::Choice;
+use crate::base::problem::ProblemId;
 use crate::base::progress::Progress;
 use crate::repository::timeline::RESTORE_VERB;
 use crate::repository::{Peers, Policy, Request, Selection, Source, choose};
@@ -29,32 +32,35 @@ pub fn restore(
     move_hooks: &dyn MoveHooks,
 ) -> Result<RestoreReport> {
     let destination = check_destination(location, options)?;
-    let selection = Selection { at: options.at, revision: options.rewrite.revision, ..Selection::default() };
+    let selection = Selection { at: options.at, revision: options.rewrite.revision, choice: Choice::WRITTEN };
     let peer_urls: Vec<_> = options.bootstrap.initial_advertise_peer_urls.split(',').map(str::to_owned).collect();
     let cluster_id = |source: &Source| {
         let options = &options_for(source, options);
-        let initial_cluster_token = new_token(source, options, &Database::open(source, options, progress)?.snapshot);
+        let snapshot = Database::open(source, options, progress)?.snapshot;
+        let repaired = options.with_repair(snapshot.contents());
+        let (options, revision) = (repaired.as_ref().unwrap_or(options), snapshot.contents().current_revision());
+        let initial_cluster_token =
+            new_token(source, options, &snapshot, choose_bump(options, revision, revision, None));
         let membership = derive_membership(&BootstrapConfig { initial_cluster_token, ..options.bootstrap.clone() });
         Ok(hex_id(membership?.cluster_id))
     };
     let peers = Peers { is_age: options.is_age, own_urls: &peer_urls, cluster_id: &cluster_id };
     let policy = Policy::Member {
-        raises_revision: options.bump_revision.is_some(),
+        raises_revision: options.bump != Bump::Off,
         verb: RESTORE_VERB,
         peers: has_several_members(options).then_some(peers),
     };
     let request =
         Request { location, selection, identities: &options.identities, policy, salvage: options.salvage.as_ref() };
     let chosen = choose(request, progress, |source, found| {
-        let (repository_revision, sharing) = (found.highest.cloned(), found.sharing.cloned());
-        let options = RestoreOptions { repository_revision, sharing, ..options_for(&source, options) };
-        let mut report = restore_source(&source, &destination, &options, progress, move_hooks)?;
-        report.warnings.extend(missing_keys::warn(&missing_keys::archive(&source, location), &report.needs));
-        Ok((report.revision, report))
+        let options = options_for(&source, options);
+        let mut report = restore_source(&source, found, &destination, &options, progress, move_hooks)?;
+        let missing = missing_keys::warn(&missing_keys::archive(&source, location), &report.needs);
+        report.warnings.push_each(ProblemId::KeyElsewhere, missing);
+        Ok(report)
     })?;
     let mut report = RestoreReport { history_at: chosen.time.map(format_rfc3339), ..chosen.value };
     report.data_time = chosen.data_time.map(format_rfc3339).or(report.data_time);
-    report.warnings.extend(chosen.warnings);
     Ok(report)
 }
 
@@ -82,8 +88,4 @@ pub(super) fn options_for(source: &Source, options: &RestoreOptions) -> RestoreO
     options.rewrite.revision = source.revision_in_file();
     options.skip_hash_check |= options.salvage.is_some();
     options
-}
-
-fn has_several_members(options: &RestoreOptions) -> bool {
-    derive_membership(&options.bootstrap).is_ok_and(|membership| membership.members.len() > 1)
 }

@@ -4,7 +4,6 @@ use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf, absolute};
 
-use super::old_members::{find_beside, find_kept};
 use super::old_wal::explain_filled;
 use super::options::{DEFAULT_WAL_DIR, OldDirPolicy, RestoreOptions};
 use crate::base::error::{Error, Result};
@@ -13,7 +12,7 @@ use crate::base::progress::NoProgress;
 use crate::member::{MemberInspection, check_unused, find_nearby, has_data, has_member, inspect_member_dir};
 use crate::repository::Source;
 use crate::snapshot::raft::derive_membership;
-use crate::storage::disk::{DirDestination, PinnedDir, is_in_temp_dir, list_content};
+use crate::storage::disk::{DirDestination, PinnedDir, check_mounted, is_in_temp_dir, list_content};
 
 /// Name of the WAL segment while the WAL is disabled. The next restore replaces this file, because its name begins with
 /// `.restore-`.
@@ -41,6 +40,9 @@ impl RestoreDestination {
         options.validate()?;
         let wal_dir_in_data_dir = nested_wal_path(options)?;
         derive_membership(&options.bootstrap)?;
+        if !options.is_inner {
+            options.wal_dir.iter().chain([&options.data_dir]).try_for_each(|dir| check_mounted(dir))?;
+        }
         let may_replace_content = options.existing != OldDirPolicy::Refuse;
         let data_dir = DirDestination::check(&options.data_dir, "data-dir", may_replace_content)
             .map_err(|error| explain_interrupted(error, options))?;
@@ -122,10 +124,6 @@ pub(super) struct RestoreInputs<'o> {
     pub(super) snapshot_in_old_dir: Option<PathBuf>,
     /// The member in the directory that is replaced. `None` if nothing is replaced, or if the files can't be read.
     pub(super) replaced_member: Option<MemberInspection>,
-    /// The data that earlier restores and recoveries have kept.
-    pub(super) kept_members: Vec<MemberInspection>,
-    /// The data of the same member in other directories.
-    pub(super) members_beside: Vec<MemberInspection>,
     /// The data directories near the destination, if it should be replaced but has no member.
     pub(super) nearby_data: Vec<PathBuf>,
 }
@@ -145,25 +143,9 @@ impl<'o> RestoreInputs<'o> {
         // Old data that can't be read must not prevent its replacement.
         let inspect = || inspect_member_dir(&options.data_dir, None, false, &NoProgress).ok();
         let replaced_member = destination.data_dir.has_content().then(inspect).flatten();
-        let kept_members = find_kept(destination.data_dir.absolute_path());
-        let members_beside = find_beside(destination.data_dir.absolute_path(), &options.bootstrap);
         let misses_member = options.existing != OldDirPolicy::Refuse && !has_data(&options.data_dir);
         let nearby_data = if misses_member { find_nearby(&canonical_path(&options.data_dir)) } else { Vec::new() };
-        Ok(Self {
-            source,
-            destination,
-            options,
-            snapshot_in_old_dir,
-            replaced_member,
-            kept_members,
-            members_beside,
-            nearby_data,
-        })
-    }
-
-    /// Returns the data with which this member has run last: the replaced data, or else the newest beside it.
-    pub(super) fn old_member(&self) -> Option<&MemberInspection> {
-        self.replaced_member.as_ref().or_else(|| self.members_beside.iter().max_by_key(|old| old.revision_with_wal))
+        Ok(Self { source, destination, options, snapshot_in_old_dir, replaced_member, nearby_data })
     }
 }
 

@@ -35,6 +35,8 @@ pub(super) struct Leased {
     holders: BTreeMap<Vec<u8>, (i64, u32)>,
     /// The leases that have ended between an earlier restored revision and the snapshot.
     pub(super) ended: BTreeSet<i64>,
+    /// The leases that the snapshot lacks, although its live keys refer to them.
+    pub(super) missing: BTreeSet<i64>,
 }
 
 impl Leased {
@@ -45,7 +47,8 @@ impl Leased {
         revision: i64,
     ) -> Result<Self> {
         let (is_earlier, mut found) = (revision < snapshot.contents().current_revision(), Self::default());
-        if options.removals.drop_leases || !(is_earlier || snapshot.contents().leases > 0) {
+        let has_leases = snapshot.contents().leases > 0 || options.removals.drop_missing_leases;
+        if options.removals.drop_leases || !(is_earlier || has_leases) {
             return Ok(found);
         }
         let (mut keys, mut holders, mut prefixes) = (HashMap::new(), HashMap::new(), Prefixes::default());
@@ -62,10 +65,16 @@ impl Leased {
             }
             Some(_) => {}
         })?;
-        found.holders = holders.into_values().collect();
         let stored = read_bucket(snapshot, buckets::LEASE)?;
-        let has_ended = |lease: &i64| is_earlier && !stored.contains_key(&lease.to_be_bytes()[..]);
-        found.ended = keys.values().map(|(_, lease)| *lease).filter(has_ended).collect();
+        let lacking =
+            keys.values().map(|(_, lease)| *lease).filter(|lease| !stored.contains_key(&lease.to_be_bytes()[..]));
+        if is_earlier {
+            found.ended = lacking.collect();
+        } else if options.removals.drop_missing_leases {
+            found.missing = lacking.collect();
+        }
+        keys.retain(|_, (_, lease)| !found.missing.contains(lease));
+        found.holders = holders.into_values().filter(|(_, (lease, _))| !found.missing.contains(lease)).collect();
         let counts = prefixes.count(keys.into_values().map(|(position, _)| position));
         Ok(Self { counts: counts.into_iter().map(|(prefix, count)| LeasedKeys { prefix, count }).collect(), ..found })
     }

@@ -12,23 +12,26 @@ use super::old_members::own_urls;
 use super::plan::RestorePlan;
 use crate::base::advice::shell_word;
 use crate::base::option::{INITIAL_CLUSTER, NAME};
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::NoProgress;
 use crate::member::{has_member, inspect_member_dir};
 use crate::snapshot::raft::{BootstrapConfig, derive_membership};
 use crate::snapshot::schema::{StoredMember, read_members};
 
 /// Returns all warnings about the members of the new cluster.
-pub(super) fn warn_about_members(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Vec<String> {
+pub(super) fn warn_about_members(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Problems {
     let (old_members, read_warning) = read_old_members(plan.snapshot.database());
-    let warnings = [
+    let mismatches = [
         read_warning,
-        warn_about_v2_keys(inputs),
         warn_about_other_member(plan, inputs),
         warn_about_default_member(plan, &old_members),
         warn_about_client_urls(plan, &old_members),
-        warn_about_owner(plan, inputs),
     ];
-    warnings.into_iter().flatten().chain(warn_about_etcd_variables(plan)).collect()
+    let mut warnings = Problems::of(ProblemId::V2Keys, warn_about_v2_keys(inputs));
+    warnings.push_each(ProblemId::MemberMismatch, mismatches.into_iter().flatten());
+    warnings.push_each(ProblemId::FileAccess, warn_about_owner(plan, inputs));
+    warnings.push_each(ProblemId::SettingDoubtful, warn_about_etcd_variables(plan));
+    warnings
 }
 
 /// Returns the members in a verified snapshot, or a warning if they can't be read. The restore does not need them.

@@ -11,7 +11,7 @@
 //! `from.rs` chooses the source, and `run.rs` has the steps. The new directory is built in a temporary directory,
 //! verified, synced, and then moved to its destination. So a restore that fails or is killed doesn't prevent the next
 //! restore. An existing data directory is replaced only if the options allow it ([`OldDirPolicy`]) and no etcd is using
-//! the directory. `old_revisions.rs` and `risks.rs` compare it with the new data before anything is replaced.
+//! the directory. `old_revisions.rs` and `review.rs` compare it with the new data before anything is replaced.
 //!
 //! `export/` chooses and verifies the data in the same way, and writes it to one file for the restores of all members.
 //! `standalone.rs` writes the restored database without a member, for the command `export`.
@@ -38,8 +38,8 @@ mod old_wal;
 mod options;
 mod plan;
 mod report;
+mod review;
 mod rewrite;
-mod risks;
 mod run;
 mod staged_member;
 #[cfg(feature = "client")]
@@ -50,7 +50,8 @@ pub use from::restore;
 pub use join::{Seed, stage_join};
 pub use leased::LeasedKeys;
 pub use locks::{Holder, find_moved};
-pub use options::{DEFAULT_CLUSTER, OldDirPolicy, ResetOptions, RestoreOptions, RewriteOptions};
+pub use old_revisions::raise_revision;
+pub use options::{Bump, DEFAULT_CLUSTER, OldDirPolicy, ResetOptions, RestoreOptions, RewriteOptions};
 pub use report::{NewDatabaseReport, NewMember, RestoreReport};
 pub use staged_member::{MoveHooks, NoMoveHooks};
 #[cfg(feature = "client")]

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use super::inputs::RestoreInputs;
 use super::options::OldDirPolicy;
 use super::report::RestoreReport;
+use crate::base::problem::ProblemId;
 use crate::member::{find_member_lock, retire_removal_note};
 use crate::storage::disk::side_dir::list_sides;
 use crate::storage::disk::{DeletionError, StagedDir};
@@ -17,7 +18,7 @@ const DELETE_STEP: &str = "delete the old data directory";
 /// Adds to the report of a dry run what a restore would do with the old data.
 pub(super) fn predict(inputs: &RestoreInputs<'_>, report: &mut RestoreReport) {
     let (options, destination) = (inputs.options, &inputs.destination.data_dir);
-    report.warnings.extend(warn_about_foreign(inputs));
+    report.warnings.push_each(ProblemId::FileAccess, warn_about_foreign(inputs));
     if !destination.has_content() {
         return;
     }
@@ -31,7 +32,9 @@ pub(super) fn predict(inputs: &RestoreInputs<'_>, report: &mut RestoreReport) {
     let kept = format!("{}.old-DATE", destination.old_dir_stem().display());
     match (options.existing, explain_sides(&sides)) {
         (OldDirPolicy::Discard, None) => return report.steps.push(DELETE_STEP.to_owned()),
-        (_, Some(reason)) => report.warnings.push(format!("the old data directory would be kept as {kept}: {reason}")),
+        (_, Some(reason)) => report
+            .warnings
+            .push(ProblemId::OldData, format!("the old data directory would be kept as {kept}: {reason}")),
         _ => {}
     }
     report.steps.push(describe_keep(kept.as_ref()));
@@ -45,12 +48,14 @@ pub(super) fn settle(
     should_continue: &dyn Fn() -> bool,
     report: &mut RestoreReport,
 ) {
-    report.warnings.extend(warn_about_foreign(inputs));
+    report.warnings.push_each(ProblemId::FileAccess, warn_about_foreign(inputs));
     match retire_removal_note(inputs.destination.data_dir.absolute_path()) {
         Ok(note) => {
             report.steps.extend(note.map(|note| format!("rename Bitnami's removal note to {}", note.display())));
         }
-        Err(error) => report.warnings.push(format!("{error}; delete it, or Bitnami's start script deletes the data")),
+        Err(error) => report
+            .warnings
+            .push(ProblemId::OldData, format!("{error}; delete it, or Bitnami's start script deletes the data")),
     }
     let Some(old_dir) = new_dir.old_dir_path() else { return };
     let mut reason = explain_sides(&list_sides(&old_dir));
@@ -58,7 +63,7 @@ pub(super) fn settle(
         match discard(new_dir, &old_dir, should_continue) {
             Ok(()) => return report.steps.push(DELETE_STEP.to_owned()),
             Err(DeletionError { path, is_partly_deleted: true, reason }) => {
-                return report.warnings.push(format!(
+                return report.warnings.push(ProblemId::OldData, format!(
                     "the old data directory was only partly deleted: {reason}. The rest is in {}, and the next restore \
                      to this data directory deletes it",
                     path.display()
@@ -68,11 +73,17 @@ pub(super) fn settle(
         }
     }
     let kept = old_dir.display();
-    report.warnings.extend(reason.map(|reason| format!("the old data directory was kept as {kept}: {reason}")));
+    report.warnings.push_each(
+        ProblemId::OldData,
+        reason.map(|reason| format!("the old data directory was kept as {kept}: {reason}")),
+    );
     report.steps.push(describe_keep(&old_dir));
     if let Some(inside) = &inputs.snapshot_in_old_dir {
         let new_path = old_dir.join(inside);
-        report.warnings.push(format!("the snapshot moved with the old data directory to {}", new_path.display()));
+        report.warnings.push(
+            ProblemId::OldData,
+            format!("the snapshot moved with the old data directory to {}", new_path.display()),
+        );
     }
     report.replaced = Some(old_dir);
 }

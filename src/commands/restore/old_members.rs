@@ -5,13 +5,65 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::base::advice::shell_word;
 use crate::base::progress::NoProgress;
-use crate::member::{MemberInspection, find_nearby, inspect_member_dir, read_stored_members};
-use crate::snapshot::raft::BootstrapConfig;
+use crate::commands::risks::OldData;
+use crate::member::{Identity, MemberInspection, Peer, Traces, find_nearby, inspect_member_dir, read_stored_members};
+use crate::snapshot::raft::{BootstrapConfig, RESTORED_TERM};
 use crate::storage::disk::is_old_dir_name;
 use crate::storage::disk::side_dir::list_sides;
 
+use super::inputs::RestoreInputs;
 use super::options::DEFAULT_CLUSTER;
+
+/// The data on this machine with which the restored member has run before.
+#[derive(Default)]
+pub(super) struct OldMembers {
+    replaced: Option<MemberInspection>,
+    beside: Vec<MemberInspection>,
+    kept: Vec<MemberInspection>,
+}
+
+impl OldMembers {
+    /// `source` is the cluster of the restored data.
+    pub(super) fn find(inputs: &RestoreInputs<'_>, source: &Identity) -> Self {
+        let data_dir = inputs.destination.data_dir.absolute_path();
+        let beside = find_beside(data_dir, &inputs.options.bootstrap, source);
+        Self { replaced: inputs.replaced_member.clone(), beside, kept: find_kept(data_dir) }
+    }
+
+    /// Returns the data with which the member has run last: the replaced data, or else the newest beside it.
+    pub(super) fn last_used(&self) -> Option<&MemberInspection> {
+        self.replaced.as_ref().or_else(|| self.beside.iter().max_by_key(|old| old.revision_with_wal))
+    }
+
+    /// Returns all data that clients may have seen.
+    pub(super) fn served(&self) -> impl Iterator<Item = &MemberInspection> {
+        self.replaced.iter().chain(&self.kept).chain(&self.beside).filter(|member| has_served(member))
+    }
+}
+
+/// Returns false for restored data whose cluster has never had a leader, so that no client has seen it.
+fn has_served(member: &MemberInspection) -> bool {
+    // A restore writes one entry for each member, in the first term. A leader begins a later term.
+    member.applied_index != Some(member.members.len() as u64) || member.end_term > Some(RESTORED_TERM)
+}
+
+/// Returns the facts about a member from which risks follow, apart from its locks.
+pub(super) fn describe(member: &MemberInspection) -> OldData {
+    let revision = member.revision_with_wal.unwrap_or_default();
+    let name = member.name.clone().unwrap_or_default();
+    OldData {
+        place: format!("in {}", shell_word(&member.data_dir)),
+        identity: Identity::of_member(member),
+        own: own_urls(member).map(|urls| Peer { name, peer_urls: urls.to_vec() }),
+        revision,
+        has_keys: revision > 1 && has_served(member),
+        auth_enabled: member.auth_enabled,
+        traces: Traces::read(&member.data_dir),
+        ..OldData::default()
+    }
+}
 
 pub(super) fn inspect(dir: &Path) -> Option<MemberInspection> {
     inspect_member_dir(dir, None, false, &NoProgress).ok()
@@ -21,7 +73,7 @@ pub(super) fn inspect(dir: &Path) -> Option<MemberInspection> {
 /// directories in them and in the data directory.
 ///
 /// These directories count, because a repeated restore replaces only the result of the first attempt.
-pub(super) fn find_kept(data_dir: &Path) -> Vec<MemberInspection> {
+fn find_kept(data_dir: &Path) -> Vec<MemberInspection> {
     let (Some(name), Some(parent)) = (data_dir.file_name(), data_dir.parent()) else { return Vec::new() };
     let siblings = fs::read_dir(parent).into_iter().flatten().flatten();
     siblings
@@ -34,7 +86,9 @@ pub(super) fn find_kept(data_dir: &Path) -> Vec<MemberInspection> {
 
 /// Returns the data of this member beside `data_dir`. etcdutl replaces no directory, so operators are used to moving
 /// the old one away, or to restoring into a new one.
-pub(super) fn find_beside(data_dir: &Path, new: &BootstrapConfig) -> Vec<MemberInspection> {
+///
+/// A name such as `etcd-prod` alone proves nothing, because it can also belong to another cluster on this machine.
+fn find_beside(data_dir: &Path, new: &BootstrapConfig, source: &Identity) -> Vec<MemberInspection> {
     // All restores without flags have the default URL, so it identifies no member.
     let is_new_url = |url: &String| {
         new.initial_cluster != DEFAULT_CLUSTER && new.initial_advertise_peer_urls.split(',').any(|own| own == url)
@@ -46,7 +100,8 @@ pub(super) fn find_beside(data_dir: &Path, new: &BootstrapConfig) -> Vec<MemberI
     };
     let candidates = find_nearby(data_dir).into_iter().filter(|dir| is_moved_aside(dir, data_dir) || lists_member(dir));
     let is_own = |old: &MemberInspection| {
-        is_moved_aside(&old.data_dir, data_dir) || own_urls(old).is_some_and(|urls| urls.iter().any(is_new_url))
+        own_urls(old).is_some_and(|urls| urls.iter().any(is_new_url))
+            || (is_moved_aside(&old.data_dir, data_dir) && old.in_use.is_none() && describe(old).is_related(source))
     };
     candidates.filter_map(|dir| inspect(&dir)).filter(is_own).collect()
 }

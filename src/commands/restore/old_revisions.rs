@@ -1,39 +1,83 @@
-//! Refuses a restore whose cluster would start at a revision that clients have already seen.
+//! Chooses the new revision of a restore, so that its cluster repeats none that clients have already seen.
 //!
 //! Such clients would not notice that the data is older, and their watches would skip the next writes. The evidence is
 //! the replaced data directory, the old data around it, and the repository. An old WAL outside of its data directory is
 //! not seen.
+//!
+//! Members that are restored apart see different evidence, but must get the same revision. So they add the usual number,
+//! and refuse if that is not enough.
 
 use std::path::PathBuf;
 
 use super::inputs::RestoreInputs;
+use super::old_members::OldMembers;
+use super::options::{Bump, RestoreOptions};
 use super::plan::RestorePlan;
 use crate::base::advice::shell_word;
+use crate::base::clock::now_millis;
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
-use crate::base::option::{BUMP_REVISION, INITIAL_CLUSTER_TOKEN};
+use crate::base::option::BUMP_REVISION;
 use crate::member::MemberInspection;
-use crate::snapshot::raft::RESTORED_TERM;
+use crate::repository::SeenRevision;
+use crate::snapshot::raft::derive_membership;
 use crate::snapshot::schema::USUAL_BUMP;
 
-/// Returns an error unless the new revision is above all that clients are known to have seen. `inputs` is `None` for an
-/// export, which replaces no member.
-pub(super) fn check_bump(plan: &RestorePlan<'_>, inputs: Option<&RestoreInputs<'_>>) -> Result<()> {
-    let Some(to) = plan.bumped_revision else { return inputs.map_or(Ok(()), |inputs| check_cluster_id(plan, inputs)) };
-    let (from, (seen, path)) = (plan.revision, find_highest(plan, inputs, to));
+/// Revisions for each millisecond since 1970. A cluster that writes less on average never catches up with the clock.
+const REVISIONS_PER_MILLISECOND: i64 = 10;
+/// Some JSON libraries round from 10^14 on. Only a wrong clock gives a floor above this one.
+const MAX_FLOOR: i64 = 90_000_000_000_000;
+
+/// Returns the revision of a recovered cluster, whose clients have `seen` a revision.
+pub fn raise_revision(seen: i64) -> i64 {
+    seen.saturating_add(USUAL_BUMP).max(clock_floor())
+}
+
+/// Returns a revision above those of all earlier restores, even if their disks are lost.
+fn clock_floor() -> i64 {
+    let floor = now_millis().cast_signed().saturating_mul(REVISIONS_PER_MILLISECOND);
+    if floor > MAX_FLOOR { 0 } else { floor }
+}
+
+/// Returns what is added to `revision`. `seen` is the highest revision in the source and its repository. `old` is `None`
+/// for an export, which must give the same file each time.
+pub(super) fn choose_bump(options: &RestoreOptions, revision: i64, seen: i64, old: Option<&OldMembers>) -> Option<u64> {
+    let above = |seen: i64| round_up_bump(seen.saturating_sub(revision));
+    let chosen = match (options.bump, old) {
+        (Bump::Off, _) => return None,
+        (Bump::By(number), _) => return Some(number),
+        (Bump::Chosen, _) if has_several_members(options) => USUAL_BUMP,
+        (Bump::Chosen, None) => above(seen),
+        (Bump::Chosen, Some(old)) => {
+            let seen = old.served().filter_map(|member| member.revision_with_wal).fold(seen, i64::max);
+            above(seen).max(clock_floor().saturating_sub(revision))
+        }
+    };
+    Some(chosen.unsigned_abs())
+}
+
+pub(super) fn has_several_members(options: &RestoreOptions) -> bool {
+    derive_membership(&options.bootstrap).is_ok_and(|membership| membership.members.len() > 1)
+}
+
+/// Returns an error unless the new revision is above all that clients are known to have seen.
+pub(super) fn check_bump(plan: &RestorePlan<'_>, repository: Option<&SeenRevision>) -> Result<()> {
+    let Some(to) = plan.bumped_revision.filter(|_| !plan.options.is_inner) else { return Ok(()) };
+    let (from, (seen, path)) = (plan.revision, find_highest(plan, repository, to));
     let enough = round_up_bump(seen.saturating_sub(from));
     // The cluster has gone on after the evidence. So the default must leave room, and not only reach a higher revision.
     if to > seen && (to - from != USUAL_BUMP || enough == USUAL_BUMP) {
         return Ok(());
     }
-    let option = BUMP_REVISION.number(enough);
-    let advice = match inputs {
-        None => format!("Export with {option}"),
-        Some(_) if plan.membership.members.len() == 1 => format!("Restore with {option}"),
-        Some(_) => format!(
-            "Restore every member with {option}. To bring only this member back into a running cluster, use \
-             'dcos-etcdctl replace-member'"
-        ),
+    let advice = if plan.membership.members.len() == 1 {
+        format!("Omit {BUMP_REVISION}, and a high enough revision is chosen")
+    } else {
+        format!(
+            "Restore every member with {}. That number holds only for this restore, so let a script use \
+             'dcos-etcdctl recover', which chooses it each time. To bring only this member back into a running cluster, \
+             use 'dcos-etcdctl replace-member'",
+            BUMP_REVISION.number(enough)
+        )
     };
     Err(Error::invalid_argument(format!(
         "{} has revisions up to {seen}, so raising the revision from {from} to {to} is not enough: clients would not \
@@ -43,45 +87,17 @@ pub(super) fn check_bump(plan: &RestorePlan<'_>, inputs: Option<&RestoreInputs<'
 }
 
 /// Returns the highest revision that clients have seen, and the place that shows it. `to` is the new revision.
-fn find_highest(plan: &RestorePlan<'_>, inputs: Option<&RestoreInputs<'_>>, to: i64) -> (i64, PathBuf) {
+fn find_highest(plan: &RestorePlan<'_>, repository: Option<&SeenRevision>, to: i64) -> (i64, PathBuf) {
     let new_id = Some(hex_id(plan.membership.cluster_id));
     // The id of a cluster depends on its data. So with this id and revision, clients have seen just the restored data.
     let is_same = |member: &MemberInspection| member.cluster_id == new_id && member.revision_with_wal == Some(to);
-    let members = inputs
-        .into_iter()
-        .flat_map(|inputs| inputs.replaced_member.iter().chain(&inputs.kept_members).chain(&inputs.members_beside));
-    let local = members
-        .filter(|member| has_served(member) && !is_same(member))
-        .filter_map(|member| Some((member.revision_with_wal?, member.data_dir.clone())));
+    let members = plan.old_members.served().filter(|member| !is_same(member));
+    let local = members.filter_map(|member| Some((member.revision_with_wal?, member.data_dir.clone())));
     // A member that is restored late joins the cluster which has made the newest revisions.
-    let repository = plan.options.repository_revision.iter().filter(|seen| seen.waiting_cluster != new_id);
+    let repository = repository.filter(|seen| seen.waiting_cluster != new_id);
     let own = (plan.snapshot.contents().current_revision(), plan.source.path());
     let others = local.chain(repository.map(|seen| (seen.revision, seen.path.clone())));
     others.fold(own, |highest, other| if other.0 > highest.0 { other } else { highest })
-}
-
-/// Returns false for restored data whose cluster has never had a leader, so that no client has seen it.
-fn has_served(member: &MemberInspection) -> bool {
-    // A restore writes one entry for each member, in the first term. A leader begins a later term.
-    member.applied_index != Some(member.members.len() as u64) || member.end_term > Some(RESTORED_TERM)
-}
-
-/// Refuses an exact copy with the id of the replaced cluster, if that cluster has taken writes. A member that the
-/// operator misses would join the restored ones with its other data.
-fn check_cluster_id(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Result<()> {
-    let is_repeated = |old: &MemberInspection| {
-        old.cluster_id == Some(hex_id(plan.membership.cluster_id)) && old.revision_with_wal > Some(plan.revision)
-    };
-    if plan.membership.members.len() == 1 || !inputs.old_member().is_some_and(is_repeated) {
-        return Ok(());
-    }
-    Err(Error::invalid_argument(format!(
-        "this data was restored in {} before, and the cluster has taken writes since. The same restore gives the same \
-         cluster id, so a member that you miss would join with its other data. Nothing was changed. On every member, \
-         omit {}, or pass a new {INITIAL_CLUSTER_TOKEN}",
-        shell_word(&plan.options.data_dir),
-        BUMP_REVISION.number(0)
-    )))
 }
 
 /// Returns a warning if the replaced data can't show whether the new revision is high enough.

@@ -10,18 +10,19 @@ use std::path::Path;
 
 use super::inputs::{RestoreInputs, canonical_path};
 use super::options::{DEFAULT_WAL_DIR, RestoreOptions};
+use super::plan::RestorePlan;
 use crate::base::advice::shell_word;
 use crate::base::clock::{format_stamp, now_seconds};
 use crate::base::error::Error;
 use crate::base::option::{DATA_DIR, WAL_DIR};
-use crate::base::risk::{self, Risk};
+use crate::base::problem::{Problem, ProblemId};
 use crate::member::{find_member_lock, has_data, has_member};
 use crate::storage::disk::{PinnedDir, list_content};
 
 /// Finds old data without a WAL, if the options name no WAL directory.
-pub(super) fn check_missing(inputs: &RestoreInputs<'_>) -> Option<Risk> {
+pub(super) fn check_missing(plan: &RestorePlan<'_>, inputs: &RestoreInputs<'_>) -> Option<Problem> {
     let data_dir = &inputs.options.data_dir;
-    let old_dir = if has_member(data_dir) { data_dir } else { &inputs.old_member()?.data_dir };
+    let old_dir = if has_member(data_dir) { data_dir } else { &plan.old_members.last_used()?.data_dir };
     let has_database = || old_dir.join("member/snap").exists() && has_data(old_dir);
     (inputs.options.wal_dir.is_none() && lacks_wal(old_dir) && has_database()).then(|| {
         let message = format!(
@@ -32,7 +33,7 @@ pub(super) fn check_missing(inputs: &RestoreInputs<'_>) -> Option<Risk> {
             advise_move("WAL_DIR", old_dir),
             WAL_DIR.text("WAL_DIR")
         );
-        Risk::new(risk::WAL_ELSEWHERE, message)
+        Problem::risk(ProblemId::WalElsewhere, message)
     })
 }
 

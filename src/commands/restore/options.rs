@@ -8,8 +8,6 @@ use crate::base::error::{Error, Result};
 use crate::base::option::{EXCLUDE_PREFIX, PREFIX, REVISION};
 use crate::base::risk::Accepted;
 use crate::member::SalvageOptions;
-use crate::repository::SeenRevision;
-use crate::repository::timeline::Sharing;
 use crate::snapshot::raft::BootstrapConfig;
 use crate::snapshot::verify::DatabaseSummary;
 use crate::storage::encryption::Identities;
@@ -33,8 +31,21 @@ pub enum OldDirPolicy {
     Discard,
 }
 
+/// How much is added to the restored revision, so that clients don't see lower revisions than before the restore. All
+/// revisions up to the new one are marked as compacted, so that etcd cancels old watches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Bump {
+    /// The restore chooses the number.
+    Chosen,
+    /// The user has given it.
+    By(u64),
+    /// The result is an exact copy.
+    Off,
+}
+
 /// Options of a restore. They include all options of `etcdutl snapshot restore`.
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct RestoreOptions {
     /// `--at`: a Unix time in seconds, or [`LATEST`](crate::repository::LATEST).
     pub at: Option<u64>,
@@ -58,16 +69,12 @@ pub struct RestoreOptions {
     /// Name of the restored member, and the members of the new cluster. Its token begins with the one that is given
     /// here, and ends with a hash of the data.
     pub bootstrap: BootstrapConfig,
-    /// `--bump-revision`: number that is added to the restored revision, so that clients don't see lower revisions than
-    /// before the restore. All revisions up to the new one are marked as compacted, so that etcd cancels old watches.
-    /// `None` gives an exact copy.
-    pub bump_revision: Option<u64>,
+    /// `--bump-revision`.
+    pub bump: Bump,
     /// `--accept`: the risks that don't stop the restore.
     pub accepted: Accepted,
-    /// The highest revision in the repository of the snapshot, which the new revision must exceed.
-    pub repository_revision: Option<SeenRevision>,
-    /// `Some` if a second cluster has written to that repository.
-    pub sharing: Option<Sharing>,
+    /// True for a step of a drill or a recovery. That command has judged the data and the place, so no risk stops this one.
+    pub is_inner: bool,
     /// `--skip-hash-check`: accepts a database that has no SHA-256 at its end, or a wrong one.
     pub skip_hash_check: bool,
     /// `--salvage`: saves what is left of a damaged data directory.
@@ -92,16 +99,28 @@ impl RestoreOptions {
             owner: None,
             wal_dir: None,
             bootstrap,
-            bump_revision: None,
+            bump: Bump::Off,
             accepted: Accepted::default(),
-            repository_revision: None,
-            sharing: None,
+            is_inner: false,
             skip_hash_check: false,
             salvage: None,
             identities: Identities::default(),
             rewrite: RewriteOptions::default(),
             dry_run: false,
         }
+    }
+
+    /// Returns the options for a second attempt, if the verified `contents` need a repair that these options lack. etcd
+    /// crashes when a client writes to a key whose lease is missing.
+    pub(super) fn with_repair(&self, contents: &DatabaseSummary) -> Option<Self> {
+        let ResetOptions { drop_leases, drop_missing_leases, .. } = self.rewrite.removals;
+        (contents.keys_with_missing_lease > 0 && self.bump != Bump::Off && !drop_leases && !drop_missing_leases).then(
+            || {
+                let mut options = self.clone();
+                options.rewrite.removals.drop_missing_leases = true;
+                options
+            },
+        )
     }
 
     /// Returns the value of `--wal-dir`, or the path of `member/wal` in the data directory.
@@ -155,6 +174,8 @@ pub struct ResetOptions {
     pub disable_auth: bool,
     /// `--drop-leases`: removes all leases. Keys that had a lease are kept, and no longer expire.
     pub drop_leases: bool,
+    /// Detaches the keys whose lease is missing. A restore sets this itself, once it has found such keys.
+    pub drop_missing_leases: bool,
 }
 
 impl RewriteOptions {
@@ -174,7 +195,11 @@ impl RewriteOptions {
     /// Returns true if the options change so much that a new database must be written. If it returns false, the
     /// snapshot's database is copied and a few pages are changed. This is enough for `--disable-auth`.
     pub(super) fn needs_new_database(&self) -> bool {
-        self.revision.is_some() || self.has_key_filter() || self.compact || self.removals.drop_leases
+        self.revision.is_some()
+            || self.has_key_filter()
+            || self.compact
+            || self.removals.drop_leases
+            || self.removals.drop_missing_leases
     }
 
     /// Returns true if `--prefix` or `--exclude-prefix` is given.
@@ -283,7 +308,7 @@ mod tests {
 
     #[test]
     fn changes_of_small_buckets_need_no_new_database() {
-        let small = ResetOptions { disable_auth: true, drop_leases: false };
+        let small = ResetOptions { disable_auth: true, ..ResetOptions::default() };
         assert!(!RewriteOptions { removals: small, ..RewriteOptions::default() }.needs_new_database());
         for large in [
             at(1),

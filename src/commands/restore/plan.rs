@@ -16,11 +16,16 @@ use super::cluster_token::new_token;
 use super::content::Content;
 use super::database::Database;
 use super::database_patch;
+use super::inputs::RestoreInputs;
 use super::leased::Leased;
+use super::old_members::OldMembers;
+use super::old_revisions::{check_bump, choose_bump};
 use super::options::RestoreOptions;
+use super::review::describe_new;
 use super::rewrite::RewriteOutcome;
-use crate::repository::Source;
+use crate::commands::risks::NewData;
 use crate::repository::changes::BuiltDatabaseFacts;
+use crate::repository::{SeenRevision, Source};
 use crate::snapshot::schema::buckets;
 
 /// The changes that turn a snapshot into the database of a restored member.
@@ -39,19 +44,33 @@ pub(super) struct RestorePlan<'p> {
     /// The revision after `--bump-revision`, or `None` without this option.
     pub(super) bumped_revision: Option<i64>,
     pub(super) leased: Leased,
+    /// The facts about the data from which risks follow.
+    pub(super) new_data: NewData,
+    pub(super) old_members: OldMembers,
     /// The new content of the buckets that the restore replaces, and the entry that `--bump-revision` appends.
     changes: DatabasePatch,
 }
 
 impl<'p> RestorePlan<'p> {
-    pub(super) fn new(source: &'p Source, options: &'p RestoreOptions, database: &'p Database) -> Result<Self> {
+    /// Also refuses a new revision that is too low. `inputs` is `None` for an export. `highest` is that of the repository.
+    pub(super) fn new(
+        source: &'p Source,
+        options: &'p RestoreOptions,
+        database: &'p Database,
+        inputs: Option<&RestoreInputs<'_>>,
+        highest: Option<&SeenRevision>,
+    ) -> Result<Self> {
         let (snapshot, built) = (&database.snapshot, database.built.as_ref());
-        let cluster_token = new_token(source, options, snapshot);
+        let revision = options.rewrite.target_revision(snapshot.contents())?;
+        let new_data = snapshot.confirm(describe_new(snapshot, source.manifest(snapshot), revision))?;
+        let old_members =
+            inputs.filter(|_| !options.is_inner).map(|inputs| OldMembers::find(inputs, &new_data.identity));
+        let seen = snapshot.contents().current_revision().max(highest.map_or(0, |highest| highest.revision));
+        let bump = choose_bump(options, revision, seen, old_members.as_ref());
+        let bumped_revision = bump.map(|by| database_patch::bump_revision(revision, by)).transpose()?;
+        let cluster_token = new_token(source, options, snapshot, bump);
         let bootstrap = BootstrapConfig { initial_cluster_token: cluster_token.clone(), ..options.bootstrap.clone() };
         let membership = derive_membership(&bootstrap)?;
-        let revision = options.rewrite.target_revision(snapshot.contents())?;
-        let bumped_revision =
-            options.bump_revision.map(|by| database_patch::bump_revision(revision, by)).transpose()?;
         let changes = database_patch::plan_patch(
             snapshot.database(),
             snapshot.contents(),
@@ -61,7 +80,7 @@ impl<'p> RestorePlan<'p> {
         )
         .map_err(|error| read_error(error, &source.path()))?;
         let leased = snapshot.confirm(Leased::read(snapshot, &options.rewrite, revision))?;
-        Ok(Self {
+        let plan = Self {
             source,
             options,
             snapshot,
@@ -71,8 +90,12 @@ impl<'p> RestorePlan<'p> {
             revision,
             bumped_revision,
             leased,
+            new_data,
+            old_members: old_members.unwrap_or_default(),
             changes,
-        })
+        };
+        check_bump(&plan, highest)?;
+        Ok(plan)
     }
 
     /// Leaves the members to the program that restores the database. `etcdctl` 3.4 would keep them next to its own.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use crate::base::hex::hex_id;
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::size::format_size;
 use crate::repository::Source;
 use crate::repository::changes::BuiltDatabaseFacts;
@@ -87,7 +88,8 @@ pub struct RestoreReport {
     /// Descriptions of the steps that changed the restored content, for example dropped keys or a higher revision.
     pub changes: Vec<String>,
     /// Warnings about the restored data or the old data directory. The restore is successful in spite of them.
-    pub warnings: Vec<String>,
+    #[serde(rename = "problems")]
+    pub warnings: Problems,
     /// True if recorded changes were added to a backup. Then `path` is the repository.
     pub has_recorded_changes: bool,
     /// The time that chooses the same history for the other members, together with the revision.
@@ -133,9 +135,9 @@ impl NewDatabaseReport {
 /// Builds the report of the restore `plan`. `rewritten` describes the new database, or is `None` if the database of the
 /// snapshot was copied.
 pub(super) fn build_report(
-    inputs: &RestoreInputs<'_>,
     plan: &RestorePlan<'_>,
     rewritten: Option<&RewriteOutcome>,
+    warnings: Problems,
 ) -> RestoreReport {
     let RestorePlan { options, snapshot, membership, .. } = plan;
     let verified = snapshot.report();
@@ -160,7 +162,7 @@ pub(super) fn build_report(
         dry_run: options.dry_run,
         steps: describe_steps(plan, rewritten),
         changes: list_changes(plan, rewritten),
-        warnings: list_warnings(plan, Some(inputs), rewritten),
+        warnings,
         has_recorded_changes: plan.built.is_some(),
         history_at: None,
         data_time: verified.manifest.filter(|_| is_whole_file).map(|manifest| manifest.created_at),
@@ -175,16 +177,12 @@ pub(super) fn list_warnings(
     plan: &RestorePlan<'_>,
     inputs: Option<&RestoreInputs<'_>>,
     rewritten: Option<&RewriteOutcome>,
-) -> Vec<String> {
+) -> Problems {
     let snapshot = plan.snapshot;
-    // The report of a salvage that is not exact is a risk, and so is an unread WAL.
-    let exact = snapshot.salvage().filter(|salvage| salvage.is_exact);
-    let mut warnings = Vec::from_iter(exact.map(|salvage| salvage.describe(&plan.source.path())));
-    warnings.extend(snapshot.warn_about_file().into_iter().filter(|warning| Some(warning) != snapshot.unread_wal()));
-    warnings.extend(plan.content().warnings(rewritten));
+    let mut warnings = snapshot.warn_about_file().and(plan.content().warnings(rewritten));
     warnings.extend(plan.content().rollback_warning(rewritten));
     warnings.extend(inputs.into_iter().flat_map(|inputs| warn_about_members(plan, inputs)));
-    warnings.extend(inputs.and_then(|inputs| warn_about_unread(plan, inputs)));
+    warnings.push_each(ProblemId::RevisionUnchecked, inputs.and_then(|inputs| warn_about_unread(plan, inputs)));
     warnings.extend(warn_about_quota(rewritten.map_or(snapshot.database_size(), |outcome| outcome.size)));
     warnings.extend(warn_about_changes(plan.source, plan.built, &plan.options.rewrite));
     warnings
@@ -200,22 +198,23 @@ pub(super) fn warn_about_changes(
     source: &Source,
     built: Option<&BuiltDatabaseFacts>,
     options: &RewriteOptions,
-) -> Vec<String> {
-    let (Source::BackupWithChanges(composite), Some(built)) = (source, built) else { return Vec::new() };
-    built.warnings(options.removals.drop_leases).into_iter().chain(composite.unproven_warning(built)).collect()
+) -> Problems {
+    let (Source::BackupWithChanges(composite), Some(built)) = (source, built) else { return Problems::default() };
+    built.warnings(options.removals.drop_leases).and(composite.unproven_warning(built))
 }
 
 /// Returns a warning if the database is too large for etcd's default quota. The new cluster would then reject all
 /// writes until a higher quota is set.
-pub(super) fn warn_about_quota(database_size: u64) -> Option<String> {
+pub(super) fn warn_about_quota(database_size: u64) -> Option<Problem> {
     let quota = DEFAULT_QUOTA.cast_unsigned();
     (database_size > quota).then(|| {
-        format!(
+        let message = format!(
             "the database has {}, and etcd rejects writes above its default quota of {}: start every member with a \
              larger --quota-backend-bytes, as before",
             format_size(database_size),
             format_size(quota)
-        )
+        );
+        Problem::new(ProblemId::QuotaExceeded, message)
     })
 }
 
@@ -317,6 +316,8 @@ fn describe_dropped(options: &RewriteOptions, outcome: &RewriteOutcome) -> Vec<S
             "drop all leases (leases: {}, versions with a lease: {})",
             counts.leases_dropped, counts.unleased
         ));
+    } else if counts.unleased > 0 {
+        steps.push(format!("detach the keys whose lease is missing (versions: {})", counts.unleased));
     }
     steps
 }
@@ -335,7 +336,7 @@ mod tests {
     #[test]
     fn warns_above_default_quota() {
         assert_eq!(warn_about_quota(2 << 30), None);
-        let warning = warn_about_quota(3 << 30).unwrap();
+        let warning = warn_about_quota(3 << 30).unwrap().message;
         assert!(
             warning.starts_with("the database has 3.2 GB, and etcd rejects writes above its default quota of 2.1 GB")
         );

@@ -18,7 +18,7 @@
 //! Only keys have revisions. So `--revision` does not change leases, users and roles: they are restored as they are in
 //! the snapshot. Only the leases that have ended since are added, see `leased`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{Seek, Write};
 use std::ops::ControlFlow;
@@ -137,6 +137,8 @@ pub(super) struct RewriteInputs<'j, R> {
     pub(super) revision: i64,
     /// True if all restored revisions are marked as compacted.
     pub(super) is_history_compacted: bool,
+    /// The leases from which their keys are detached.
+    pub(super) missing_leases: &'j BTreeSet<i64>,
     /// Changes that every restore makes to the database, for example the list of new members.
     pub(super) changes: &'j DatabasePatch,
     /// Path of the new database or of its directory, for error messages.
@@ -359,7 +361,7 @@ impl<R: ReadAt, W: Write + Seek> DatabaseRewriter<'_, R, W> {
         self.counts.key_versions_written += u64::from(!kv.key.is_empty());
         self.last_written_revision = at.revision.main;
         self.counts.versions_written += 1;
-        if rewrite.removals.drop_leases && kv.lease != 0 {
+        if kv.lease != 0 && (rewrite.removals.drop_leases || self.inputs.missing_leases.contains(&kv.lease)) {
             self.counts.unleased += 1;
             let mut without_lease = Vec::with_capacity(entry.value.len());
             KeyValue { lease: 0, ..kv }.encode(&mut without_lease);

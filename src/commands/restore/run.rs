@@ -1,27 +1,28 @@
 //! Runs the steps of a restore. Most steps need the result of the step before, so that no check can be left out.
 
-use super::database::{Database, stage_database, verify_database};
+use super::database::{stage_database, verify_database};
 use super::free_space::check_free_space;
 use super::inputs::{RestoreDestination, RestoreInputs};
 use super::old_dir::{self, describe_copy};
-use super::old_revisions::check_bump;
 use super::options::RestoreOptions;
 use super::plan::RestorePlan;
 use super::report::{RestoreReport, build_report};
+use super::review::review;
 use super::rewrite::RewriteOutcome;
-use super::risks;
 use super::staged_member::{MoveHooks, StagedMember};
 use crate::base::error::Result;
+use crate::base::problem::ProblemId;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::timing::timed;
 use crate::member::verify_member_files;
-use crate::repository::Source;
+use crate::repository::{Findings, Source};
 use crate::snapshot::raft::{snap, wal};
 
 /// Restores `source` to `destination`, which must be the result of checking the directories in `options`. Calls
 /// `move_hooks` before and after the new directory is moved into place.
 pub(super) fn restore_source(
     source: &Source,
+    found: Findings<'_>,
     destination: &RestoreDestination,
     options: &RestoreOptions,
     progress: &dyn Progress,
@@ -30,42 +31,39 @@ pub(super) fn restore_source(
     let inputs = RestoreInputs::new(source, destination, options);
     let inputs =
         timed!("checking the destination", inputs.and_then(|inputs| check_free_space(&inputs).map(|()| inputs)))?;
-    if options.dry_run {
-        return timed!("the dry run", simulate(&inputs, progress));
+    let create = || timed!("creating the new directory", StagedMember::create(&inputs));
+    let staged = (!options.dry_run).then(create).transpose()?;
+    let database = match &staged {
+        Some(staged) => timed!("copying and verifying the snapshot", stage_database(staged, progress))?,
+        None => timed!("verifying the snapshot", verify_database(&inputs, progress))?,
+    };
+    if let Some(options) = options.with_repair(database.snapshot.contents()) {
+        drop((staged, database));
+        return restore_source(source, found, destination, &options, progress, move_hooks);
     }
-    let staged = timed!("creating the new directory", StagedMember::create(&inputs))?;
-    let database = timed!("copying and verifying the snapshot", stage_database(&staged, progress))?;
-    let written = timed!("writing the member", write_member(staged, &database, progress))?;
-    let checked = timed!("verifying the new files", verify_member(written, progress))?;
+    let plan = RestorePlan::new(source, options, &database, Some(&inputs), found.highest)?;
+    let Some(staged) = staged else { return timed!("the dry run", simulate(&inputs, &plan, found, progress)) };
+    let written = timed!("writing the member", write_member(staged, plan, progress))?;
+    let checked = timed!("verifying the new files", verify_member(written, found, progress))?;
     timed!("moving the directory into place", commit(checked, move_hooks, progress))
 }
 
 /// Simulates a restore (`--dry-run`), and returns its report. The destination is not changed.
-fn simulate(inputs: &RestoreInputs<'_>, progress: &dyn Progress) -> Result<RestoreReport> {
-    let database = verify_database(inputs, progress)?;
-    let plan = RestorePlan::new(inputs.source, inputs.options, &database)?;
-    check_bump(&plan, Some(inputs))?;
-    let rewritten = database.snapshot.confirm(plan.simulate(progress))?;
-    let mut report = review(inputs, &plan, rewritten.as_ref(), progress)?;
+fn simulate(
+    inputs: &RestoreInputs<'_>,
+    plan: &RestorePlan<'_>,
+    found: Findings<'_>,
+    progress: &dyn Progress,
+) -> Result<RestoreReport> {
+    let rewritten = plan.snapshot.confirm(plan.simulate(progress))?;
+    let problems = review(plan, Some(inputs), rewritten.as_ref(), found, progress)?;
+    let mut report = build_report(plan, rewritten.as_ref(), problems);
     old_dir::predict(inputs, &mut report);
     // This is no error, because operators often make the dry run without `sudo`.
     if let Err(error) = inputs.destination.check_access() {
         let advice = "run it as a user who may write there, or choose another directory";
-        report.warnings.push(format!("the real restore would fail: {error}; {advice}"));
+        report.warnings.push(ProblemId::FileAccess, format!("the real restore would fail: {error}; {advice}"));
     }
-    Ok(report)
-}
-
-/// Returns the report, unless the restore has a risk that is not accepted.
-fn review(
-    inputs: &RestoreInputs<'_>,
-    plan: &RestorePlan<'_>,
-    rewritten: Option<&RewriteOutcome>,
-    progress: &dyn Progress,
-) -> Result<RestoreReport> {
-    let accepted = risks::check(plan, Some(inputs), rewritten, progress)?;
-    let mut report = build_report(inputs, plan, rewritten);
-    report.warnings.splice(..0, accepted);
     Ok(report)
 }
 
@@ -80,14 +78,13 @@ struct WrittenMember<'p> {
 /// Replaces the members of the old cluster in the database, and writes the `.snap` file and the WAL.
 fn write_member<'p>(
     staged: StagedMember<'p>,
-    database: &'p Database,
+    plan: RestorePlan<'p>,
     progress: &dyn Progress,
 ) -> Result<WrittenMember<'p>> {
-    let plan = RestorePlan::new(staged.inputs.source, staged.inputs.options, database)?;
-    check_bump(&plan, Some(staged.inputs))?;
     let snap_dir = staged.pinned_path().join("member/snap");
     let written = plan.write_database(&staged.database_file, &snap_dir.join("db"), progress);
-    let rewritten = database.snapshot.confirm(written)?;
+    let rewritten = plan.snapshot.confirm(written)?;
+    plan.new_data.identity.write_note(&staged.pinned_path())?;
     snap::write_snap(&snap_dir, &plan.membership)?;
     wal::write_wal(&staged.wal_path, &plan.membership)?;
     Ok(WrittenMember { staged, plan, rewritten })
@@ -100,11 +97,16 @@ struct VerifiedMember<'d> {
 }
 
 /// Reads the files of the new member again. Returns an error if they differ from those that a restore writes.
-fn verify_member<'p>(written: WrittenMember<'p>, progress: &dyn Progress) -> Result<VerifiedMember<'p>> {
+fn verify_member<'p>(
+    written: WrittenMember<'p>,
+    found: Findings<'_>,
+    progress: &dyn Progress,
+) -> Result<VerifiedMember<'p>> {
     let WrittenMember { staged, plan, rewritten } = written;
     let defects = verify_member_files(&staged.pinned_path(), &staged.wal_path, &plan.membership)?;
     plan.options.reject_defects(defects)?;
-    Ok(VerifiedMember { report: review(staged.inputs, &plan, rewritten.as_ref(), progress)?, staged })
+    let problems = review(&plan, Some(staged.inputs), rewritten.as_ref(), found, progress)?;
+    Ok(VerifiedMember { report: build_report(&plan, rewritten.as_ref(), problems), staged })
 }
 
 /// Moves the new member to the data directory, and keeps or deletes the old data directory.
@@ -177,11 +179,11 @@ mod tests {
     #[test]
     fn cancellation_is_ignored_after_the_swap() {
         let (report, calls, names) = cancel_after_swap(OldDirPolicy::Refuse, 0);
-        assert_eq!((report.warnings, calls, names), (Vec::new(), 0, vec!["data".to_owned()]));
+        assert_eq!((report.warnings.messages(), calls, names), (Vec::new(), 0, vec!["data".to_owned()]));
 
         let (report, calls, names) = cancel_after_swap(OldDirPolicy::Keep, 0);
         let kept = report.replaced.unwrap().file_name().unwrap().to_str().unwrap().to_owned();
-        assert_eq!((report.warnings, calls, names), (Vec::new(), 0, vec!["data".to_owned(), kept]));
+        assert_eq!((report.warnings.messages(), calls, names), (Vec::new(), 0, vec!["data".to_owned(), kept]));
     }
 
     #[test]
@@ -190,7 +192,7 @@ mod tests {
 
         let kept = report.replaced.unwrap();
         let warning = format!("the old data directory was kept as {}: the deletion was cancelled", kept.display());
-        assert_eq!((report.warnings, calls), (vec![warning], 1));
+        assert_eq!((report.warnings.messages(), calls), (vec![warning], 1));
         assert_eq!(names, ["data", kept.file_name().unwrap().to_str().unwrap()]);
     }
 
@@ -199,7 +201,7 @@ mod tests {
         let (report, calls, names) = cancel_after_swap(OldDirPolicy::Discard, 2);
 
         assert_eq!((report.replaced, calls), (None, 3));
-        let [warning] = &report.warnings[..] else { panic!("{:?}", report.warnings) };
+        let [warning] = &report.warnings.messages()[..] else { panic!("{:?}", report.warnings) };
         assert!(
             warning.starts_with(
                 "the old data directory was only partly deleted: the deletion was cancelled. The rest is in "

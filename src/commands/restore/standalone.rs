@@ -10,15 +10,16 @@ use super::database::Database;
 use super::free_space::check_space;
 use super::from::options_for;
 use super::leased::LeasedKeys;
-use super::old_revisions::check_bump;
-use super::options::RestoreOptions;
+use super::options::{Bump, RestoreOptions};
 use super::plan::RestorePlan;
-use super::report::{list_changes, list_warnings};
+use super::report::list_changes;
+use super::review::review;
 use super::rewrite::RewriteOutcome;
-use super::risks;
 use crate::base::error::{Error, Result};
+use crate::base::option::Choice;
+use crate::base::problem::Problems;
 use crate::base::progress::Progress;
-use crate::repository::{Policy, Request, Selection, Source, choose};
+use crate::repository::{Findings, Policy, Request, Selection, Source, choose};
 use crate::snapshot::file::{Manifest, Salvage};
 use crate::storage::Location;
 
@@ -43,7 +44,8 @@ pub struct Standalone {
     /// How the data differs from that of the source.
     pub changes: Vec<String>,
     /// Warnings about the choice of the data, and about its content.
-    pub warnings: Vec<String>,
+    #[serde(rename = "problems")]
+    pub warnings: Problems,
     /// `Some` if the data was saved from a damaged member.
     pub salvage: Option<Salvage>,
     /// The keys that have a lease, by prefix.
@@ -59,26 +61,21 @@ pub fn write_standalone(
     progress: &dyn Progress,
 ) -> Result<Standalone> {
     options.validate()?;
-    let selection = Selection { at: options.at, revision: options.rewrite.revision, ..Selection::default() };
-    let policy = Policy::Member { raises_revision: options.bump_revision.is_some(), verb: "pass", peers: None };
+    let selection = Selection { at: options.at, revision: options.rewrite.revision, choice: Choice::WRITTEN };
+    let policy = Policy::Member { raises_revision: options.bump != Bump::Off, verb: "pass", peers: None };
     let request =
         Request { location, selection, identities: &options.identities, policy, salvage: options.salvage.as_ref() };
-    let chosen = choose(request, progress, |source, found| {
-        let options = RestoreOptions { repository_revision: found.highest.cloned(), ..options_for(&source, options) };
-        write(&source, target, &options, progress)
-    })?;
-    let mut written = chosen.value;
-    written.warnings.extend(chosen.warnings);
-    Ok(written)
+    let consume = |source, found: Findings<'_>| write(&source, found, target, &options_for(&source, options), progress);
+    Ok(choose(request, progress, consume)?.value)
 }
 
-/// Returns the revision of the source too.
 fn write(
     source: &Source,
+    found: Findings<'_>,
     target: Option<(&File, &Path)>,
     options: &RestoreOptions,
     progress: &dyn Progress,
-) -> Result<(i64, Standalone)> {
+) -> Result<Standalone> {
     if let Some((mut file, dir)) = target {
         // Another backup may have been tried before.
         file.set_len(0).and_then(|()| file.rewind()).map_err(Error::io("writing", &options.data_dir))?;
@@ -92,30 +89,27 @@ fn write(
         Some((file, _)) if !options.rewrite.needs_new_database() => Database::copy(source, options, file, progress)?,
         _ => Database::open(source, options, progress)?,
     };
-    let mut plan = RestorePlan::new(source, options, &database)?;
-    check_bump(&plan, None)?;
+    if let Some(options) = options.with_repair(database.snapshot.contents()) {
+        drop(database);
+        return write(source, found, target, &options, progress);
+    }
+    let mut plan = RestorePlan::new(source, options, &database, None, found.highest)?;
     plan.drop_members();
     let outcome = match target {
         Some((file, _)) => plan.write_database(file, &options.data_dir, progress),
         None => plan.simulate(progress),
     };
     let (snapshot, outcome) = (&database.snapshot, database.snapshot.confirm(outcome)?);
-    let accepted = risks::check(&plan, None, outcome.as_ref(), progress)?;
-    let manifest = match source {
-        Source::BackupWithChanges(composite) => composite.backup.manifest(),
-        _ => snapshot.manifest(),
-    };
-    let written = Standalone {
+    Ok(Standalone {
         source: source.path(),
         backup: source.file_path(),
-        manifest: manifest.cloned(),
+        manifest: source.manifest(snapshot).cloned(),
         revision: plan.revision,
         bumped_revision: plan.bumped_revision,
         keys: outcome.as_ref().map_or(snapshot.contents().client_key_count(), RewriteOutcome::live_key_count),
         changes: list_changes(&plan, outcome.as_ref()),
-        warnings: [accepted, list_warnings(&plan, None, outcome.as_ref())].concat(),
+        warnings: review(&plan, None, outcome.as_ref(), found, progress)?,
         salvage: snapshot.salvage().cloned(),
         leased_keys: plan.leased.counts.clone(),
-    };
-    Ok((snapshot.contents().current_revision(), written))
+    })
 }

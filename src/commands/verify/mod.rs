@@ -4,10 +4,11 @@ mod stored;
 
 pub use self::stored::{StoredOptions, Verification, VerifiedBackup, verify_stored};
 use crate::base::error::{Error, Result};
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::base::timing::timed;
 use crate::member::{advise_salvage, open_snapshot, warn_about_start};
-use crate::repository::{Chosen, Expected, Policy, Repository, Request, Selection, Source, choose, newest_archive};
+use crate::repository::{Expected, Findings, Policy, Repository, Request, Selection, Source, choose, newest_archive};
 use crate::snapshot::file::SnapshotFile;
 use crate::snapshot::verify::{self, StatusReport, VerifyOptions, VerifyReport, with_temp_file};
 use crate::storage::Location;
@@ -17,7 +18,7 @@ use crate::storage::encryption::Identities;
 pub fn verify(location: &Location, options: &VerifyOptions, progress: &dyn Progress) -> Result<VerifyReport> {
     let mut report = check(location, options, progress).map_err(|error| advise_salvage(error, location))?;
     if let Some(path) = location.as_local() {
-        report.warnings.extend(warn_about_start(path, progress)?);
+        report.warnings.push_each(ProblemId::FileDamaged, warn_about_start(path, progress)?);
     }
     Ok(report)
 }
@@ -37,18 +38,16 @@ fn check(location: &Location, options: &VerifyOptions, progress: &dyn Progress) 
         report.warnings.extend(archive.warnings);
         return Ok(report);
     }
-    let added = read_newest(location, &options.identities, progress, |source| match source {
+    let (revision, warnings) = read_newest(location, &options.identities, progress, |source, found| match source {
         Source::BackupWithChanges(_) => {
             let reader = source.into_reader(false, progress)?;
-            Ok((reader.current_revision(), Some((reader.current_revision(), reader.warnings().to_vec()))))
+            let revision = reader.current_revision();
+            Ok((Some(revision), reader.warnings().clone().and((found.problems)(revision))))
         }
-        _ => Ok((report.status.revision, None)),
+        _ => Ok((None, (found.problems)(report.status.revision))),
     })?;
-    if let Some((revision, warnings)) = added.value {
-        report.incr_revision = Some(revision);
-        report.warnings.extend(warnings);
-    }
-    report.warnings.extend(added.warnings);
+    report.incr_revision = revision;
+    report.warnings.extend(warnings);
     Ok(report)
 }
 
@@ -57,11 +56,11 @@ fn read_newest<T>(
     location: &Location,
     identities: &Identities,
     progress: &dyn Progress,
-    consume: impl Fn(Source) -> Result<(i64, T)>,
-) -> Result<Chosen<T>> {
+    consume: impl Fn(Source, Findings<'_>) -> Result<T>,
+) -> Result<T> {
     let request =
         Request { location, selection: Selection::default(), identities, policy: Policy::Check, salvage: None };
-    choose(request, progress, |source, _| consume(source))
+    Ok(choose(request, progress, consume)?.value)
 }
 
 /// Runs all checks on one file, and compares it with what its repository says.
@@ -83,21 +82,19 @@ fn verify_file(
 
 /// Returns the values that `etcdutl snapshot status` prints, see [`verify::snapshot_status`].
 pub fn status(location: &Location, identities: &Identities, progress: &dyn Progress) -> Result<StatusReport> {
-    let chosen = read_newest(location, identities, progress, |source| {
-        let report = match source {
+    read_newest(location, identities, progress, |source, found| {
+        let mut report = match source {
             Source::File { file, .. } | Source::Backup { file, .. } => {
                 timed!(format_args!("reading {location}"), verify::file_status(&file, progress))?
             }
             Source::BackupWithChanges(composite) => with_temp_file(composite.backup.path(), |file, _| {
                 let facts = composite.write(file, false, progress)?;
                 let built = SnapshotFile::from_file(file, composite.backup.path(), &Identities::default())?;
-                let warnings = Vec::from_iter(composite.unproven_warning(&facts));
+                let warnings = Problems::from_iter(composite.unproven_warning(&facts));
                 Ok(StatusReport { warnings, ..verify::file_status(&built, progress)? })
             })?,
         };
-        Ok((report.status.revision, report))
-    })?;
-    let mut report = chosen.value;
-    report.warnings.extend(chosen.warnings);
-    Ok(report)
+        report.warnings.extend((found.problems)(report.status.revision));
+        Ok(report)
+    })
 }

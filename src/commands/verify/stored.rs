@@ -6,6 +6,7 @@ use super::verify_file;
 use crate::base::clock::now_seconds;
 use crate::base::error::{Error, Result};
 use crate::base::option::{IDENTITY, SKIP_HASH_CHECK};
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::repository::marks::MarkKind;
 use crate::repository::timeline::{BackupProblem, Fact, Timeline};
@@ -44,7 +45,7 @@ pub struct Verification {
     /// Missing archives, corrupt change files, newest data that a restore would refuse, and private keys that fit nothing.
     pub failures: Vec<String>,
     /// What could not be checked or marked.
-    pub warnings: Vec<String>,
+    pub warnings: Problems,
 }
 
 /// Checks backups. One that is corrupt or can't be read is part of the result.
@@ -68,7 +69,7 @@ pub fn verify_stored(
     }
     let sharing = survey.warn_about_sharing(backups.last().copied());
     let timeline = survey.timeline();
-    let mut report = Verification { warnings: timeline.remarks().to_vec(), ..Verification::default() };
+    let mut report = Verification { warnings: timeline.remarks(0), ..Verification::default() };
     report.warnings.extend(sharing);
     if options.all {
         add_missing_files(&survey, &mut report);
@@ -122,7 +123,7 @@ fn verify_newest(survey: &mut Survey<'_>, report: &mut Verification) -> Result<(
     let judge = |timeline: &Timeline| {
         let plan = timeline.select_newest()?;
         timeline.want_changes(&plan);
-        timeline.adviser().require_newest(&plan, "restore with")
+        timeline.adviser().require_certain(&plan, "restore with")
     };
     let is_refused = |verdict: &Result<Result<()>>| matches!(verdict, Ok(Err(_)));
     let verdict = survey.add_changes().and_then(|()| survey.confirmed(|survey| survey.ask(judge), is_refused));
@@ -143,11 +144,14 @@ fn verify_changes(survey: &mut Survey<'_>, report: &mut Verification) -> Result<
         _ => {}
     }
     for file in survey.timeline().damaged_files() {
-        let messages = if file.is_damage && !file.has_copy { &mut report.failures } else { &mut report.warnings };
-        messages.push(file.message);
+        if file.is_damage && !file.has_copy {
+            report.failures.push(file.message);
+        } else {
+            report.warnings.push(ProblemId::ChangesDamaged, file.message);
+        }
     }
     if let count @ 1.. = survey.timeline().unchecked_files() {
-        report.warnings.push(format!(
+        report.warnings.push(ProblemId::HashMissing, format!(
             "{count} of the change files can't be checked: they are encrypted, and have no stored hash. Pass {IDENTITY}"
         ));
     }
@@ -164,9 +168,10 @@ fn add_missing_files(survey: &Survey<'_>, report: &mut Verification) {
     }
     report.failures.extend(survey.timeline().lost_pins());
     for archive in survey.timeline().unlisted() {
-        report
-            .warnings
-            .push(format!("{} has no manifest, so it was not checked: verify it by its path", archive.location));
+        report.warnings.push(
+            ProblemId::FilesUnlisted,
+            format!("{} has no manifest, so it was not checked: verify it by its path", archive.location),
+        );
     }
 }
 
@@ -176,7 +181,7 @@ fn verify_backup(
     position: usize,
     options: &StoredOptions,
     progress: &dyn Progress,
-    warnings: &mut Vec<String>,
+    warnings: &mut Problems,
 ) -> Result<Option<VerifiedBackup>> {
     let (expected, _) = survey.ask(|timeline| (timeline.expected(position), timeline.problem(position)))?;
     let backup = survey.timeline().described(position);
@@ -189,7 +194,10 @@ fn verify_backup(
             },
             // Some tools copy the database of a member, which never has a SHA-256.
             Err(Error::MissingHash { .. }) if !is_own => {
-                warnings.push(format!("{name} was not checked, because it has no SHA-256: pass {SKIP_HASH_CHECK}"));
+                warnings.push(
+                    ProblemId::HashMissing,
+                    format!("{name} was not checked, because it has no SHA-256: pass {SKIP_HASH_CHECK}"),
+                );
                 return Ok(Some(VerifiedBackup { backup, checked: Checked::Nothing, failure: None, corrupt: false }));
             }
             // Gardener's `Full` can have later data than its name, and then needs fewer `Incr` files.
@@ -213,21 +221,24 @@ fn verify_backup(
             Some(error.to_string())
         }
         Ok(()) => {
-            warnings.extend(warn_about_passed(&backup, checked, options));
+            warnings.push_each(ProblemId::BackupUnchecked, warn_about_passed(&backup, checked, options));
             None
         }
     };
     if let Some(failure) = failure.as_ref().filter(|_| corrupt && is_own && !options.dry_run)
         && let Err(error) = survey.mark_corrupt(position, failure)
     {
-        warnings.push(format!("{name} was not marked as bad: {error}"));
+        warnings.push(ProblemId::MarkNotStored, format!("{name} was not marked as bad: {error}"));
     }
     if is_own
         && !options.dry_run
         && survey.timeline().has_invalid_manifest(position)
         && let Err(error) = survey.repository().add_mark(name, MarkKind::InvalidManifest)
     {
-        warnings.push(format!("'copy' may not repair the manifest of {name}, because it was not marked: {error}"));
+        warnings.push(
+            ProblemId::MarkNotStored,
+            format!("'copy' may not repair the manifest of {name}, because it was not marked: {error}"),
+        );
     }
     Ok(Some(VerifiedBackup { backup, checked, failure, corrupt }))
 }

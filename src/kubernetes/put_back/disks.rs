@@ -3,6 +3,7 @@
 use super::facts::{Facts, State};
 use super::review::{Item, Review};
 use crate::base::option::{ENCRYPTION_CONFIG, MISSING};
+use crate::base::problem::ProblemId;
 
 /// Refuses to overwrite the fields that `revert` would keep. `claim` is the PVC that the live volume names, as it will
 /// be after the put-back.
@@ -20,7 +21,7 @@ pub(super) fn check_update(
     if stored.state == State::Encrypted || live.state == State::Encrypted {
         let cause = "it is encrypted, so it was not checked whether the old value fits its present disk or machine";
         let advice = || format!("pass {ENCRYPTION_CONFIG}, or keep all live objects with {MISSING}");
-        review.refusals.add("unchecked", key, cause, advice);
+        review.refusals.add(ProblemId::Unchecked, key, cause, advice);
         return;
     }
     let Some((now, old)) = live.backing.as_ref().zip(stored.backing.as_ref()) else { return };
@@ -37,6 +38,6 @@ pub(super) fn check_update(
             kept.iter().map(|(name, reason)| format!("its {name} must stay, because {reason}")).collect();
         let command = review.revert_command(item);
         let advice = || format!("keep all live objects with {MISSING}, or undo only its other changes: {command}");
-        review.refusals.add("live-field", key, &causes.join(", and "), advice);
+        review.refusals.add(ProblemId::LiveField, key, &causes.join(", and "), advice);
     }
 }

@@ -15,11 +15,13 @@ use super::findings::escape;
 use super::place::Place;
 use super::review::{Item, Review};
 use crate::base::error::Result;
-use crate::base::option::{ENCRYPTION_CONFIG, FORCE};
+use crate::base::option::ENCRYPTION_CONFIG;
+use crate::base::problem::ProblemId;
+use crate::base::risk::accept_option;
 use crate::kubernetes::{Encrypted, Form, KmsFailure};
 use crate::snapshot::schema::KeyVersion;
 
-const CODE: &str = "encryption";
+const CODE: ProblemId = ProblemId::Encryption;
 const PROOF: &str = "pass the configuration that the API servers use now as";
 
 /// The name of the key that has encrypted a value.
@@ -163,7 +165,10 @@ impl EncryptionCheck {
         let cause = format!("{problem}, and one unreadable value keeps the API server from listing {resource}");
         let advice = match &facts.seal {
             Some(seal) if seal.provider == "kms" => {
-                format!("use {FORCE} only if the API server still has this provider, and the KMS this key")
+                format!(
+                    "use {} only if the API server still has this provider, and the KMS this key",
+                    accept_option([CODE])
+                )
             }
             _ if has_config => format!("write each object through the API server: {}", review.revert_command(item)),
             _ => format!(
@@ -253,7 +258,7 @@ impl EncryptionCheck {
             let cause = format!("it needs {how}, which the cluster no longer writes with");
             let advice =
                 || "before you remove that, rewrite it with kubectl get -o json | kubectl replace -f -".to_owned();
-            review.warnings.add("rotation", key, &cause, advice);
+            review.warnings.add(ProblemId::Rotation, key, &cause, advice);
         }
         if facts.state == State::Encrypted {
             let cause = "it is encrypted, so its deletionTimestamp and its owners were not checked";
@@ -265,7 +270,7 @@ impl EncryptionCheck {
                 Some(KmsFailure::Version(_)) => "check with kubectl that it stays".to_owned(),
                 Some(failure) => format!("it needs a KMS provider, {failure}"),
             };
-            review.warnings.add("unchecked", key, cause, advice);
+            review.warnings.add(ProblemId::Unchecked, key, cause, advice);
         }
     }
 }

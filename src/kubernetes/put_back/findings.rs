@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use crate::base::advice::shell_word;
 use crate::base::error::Refusal;
+use crate::base::problem::{Problem, ProblemId, Problems};
 
 /// Maximum number of different causes that are reported for one code. Further causes share one message.
 const MAX_CAUSES: usize = 5;
@@ -19,7 +20,7 @@ const OTHER_CAUSES: &str = "further keys have a similar problem";
 /// Keys that have the same problem.
 #[derive(Debug)]
 struct Finding {
-    code: &'static str,
+    code: ProblemId,
     cause: String,
     advice: String,
     keys: Vec<Vec<u8>>,
@@ -32,7 +33,7 @@ pub(super) struct Findings(Vec<Finding>);
 
 impl Findings {
     /// Adds a key. `advice` is called only for the first key with this `cause`.
-    pub(super) fn add(&mut self, code: &'static str, key: &[u8], cause: &str, advice: impl FnOnce() -> String) {
+    pub(super) fn add(&mut self, code: ProblemId, key: &[u8], cause: &str, advice: impl FnOnce() -> String) {
         let similar = || self.0.iter().filter(|one| one.code == code);
         let is_full = similar().count() >= MAX_CAUSES && similar().all(|one| one.cause != cause);
         let cause = if is_full { OTHER_CAUSES } else { cause };
@@ -55,8 +56,8 @@ impl Findings {
         self.0.into_iter().map(convert).collect()
     }
 
-    pub(super) fn into_messages(self) -> Vec<String> {
-        self.0.iter().map(Finding::message).collect()
+    pub(super) fn into_problems(self) -> Problems {
+        self.0.iter().map(|one| Problem::new(one.code, one.message())).collect()
     }
 }
 
@@ -90,7 +91,12 @@ mod tests {
     fn many_keys_and_causes_give_few_short_messages() {
         let mut findings = Findings::default();
         for number in 0..10_000 {
-            findings.add("code", format!("/{number}").as_bytes(), &format!("cause {}", number % 50), || "do".into());
+            findings.add(
+                ProblemId::Damaged,
+                format!("/{number}").as_bytes(),
+                &format!("cause {}", number % 50),
+                || "do".into(),
+            );
         }
         let refusals = findings.into_refusals();
         assert_eq!(refusals.len(), MAX_CAUSES + 1);

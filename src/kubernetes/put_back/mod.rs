@@ -32,13 +32,15 @@ use self::guard::ParentGuard;
 use self::review::Review;
 use super::{Decoder, Layout, ObjectKey};
 use crate::base::error::{Error, Refusal, Result};
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::progress::Progress;
+use crate::base::risk::Accepted;
 use crate::commands::put_back::{PutBackPlan, PutBackReport};
 
 /// Options for the review of a put-back.
 pub struct CheckOptions {
-    /// True if refusals become warnings.
-    pub force: bool,
+    /// The refusals that become warnings.
+    pub accepted: Accepted,
     /// Has the encryption configuration that the API servers use now, if the user has given it.
     pub decoder: Arc<Decoder>,
     /// The roots in the snapshot. [`CheckedPlan::new`] finds them.
@@ -55,8 +57,8 @@ pub struct CheckedPlan {
     pub plan: PutBackPlan,
     /// The reasons why the plan can't be applied.
     pub refusals: Vec<Refusal>,
-    /// The smaller risks, and the refusals of a forced plan.
-    pub warnings: Vec<String>,
+    /// The smaller risks, and the accepted refusals.
+    pub warnings: Problems,
     options: CheckOptions,
     required: HashSet<Vec<u8>>,
 }
@@ -71,8 +73,14 @@ impl CheckedPlan {
             options.layout = Layout::find(plan.snapshot(), plan.snapshot_revision, &options.decoder, progress)?;
         }
         let mut outcome = Review::run(&plan, &options, progress).await?;
-        if options.force {
-            outcome.warnings.splice(..0, outcome.refusals.drain(..).map(|one| format!("forced {}", one.message)));
+        let accepted = outcome.refusals.extract_if(.., |one| options.accepted.has(one.code));
+        let accepted = accepted.map(|one| Problem::risk(one.code, one.message)).collect();
+        outcome.warnings = options.accepted.check(accepted)?.and(outcome.warnings);
+        // The guard would stop the writes for the same reasons.
+        if [ProblemId::BeingDeleted, ProblemId::NoDefinition, ProblemId::NoNamespace]
+            .iter()
+            .any(|id| options.accepted.has(*id))
+        {
             outcome.required.clear();
         }
         if !outcome.ranks.is_empty() {
@@ -85,8 +93,10 @@ impl CheckedPlan {
 
     /// Repeats the review, because the cluster may have changed, and then calls [`Self::apply_now`].
     pub async fn apply(&self, report: &Mutex<PutBackReport>, progress: &dyn Progress) -> Result<()> {
-        if self.refusals.is_empty() && !self.options.force {
-            refuse(&Review::run(&self.plan, &self.options, progress).await?.refusals)?;
+        if self.refusals.is_empty() {
+            let mut refusals = Review::run(&self.plan, &self.options, progress).await?.refusals;
+            refusals.retain(|one| !self.options.accepted.has(one.code));
+            refuse(&refusals)?;
         }
         self.apply_now(report, progress).await
     }

@@ -8,6 +8,7 @@ use super::findings::escape;
 use super::review::{Item, Review};
 use crate::base::error::Result;
 use crate::base::option::DELETE_EXTRA;
+use crate::base::problem::ProblemId;
 use crate::commands::put_back::{PlannedChange, PlannedChangeKind};
 
 /// A key of the API server that is no object.
@@ -62,12 +63,12 @@ impl<'a> NetworkCheck<'a> {
         match (kind, change.action) {
             (Internal::ServerAddress, PlannedChangeKind::Create) => {
                 let cause = "no API server runs at this address now, and clients would be sent there for ever";
-                review.refusals.add("server-address", &change.key, cause, advice);
+                review.refusals.add(ProblemId::ServerAddress, &change.key, cause, advice);
             }
             (Internal::ServerAddress, _) => {}
             (_, PlannedChangeKind::Delete) => {
                 let cause = format!("{DELETE_EXTRA} would delete the table of the ports or addresses that are in use");
-                review.refusals.add("allocation-table", &change.key, &cause, advice);
+                review.refusals.add(ProblemId::AllocationTable, &change.key, &cause, advice);
             }
             _ => self.0.entry(root.to_owned()).or_default().tables.push((kind, &change.key)),
         }
@@ -106,7 +107,7 @@ impl Services<'_> {
                 let cause =
                     format!("its {address} now belongs to {}, and only one of them gets the traffic", escape(holder));
                 let advice = || "give one of the two Services another one".to_owned();
-                review.warnings.add("address-taken", key, &cause, advice);
+                review.warnings.add(ProblemId::AddressTaken, key, &cause, advice);
             }
         }
         self.check_tables(review, &live)?;
@@ -128,7 +129,7 @@ impl Services<'_> {
                 if let Some((key, _)) = newer {
                     let cause = format!("the old table would free what {} uses, for a second Service", escape(key));
                     let advice = || "choose prefixes without it; the API server repairs this table".to_owned();
-                    review.refusals.add("allocation-table", table, &cause, advice);
+                    review.refusals.add(ProblemId::AllocationTable, table, &cause, advice);
                     break;
                 }
             }
@@ -147,7 +148,7 @@ impl Services<'_> {
             let cause =
                 format!("its NodePort {} is not reserved, so a new Service can get it too", escape(ports.join(", ")));
             let advice = || "create no Service until the API server has repaired this, within three minutes".to_owned();
-            review.warnings.add("node-port", key, &cause, advice);
+            review.warnings.add(ProblemId::NodePort, key, &cause, advice);
         }
     }
 }

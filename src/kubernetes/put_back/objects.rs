@@ -9,6 +9,7 @@ use super::place::Place;
 use super::review::{Item, Review};
 use crate::base::error::Result;
 use crate::base::option::{AT, DELETE_EXTRA, ENCRYPTION_CONFIG, PREFIX, REVISION};
+use crate::base::problem::ProblemId;
 use crate::commands::put_back::PlannedChangeKind;
 use crate::kubernetes::layout::cluster_root;
 use crate::kubernetes::revision_before_deletion;
@@ -76,11 +77,11 @@ impl<'a> ObjectCheck<'a> {
             if let Some(revision) = earliest.filter(|_| revisions.get(number) != Some(&None)) {
                 let advice =
                     || format!("choose the last revision before the deletion began: {}", REVISION.number(revision));
-                review.refusals.add("being-deleted", key, cause, advice);
+                review.refusals.add(ProblemId::BeingDeleted, key, cause, advice);
             } else {
                 let cause = format!("{cause}, and the snapshot has no version from before that");
                 let advice = || format!("use an older backup, or an earlier {AT} for a repository");
-                review.refusals.add("being-deleted", key, &cause, advice);
+                review.refusals.add(ProblemId::BeingDeleted, key, &cause, advice);
             }
         }
         Ok(())
@@ -103,7 +104,7 @@ impl<'a> ObjectCheck<'a> {
             let cause =
                 "its PVC is gone and its reclaim policy is Delete or Recycle, so Kubernetes would delete its data";
             let advice = || format!("put the PVC back with it, with another {PREFIX}");
-            review.refusals.add("volume-deleted", key, cause, advice);
+            review.refusals.add(ProblemId::VolumeDeleted, key, cause, advice);
         }
         let targets = facts.owners.iter().map(|owner| self.locate(review, &item.place, owner));
         let targets = targets.collect::<Result<Vec<_>>>()?;
@@ -120,14 +121,14 @@ impl<'a> ObjectCheck<'a> {
                 )
             };
             if is_create {
-                review.warnings.add("no-owner", key, &format!("{cause} will delete it again"), advice);
+                review.warnings.add(ProblemId::NoOwner, key, &format!("{cause} will delete it again"), advice);
             } else {
-                review.refusals.add("no-owner", key, &format!("{cause} would delete the live object"), advice);
+                review.refusals.add(ProblemId::NoOwner, key, &format!("{cause} would delete the live object"), advice);
             }
         } else if is_create && targets.iter().flatten().any(|target| review.change(target).is_some()) {
             let cause = "it is put back together with its owner, and running controllers may delete or replace it";
             let advice = || "to keep it, stop kube-controller-manager during the put-back".to_owned();
-            review.warnings.add("controllers", key, cause, advice);
+            review.warnings.add(ProblemId::Controllers, key, cause, advice);
         }
         Ok(())
     }
@@ -174,7 +175,7 @@ fn check_value(review: &mut Review<'_>, item: &Item<'_>, facts: &Facts) {
     let key = &item.change.key;
     if facts.state == State::Damaged {
         let cause = "the value can't be decoded, and one such value keeps the API server from listing its resource";
-        review.refusals.add("damaged", key, cause, || "use another revision or backup".to_owned());
+        review.refusals.add(ProblemId::Damaged, key, cause, || "use another revision or backup".to_owned());
     }
 }
 
@@ -191,7 +192,9 @@ fn check_namespace(review: &mut Review<'_>, item: &Item<'_>, future: &Future) ->
         Some(found) => {
             if found.state == State::Encrypted {
                 let cause = "its namespace is encrypted, so it was not checked whether this is being deleted";
-                review.warnings.add("unchecked", &item.change.key, cause, || format!("pass {ENCRYPTION_CONFIG}"));
+                review
+                    .warnings
+                    .add(ProblemId::Unchecked, &item.change.key, cause, || format!("pass {ENCRYPTION_CONFIG}"));
             }
             review.required.insert(parent);
             return Ok(());
@@ -207,7 +210,7 @@ fn check_namespace(review: &mut Review<'_>, item: &Item<'_>, future: &Future) ->
         }
     };
     let cause = format!("its namespace {} {state} in the cluster", escape(name));
-    review.refusals.add("no-namespace", &item.change.key, &cause, advice);
+    review.refusals.add(ProblemId::NoNamespace, &item.change.key, &cause, advice);
     Ok(())
 }
 
@@ -223,7 +226,7 @@ fn check_definition(review: &mut Review<'_>, item: &Item<'_>, facts: &Facts, fut
                 let cause =
                     format!("the API server could not list {name}, whose definition has no version {version} now");
                 let advice = || "add this version to the definition, or use a newer backup".to_owned();
-                review.refusals.add("unknown-version", key, &cause, advice);
+                review.refusals.add(ProblemId::UnknownVersion, key, &cause, advice);
             }
             review.required.insert(parent);
         }
@@ -237,7 +240,7 @@ fn check_definition(review: &mut Review<'_>, item: &Item<'_>, facts: &Facts, fut
             let cause = format!("its CustomResourceDefinition {name} {state} in the cluster");
             let advice =
                 || format!("{wait}install it again, or put it back too, with {}", PREFIX.text(&escape(&parent)));
-            review.refusals.add("no-definition", key, &cause, advice);
+            review.refusals.add(ProblemId::NoDefinition, key, &cause, advice);
         }
     }
     Ok(())
@@ -256,31 +259,33 @@ fn check_update(review: &mut Review<'_>, item: &Item<'_>, stored: &Facts, live: 
     if live.is_being_deleted && item.place.is_disk() {
         let cause = "it is being deleted in the cluster, and its disk can be deleted with it";
         let advice = || "this is urgent: put it back before its pod ends".to_owned();
-        review.warnings.add("deletion-stopped", key, cause, advice);
+        review.warnings.add(ProblemId::DeletionStopped, key, cause, advice);
     } else if live.is_being_deleted {
         let cause = "it is being deleted in the cluster, and what this deletion has already started goes on";
         let advice = || "check what its finalizers have already removed".to_owned();
-        review.warnings.add("deletion-stopped", key, cause, advice);
+        review.warnings.add(ProblemId::DeletionStopped, key, cause, advice);
     }
     if stored.uid != live.uid {
         let cause = "it was created again since the snapshot, and with its old UID";
         if item.place.is("", "persistentvolumeclaims") {
             let cause = format!("{cause} it would lose its present volume, which Kubernetes may then delete");
             let advice = || "to give up that volume, delete the PVC with kubectl first".to_owned();
-            review.refusals.add("volume-deleted", key, &cause, advice);
+            review.refusals.add(ProblemId::VolumeDeleted, key, &cause, advice);
         } else if !item.place.is_namespace() {
             let cause = format!("{cause} it loses the objects that it owns now");
             let command = review.revert_command(item);
-            review.warnings.add("other-uid", key, &cause, || format!("to keep the present UID, use: {command}"));
+            review
+                .warnings
+                .add(ProblemId::OtherUid, key, &cause, || format!("to keep the present UID, use: {command}"));
         }
     }
     if item.place.is("coordination.k8s.io", "leases") {
         let advice = || "choose prefixes without Leases, which their holders renew".to_owned();
         if live.holder.is_some() && stored.holder != live.holder {
             let cause = "the Lease has another holder now, so two leaders could run at the same time";
-            review.refusals.add("lease-holder", key, cause, advice);
+            review.refusals.add(ProblemId::LeaseHolder, key, cause, advice);
         } else {
-            review.warnings.add("lease", key, "the Lease looks expired until it is renewed", advice);
+            review.warnings.add(ProblemId::Lease, key, "the Lease looks expired until it is renewed", advice);
         }
     }
     if let (Some(stored), Some(live)) = (&stored.definition, &live.definition)
@@ -289,7 +294,7 @@ fn check_update(review: &mut Review<'_>, item: &Item<'_>, stored: &Facts, live: 
         let cause =
             format!("the cluster has stored objects in version {}, which the old definition lacks", escape(lost));
         let advice = || "change the definition with kubectl edit instead".to_owned();
-        review.refusals.add("unknown-version", key, &cause, advice);
+        review.refusals.add(ProblemId::UnknownVersion, key, &cause, advice);
     }
 }
 
@@ -299,14 +304,14 @@ fn check_deletion(review: &mut Review<'_>, item: &Item<'_>) {
     let command = || format!("kubectl delete {} {}", quote(place.full_resource()), quote(place.name));
     if !item.has_namespaces {
         let cause = format!("{DELETE_EXTRA} would delete a namespace, and the snapshot has no data of Kubernetes");
-        review.refusals.add("objects-left", key, &cause, || "check the snapshot and the prefixes".to_owned());
+        review.refusals.add(ProblemId::ObjectsLeft, key, &cause, || "check the snapshot and the prefixes".to_owned());
     } else if place.content().is_some_and(|prefix| !review.covers(&prefix)) {
         let cause = format!("{DELETE_EXTRA} would delete it and leave its objects behind");
         let advice = || format!("leave out {DELETE_EXTRA}, or first delete each one as in: {}", command());
-        review.refusals.add("objects-left", key, &cause, advice);
+        review.refusals.add(ProblemId::ObjectsLeft, key, &cause, advice);
     } else if !place.is_event() {
         let cause =
             format!("{DELETE_EXTRA} skips finalizers and grace periods, so volumes and load balancers can stay behind");
-        review.warnings.add("deleted", key, &cause, || "kubectl delete cleans up".to_owned());
+        review.warnings.add(ProblemId::Deleted, key, &cause, || "kubectl delete cleans up".to_owned());
     }
 }

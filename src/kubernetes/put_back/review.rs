@@ -17,6 +17,7 @@ use super::objects::ObjectCheck;
 use super::place::Place;
 use crate::base::advice::shell_word;
 use crate::base::error::{Error, Refusal, Result};
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::commands::put_back::{Live, PlannedChange, PlannedChangeKind, PutBackPlan};
 use crate::kubernetes::layout::cluster_root;
@@ -43,7 +44,7 @@ pub(super) enum Rank {
 /// The result of a review.
 pub(super) struct Outcome {
     pub(super) refusals: Vec<Refusal>,
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Problems,
     /// The namespaces and definitions that the written objects need.
     pub(super) required: HashSet<Vec<u8>>,
     /// The rank of each change of the plan. Empty if the plan has no objects.
@@ -105,17 +106,18 @@ impl<'a> Review<'a> {
                 let cause = format!("etcd has denied a read that the checks for Kubernetes need ({message})");
                 for (_, change) in &review.changes {
                     let advice = || "use a user that may read all keys of Kubernetes".to_owned();
-                    review.refusals.add("unchecked", &change.key, &cause, advice);
+                    review.refusals.add(ProblemId::Unchecked, &change.key, &cause, advice);
                 }
             }
             other => other?,
         }
         let is_copy = !review.refusals.is_empty() && !Box::pin(review.has_live_cluster()).await?;
         let Self { refusals, warnings, required, ranks, .. } = review;
-        let (mut refusals, mut warnings) = (refusals.into_refusals(), warnings.into_messages());
+        let (mut refusals, mut warnings) = (refusals.into_refusals(), warnings.into_problems());
         if is_copy {
             let note = "this etcd has no Kubernetes cluster, but if an API server will use it, note";
-            warnings.splice(..0, refusals.drain(..).map(|one| format!("{note} {}", one.message)));
+            let notes = refusals.drain(..).map(|one| Problem::new(one.code, format!("{note} {}", one.message)));
+            warnings = notes.chain(warnings).collect();
         }
         Ok(Outcome { refusals, warnings, required, ranks })
     }

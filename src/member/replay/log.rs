@@ -7,6 +7,7 @@ use super::rules::Release;
 use super::spool::Spool;
 use super::{Refusal, Step};
 use crate::base::error::{Error, Result};
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::snapshot::file::MemberFiles;
 use crate::snapshot::raft::RESTORED_TERM;
@@ -34,7 +35,7 @@ pub(super) struct Log {
     pub(super) began_empty: bool,
     pub(super) member_id: u64,
     pub(super) last_write_index: Option<u64>,
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Problems,
 }
 
 impl Log {
@@ -69,9 +70,14 @@ impl Log {
         let terms = wal.valid_snapshots().filter(|record| record.index <= applied).map(|record| record.term);
         let term = terms.chain(meta.term.filter(|_| release >= Release::V3_5)).max();
         let discarded = after.partition_point(|entry| Some(entry.term) < term);
-        let mut warnings = Vec::from_iter((discarded > 0).then(|| {
-            format!("the last entries of the WAL ({discarded}) are left out, because a later leader has discarded them")
-        }));
+        let mut warnings = Problems::of(
+            ProblemId::WalReplayed,
+            (discarded > 0).then(|| {
+                format!(
+                    "the last entries of the WAL ({discarded}) are left out, because a later leader has discarded them"
+                )
+            }),
+        );
         after = after.get(discarded..).unwrap_or_default();
 
         let follows = |(index, entry): &(u64, &LogEntry)| {
@@ -93,15 +99,18 @@ impl Log {
         let start = received.iter().copied().filter(|index| *index <= applied).max().unwrap_or_default();
         let is_current = before.last().is_some_and(|entry| Some(entry.term) >= term);
         let earlier = if is_current { find_applied(before, start, applied) } else { &[] };
-        warnings.extend(gap.describe(&wal, found.damaged_end.is_some()));
-        warnings.extend((is_damaged && !earlier.iter().any(|entry| entry.is_write)).then(|| {
-            "the last writes of the database can't be compared with the corrupt WAL, so they may be missing too"
-                .to_owned()
-        }));
+        warnings.push_each(ProblemId::WalReplayed, gap.describe(&wal, found.damaged_end.is_some()));
+        warnings.push_each(
+            ProblemId::WalReplayed,
+            (is_damaged && !earlier.iter().any(|entry| entry.is_write)).then(|| {
+                "the last writes of the database can't be compared with the corrupt WAL, so they may be missing too"
+                    .to_owned()
+            }),
+        );
         let is_restored = wal.snapshots.iter().any(|record| record.index > 0 && record.term == RESTORED_TERM);
         // The damage can hide the record of a restore, so a gap is no proof.
         let missing = database.contents().last_gap().filter(|_| !wal.defects.is_empty() && !is_restored);
-        warnings.extend(missing.map(|revision| {
+        warnings.push_each(ProblemId::WalReplayed, missing.map(|revision| {
             format!(
                 "the database lacks revision {revision}. Unless a restore of some keys has left it out, the disk has \
                  dropped writes, and keys may be missing. Prefer the data of another member"

@@ -46,6 +46,7 @@ use self::rules::State;
 pub use self::spool::MAX_MEMORY;
 use self::spool::Spool;
 use crate::base::error::{Error, Result};
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::snapshot::extend::{Changes, Entry, EntryVisitor, Extension};
 use crate::snapshot::file::MemberFiles;
@@ -141,8 +142,10 @@ pub struct Replay<'a> {
     pub link: Link,
     /// True if the WAL begins with a cluster that had no data.
     pub began_empty: bool,
+    /// The id of the member, or 0.
+    pub member_id: u64,
     /// Warnings about writes that were taken or left out.
-    pub warnings: Vec<String>,
+    pub warnings: Problems,
 }
 
 impl<'a> Replay<'a> {
@@ -199,16 +202,27 @@ impl<'a> Replay<'a> {
             uncommitted += u64::from(is_write && !is_committed);
         }
         let mut warnings = log.warnings;
-        warnings.extend(unchecked);
+        warnings.push_each(ProblemId::WalReplayed, unchecked);
         if uncommitted > 0 {
-            warnings.push(format!(
+            warnings.push(ProblemId::WalReplayed, format!(
                 "the last writes in the WAL ({uncommitted}) are not marked as committed. They are included, because \
                  etcd stores this mark after it has answered. But a client may have got an error or no answer for them"
             ));
         }
-        let Log { last_write_index, is_whole, began_empty, .. } = log;
+        let Log { last_write_index, is_whole, began_empty, member_id, .. } = log;
         let position = log.entries.last().map(|entry| (entry.index, entry.term));
-        Ok(Self { state, position, writes, last_write_index, is_whole, is_certain, link, began_empty, warnings })
+        Ok(Self {
+            state,
+            position,
+            writes,
+            last_write_index,
+            is_whole,
+            is_certain,
+            link,
+            began_empty,
+            member_id,
+            warnings,
+        })
     }
 
     /// Returns the revision after the last write.

@@ -450,7 +450,7 @@ impl Site<'_> {
     fn judge(&self, base: &VerifiedSnapshot, replay: &Replay<'_>, mut report: Salvage) -> Salvage {
         (report.revision, report.wal_writes) = (replay.revision(), replay.writes);
         if !replay.is_certain {
-            report.doubts.extend(replay.warnings.iter().cloned());
+            report.doubts.extend(replay.warnings.messages());
         }
         // A database that has only lost its root page still has keys on other pages.
         if self.pages.entries.is_empty() && is_keyless(&Location::local(&self.pages.path)) {

@@ -17,6 +17,7 @@ use super::{COMPARED_REVISIONS, ChangeLog, OTHER_HISTORY};
 use crate::base::error::{CHANGES_MISSING, Error, Result, read_error};
 use crate::base::facts::AuthStatus;
 use crate::base::option::DROP_LEASES;
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::version::EtcdVersion;
 use crate::snapshot::extend::{Changes, Entry, EntryVisitor, Extension, read_bucket};
@@ -110,9 +111,14 @@ impl BuiltDatabaseFacts {
     }
 
     /// Returns all warnings for a restore of the database. `drop_leases` is true if the restore removes the leases.
-    pub fn warnings(&self, drop_leases: bool) -> Vec<String> {
-        let auth = self.auth_change.map(|change| change.warning().to_owned());
-        auth.into_iter().chain(self.lease_warning().filter(|_| !drop_leases)).collect()
+    pub fn warnings(&self, drop_leases: bool) -> Problems {
+        let id = if matches!(self.auth_change, Some(AuthChange::Enabled)) {
+            ProblemId::AuthOff
+        } else {
+            ProblemId::AuthUnrecorded
+        };
+        let auth = Problems::of(id, self.auth_change.map(|change| change.warning().to_owned()));
+        auth.and(Problems::of(ProblemId::LeasesChanged, self.lease_warning().filter(|_| !drop_leases)))
     }
 
     /// Returns a warning if keys may expire earlier than in the old cluster.

@@ -6,6 +6,7 @@ use super::stock::{Folder, Stock};
 use super::tampering;
 use super::timelines::{Renumbering, renumber};
 use crate::base::error::Result;
+use crate::base::problem::ProblemId;
 use crate::base::progress::Progress;
 use crate::repository::catalog::{Catalog, manifest_name, parse_stamped_name};
 use crate::repository::changes::{ChangeFileList, ChangeFileName, hash_name};
@@ -14,7 +15,7 @@ use crate::repository::history::HistoryFile;
 use crate::repository::marks::{HoldReason, Mark, MarkKind};
 use crate::repository::policy::pass_on;
 use crate::repository::timeline::{Among, BackupProblem, COMPARED_BACKUPS, Fact, MAX_CLOCK_DIFFERENCE, Timeline};
-use crate::repository::{AlertId, Budget, Repository, Sighting, StoredBackup, Survey, is_refusal};
+use crate::repository::{Budget, Repository, Sighting, StoredBackup, Survey, is_refusal};
 use crate::storage::ListedFile;
 use crate::storage::encryption::Identities;
 
@@ -71,7 +72,7 @@ impl Item {
     /// Returns what an operator accepts to do without a backup that the original can't read.
     pub fn unreadable_sighting(&self) -> Option<Sighting> {
         let Self::Backup(item) = self else { return None };
-        Some(AlertId::BackupUnreadable.sighting(&item.backup.name, item.backup.created_at))
+        Some(Sighting::new(ProblemId::BackupUnreadable.name(), &item.backup.name, item.backup.created_at))
     }
 
     /// Returns its size in bytes.
@@ -211,14 +212,16 @@ impl Sides<'_> {
         // An operator can do without these, so their defects must not fail each run. A defect that was accepted only in the
         // copy is still repaired.
         let alerts = [
-            (AlertId::BackupNotRestorable, &theirs.marks),
-            (AlertId::BackupIncomplete, &theirs.marks),
-            (AlertId::BackupUnreadable, &both.marks),
+            (ProblemId::BackupNotRestorable, &theirs.marks),
+            (ProblemId::BackupIncomplete, &theirs.marks),
+            (ProblemId::BackupUnreadable, &both.marks),
         ];
         let has_acceptances = both.marks.iter().any(|mark| mark.kind == MarkKind::Acceptance);
         let is_given_up = |backup: &StoredBackup| {
             has_acceptances
-                && alerts.iter().any(|(id, marks)| id.sighting(&backup.name, backup.created_at).is_accepted(marks))
+                && alerts
+                    .iter()
+                    .any(|(id, marks)| Sighting::new(id.name(), &backup.name, backup.created_at).is_accepted(marks))
         };
         theirs.backups.retain(|backup| !self.refused.contains_key(&backup.name) && !is_given_up(backup));
         let pinned: BTreeSet<_> = theirs.backups.iter().filter(|it| it.pinned).map(|it| &it.name).collect();

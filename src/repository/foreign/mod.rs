@@ -39,6 +39,7 @@ use super::changes::ChangeFileName;
 use super::timeline::is_future;
 use super::{SNAPSHOT_DIR, StoredBackup};
 use crate::base::error::Result;
+use crate::base::problem::{ProblemId, Problems};
 use crate::storage::encryption::Identities;
 use crate::storage::{Dir, ListedFile, Location, Tree};
 
@@ -77,7 +78,7 @@ pub struct Found {
     /// Gardener's `Incr` files, with their paths in the repository.
     pub deltas: Vec<ListedFile>,
     /// Warnings about files that are not listed, although they may be newer backups.
-    pub warnings: Vec<String>,
+    pub warnings: Problems,
     /// If there is no backup: the paths that the user may have meant.
     pub hint: Option<String>,
     /// True if our recorder has written to the directory.
@@ -120,6 +121,7 @@ pub(super) fn find(root: &Location, own: Option<&[ListedFile]>, identities: &Ide
     let is_flat = own.is_some() || candidates.last().is_some_and(|newest| !newest.backup.name.contains('/'));
     let mut unread = tree.refused.iter().filter(|(dir, _)| is_backup_dir(dir) || (!is_flat && dir != "lost+found"));
     warnings.extend(unread.next_back().map(|(_, error)| format!("backups may be missing from the list: {error}")));
+    let mut warnings = Problems::of(ProblemId::FilesUnlisted, warnings);
     let mut backups: Vec<_> = candidates.into_iter().map(|candidate| candidate.backup).collect();
     // A time that was corrected must not change the order.
     let mut next = u64::MAX;
@@ -133,8 +135,9 @@ pub(super) fn find(root: &Location, own: Option<&[ListedFile]>, identities: &Ide
         Some(newest) => {
             // A file that was copied here can seem newer than all real backups.
             let since = if newest.time_source == TimeSource::Modified { 0 } else { newest.created_at };
-            warnings.extend(hints::warn_about_subdirs(root, &tree, &backups, since));
-            warnings.extend(hints::warn_about_data_dir(root));
+            let id = if since == 0 { ProblemId::FilesUnlisted } else { ProblemId::OtherData };
+            warnings.push_each(id, hints::warn_about_subdirs(root, &tree, &backups, since));
+            warnings.push_each(ProblemId::FilesUnlisted, hints::warn_about_data_dir(root));
             None
         }
     };

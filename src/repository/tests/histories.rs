@@ -156,7 +156,7 @@ fn offers_a_revision_that_only_the_backups_before_a_restore_have() {
 
     let found = find(dir.path(), None, Some(8)).unwrap();
     assert_eq!(read_last_value(&found), (8, "new".to_owned()));
-    assert!(found.reader.warnings()[0].ends_with("pass --revision 8 --at 2020-12-14T00:00:00Z"), "{found:?}");
+    assert!(found.reader.warnings()[0].message.ends_with("pass --revision 8 --at 2020-12-14T00:00:00Z"), "{found:?}");
     let error = find(dir.path(), None, Some(18)).unwrap_err().to_string();
     assert!(error.ends_with("pass --revision 18 --at 2020-12-14T00:00:00Z"), "{error}");
     for revision in [8, 18] {

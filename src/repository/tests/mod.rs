@@ -165,7 +165,8 @@ fn restore(repository: &Path, seconds: Option<u64>, revision: Option<i64>) -> Re
 /// older.
 fn restore_time(repository: &Path, seconds: u64) -> (i64, Option<String>) {
     let report = restore(repository, Some(seconds), None).unwrap();
-    let warning = report.warnings.iter().find_map(|warning| warning.strip_prefix("the data is that of 2020-12-14T"));
+    let warning =
+        report.warnings.iter().find_map(|warning| warning.message.strip_prefix("the data is that of 2020-12-14T"));
     (report.revision, warning.map(|warning| warning.split_once('Z').unwrap().0.to_owned()))
 }
 

@@ -8,6 +8,7 @@ use super::{Adviser, BackupProblem, Holder, Plan};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::Error;
 use crate::base::option::join;
+use crate::base::problem::{Problem, ProblemId};
 use crate::repository::changes::{ChangeFileName, GapReason};
 use crate::repository::foreign::TimeSource;
 
@@ -26,6 +27,14 @@ pub(super) enum Address {
 impl Address {
     pub(super) fn advice(&self) -> String {
         self.advice_with("pass")
+    }
+
+    /// Adds an option.
+    pub(super) fn and(self, option: &str) -> Self {
+        match self {
+            Self::Flags(flags) => Self::Flags(join(&[&flags, &option])),
+            Self::Backup(path) => Self::Backup(join(&[&path, &option])),
+        }
     }
 
     pub(super) fn advice_with(&self, verb: &str) -> String {
@@ -87,11 +96,14 @@ impl Adviser<'_> {
 
     /// Returns how to get the data of a plan again at any later time. `verb` begins the text.
     pub fn advise_fixed(&self, plan: &Plan, verb: &str) -> String {
-        let address = plan.revision.map_or_else(
+        self.address_plan(plan).advice_with(verb)
+    }
+
+    pub(super) fn address_plan(&self, plan: &Plan) -> Address {
+        plan.revision.map_or_else(
             || Address::Backup(self.quoted_path(plan.backup)),
             |revision| self.address(self.way_of(plan), revision),
-        );
-        address.advice_with(verb)
+        )
     }
 
     /// Returns the value of `--at` that gives the changes of a plan together with its revision, if there is one.
@@ -164,13 +176,17 @@ impl Adviser<'_> {
     }
 
     /// Returns a warning if the cluster had this revision more than once.
-    pub(super) fn warn_about_histories(&self, way: Way<'_>, others: &[History<'_>], query: Query) -> Option<String> {
+    pub(super) fn warn_about_histories(&self, way: Way<'_>, others: &[History<'_>], query: Query) -> Option<Problem> {
         let (revision, taken) = (query.revision, self.describe(way, query.revision));
         if let Some(backup) = self.find_reuse(way, query).filter(|_| others.is_empty()) {
-            return Some(format!(
-                "this is the revision {revision} {taken}. The cluster was restored before the backup {}, and has used \
+            // No other data can be chosen.
+            return Some(Problem::new(
+                ProblemId::OtherTimeline,
+                format!(
+                    "this is the revision {revision} {taken}. The cluster was restored before the backup {}, and has used \
                  this revision again, but that data can't be restored; see 'dcos-etcdctl list'",
-                self.stored(backup).name
+                    self.stored(backup).name
+                ),
             ));
         }
         // With `--at`, the user has chosen the history.
@@ -181,12 +197,19 @@ impl Adviser<'_> {
             return None;
         }
         let offers = self.offer(others, query);
-        let offers = if offers.is_empty() { "The other data can't be restored".to_owned() } else { offers.join(". ") };
-        Some(format!(
+        let (id, offers) = if offers.is_empty() {
+            (ProblemId::OtherTimeline, "The other data can't be restored".to_owned())
+        } else {
+            (ProblemId::OtherData, offers.join(". "))
+        };
+        let own = self.address_history(way, revision).map(|own| format!(". To choose this one, {}", own.advice()));
+        let message = format!(
             "revision {revision} exists in {} timelines, because the cluster was restored or two clusters share the \
-             repository. This is the one {taken}. {offers}",
-            others.len() + 1
-        ))
+             repository. This is the one {taken}. {offers}{}",
+            others.len() + 1,
+            own.filter(|_| self.wording.choice.is_written).unwrap_or_default()
+        );
+        Some(Problem::new(id, message))
     }
 
     /// Returns a warning if a change file that can't be used may have other data with this revision.

@@ -4,6 +4,7 @@ use super::bases::{Fit, ROUNDING};
 use super::histories::Same;
 use super::revision::Way;
 use super::{Plan, Timeline};
+use crate::base::problem::Problems;
 
 /// Number of backups before the wanted revision that are offered. The older ones replace those that can't be read.
 const MAX_OFFERED: usize = 3;
@@ -34,7 +35,7 @@ impl Timeline {
                 break;
             }
             let stored = self.stored(backup);
-            let whole = Plan { backup, revision: None, changes: None, warnings: Vec::new() };
+            let whole = Plan { backup, revision: None, changes: None, warnings: Problems::default() };
             if stored.revision >= first {
                 // Of the backups that have reached `first`, the oldest one has compacted the least.
                 later = Some((whole, last));

@@ -12,12 +12,16 @@ use super::{MAX_CLOCK_DIFFERENCE, Timeline, Want, differ};
 use crate::base::error::Error;
 use crate::base::facts::known_cluster;
 use crate::base::option::command;
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::repository::continuity::Continuity;
 use crate::repository::expected::Expected;
 use crate::repository::manifest::Hashes;
 use crate::repository::marks::{Mark, MarkKind};
 use crate::repository::{DrillResult, StoredBackup, StoredManifest};
 use crate::snapshot::file::Verdict;
+
+/// Seconds for which a backup can still be running, so that its archive needs no manifest.
+const MAX_BACKUP_TIME: u64 = 60 * 60;
 
 /// Reason why a backup is not good.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -286,27 +290,29 @@ impl Timeline {
     /// Notes the archives without a manifest.
     pub fn add_unlisted(&mut self, archives: Vec<StoredBackup>) {
         self.unlisted = archives;
-        let newest = self.backups.last().map(|newest| newest.stored.place());
-        self.remarks.extend(self.warn_about_unlisted(newest.unwrap_or_default(), None));
     }
 
-    /// Returns the remarks, except that about an archive without a manifest that is less than `min_age` seconds old.
-    pub fn lasting_remarks(&self, min_age: u64) -> impl Iterator<Item = &String> {
-        let fresh = self.unlisted.last().filter(|archive| self.now.abs_diff(archive.created_at) < min_age);
-        let passing = fresh.and_then(|_| self.warn_about_unlisted((0, 0), None));
-        self.remarks.iter().filter(move |remark| passing.as_ref() != Some(*remark))
+    /// Returns warnings about files that are not listed, although they may be newer backups. An archive without a manifest
+    /// counts only if it is at least `min_age` seconds old.
+    pub fn remarks(&self, min_age: u64) -> Problems {
+        let newest = self.backups.last().map_or_default(|newest| newest.stored.place());
+        let is_lasting = self.unlisted.last().is_some_and(|archive| self.now.abs_diff(archive.created_at) >= min_age);
+        let all = self.remarks.clone().and(self.warn_about_unlisted(newest, None).filter(|_| is_lasting));
+        all.rename(ProblemId::OtherData, ProblemId::FilesUnlisted)
     }
 
     /// Returns a warning if an archive up to the time `at` has no manifest, and is later than a time and revision.
-    pub fn warn_about_unlisted(&self, place: (u64, i64), at: Option<u64>) -> Option<String> {
+    pub fn warn_about_unlisted(&self, place: (u64, i64), at: Option<u64>) -> Option<Problem> {
         let is_wanted = |archive: &&StoredBackup| at.is_none_or(|at| archive.created_at <= at);
         let archive = self.unlisted.iter().rfind(is_wanted).filter(|archive| archive.place() > place)?;
-        Some(format!(
+        let is_running = self.now.abs_diff(archive.created_at) < MAX_BACKUP_TIME;
+        let message = format!(
             "the newer archive {} does not count as a backup, because its manifest {}.json is missing. Copy the \
              manifest too, or pass the path of the archive instead of the repository",
             archive.location.quoted(),
             archive.name
-        ))
+        );
+        Some(Problem::new(if is_running { ProblemId::FilesUnlisted } else { ProblemId::OtherData }, message))
     }
 
     /// Returns the marks of the backup with this name, except those for which a listed backup has a field.

@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 
 use super::{Health, Plan, differ};
 use crate::base::clock::format_rfc3339;
+use crate::base::problem::ProblemId;
+use crate::repository::Sighting;
 use crate::repository::continuity::Continuity;
-use crate::repository::{AlertId, Sighting};
 
 /// Number of the newest backups whose clusters are compared. Older data is ignored, so that the alarm ends.
 pub(in crate::repository) const COMPARED_BACKUPS: usize = 16;
@@ -42,7 +43,7 @@ impl Rivals {
 
     /// Returns what an operator accepts after removing one of the clusters.
     pub fn sighting(&self) -> Sighting {
-        AlertId::SecondCluster.sighting(&self.pair().join(" "), self.until)
+        Sighting::new(ProblemId::SecondCluster.name(), &self.pair().join(" "), self.until)
     }
 
     fn pair(&self) -> [&str; 2] {

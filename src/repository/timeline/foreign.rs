@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use super::{Plan, Timeline, Want};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
+use crate::base::problem::ProblemId;
 use crate::repository::changes::gardener::{Name, Order};
 use crate::repository::foreign::{Contents, Found, TimeSource, has_date};
 use crate::storage::Location;
@@ -35,11 +36,6 @@ impl Timeline {
     /// Returns whether the backups are those of other tools.
     pub fn is_foreign(&self) -> bool {
         self.backups.first().is_some_and(|backup| backup.stored.tool.is_some())
-    }
-
-    /// Returns warnings about files that are not listed, although they may be newer backups.
-    pub fn remarks(&self) -> &[String] {
-        &self.remarks
     }
 
     /// Returns a sentence about other paths, if there is no backup.
@@ -119,11 +115,11 @@ impl Timeline {
         if plan.revision.is_none() {
             self.check_order(plan.backup)?;
         }
-        plan.warnings.extend(self.health().warn_about_series(plan.backup, at));
-        plan.warnings.extend(self.warn_about_fall(&plan, at));
-        plan.warnings.extend(self.warn_about_time(&plan, at));
+        plan.warnings.push_each(ProblemId::OtherTimeline, self.health().warn_about_series(plan.backup, at));
+        plan.warnings.push_each(ProblemId::OtherTimeline, self.warn_about_fall(&plan, at));
+        plan.warnings.push_each(ProblemId::TimeUncertain, self.warn_about_time(&plan, at));
         if self.is_stand_in {
-            plan.warnings.push(format!(
+            plan.warnings.push(ProblemId::OtherBackups, format!(
                 "no backup of dcos-etcdctl is as old as {flag}, so the file {} is used: check that it is of this cluster",
                 self.stored(plan.backup).name
             ));

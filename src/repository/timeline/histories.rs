@@ -10,6 +10,7 @@ use super::recording::Recording;
 use super::revision::{Claim, Query};
 use super::{Plan, Timeline, differ};
 use crate::base::error::{Error, Result};
+use crate::base::problem::Problems;
 use crate::repository::catalog::serialize_rfc3339;
 use crate::repository::changes::ChangeFileName;
 use crate::repository::history::{HistoryEntry, HistoryFile, HistoryId};
@@ -282,7 +283,7 @@ impl Timeline {
         let recorded = self.recordings_of(id).map(|one| one.last.last_revision).max();
         match revision.or(recorded.filter(|last| *last > self.stored(backup).revision)) {
             Some(revision) => self.plan_query(Query { history: Some(id), ..Query::new(revision, None) }),
-            None => Ok(Plan { backup, revision: None, changes: None, warnings: Vec::new() }),
+            None => Ok(Plan { backup, revision: None, changes: None, warnings: Problems::default() }),
         }
     }
 

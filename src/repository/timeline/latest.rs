@@ -7,6 +7,7 @@ use super::revision::{Claim, Query, Way};
 use super::{Plan, Timeline};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::Result;
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::repository::foreign::TimeSource;
 
 /// Begins the advice of `restore`.
@@ -89,16 +90,16 @@ impl Timeline {
 
     /// Returns warnings about recorded changes that may be newer than the newest data, which ends at `revision`. `verb`
     /// begins the advice, as in `restore every member with`.
-    pub fn warn_about_other_changes(&self, revision: i64, verb: &str) -> Vec<String> {
+    pub fn warn_about_other_changes(&self, revision: i64, verb: &str) -> Problems {
         // The advice needs `--revision`.
         let Some(backup) = self.backup_at(None).filter(|_| self.wording.has_flags) else {
-            return Vec::from_iter(self.lost_backup());
+            return Problems::of(ProblemId::BackupIncomplete, self.lost_backup());
         };
         let newer = self.newer_changes(backup);
         let other_history = newer.and_then(|(recording, _)| self.warn_about_newest_incr(recording));
         let newer =
             newer.filter(|(recording, way)| recording.last.last_revision > revision && !self.is_incomplete(way.backup));
-        let mut warnings = Vec::from_iter(newer.map(|(recording, way)| {
+        let mut warnings = Problems::from_iter(newer.map(|(recording, way)| {
             let (last, is_apart) = (recording.last.last_revision, self.are_apart(recording, backup));
             let (order, condition) = if is_apart {
                 ("from another cluster or from before a restore", "To use them instead")
@@ -106,16 +107,18 @@ impl Timeline {
                 ("before this backup", "Unless the cluster was restored in between")
             };
             let named = is_apart.then(|| self.adviser().address_history(way, last)).flatten();
-            format!(
+            let message = format!(
                 "this backup ends at revision {revision}, but changes were recorded up to revision {last} ({}), \
                  {order}. {condition}, {}",
                 format_rfc3339(recording.last.last_arrival),
                 named.unwrap_or_else(|| self.adviser().address(way, last)).advice_with(verb)
-            )
+            );
+            // The changes of an earlier timeline are older than the backup, whatever their revisions are.
+            Problem::new(if is_apart { ProblemId::OtherTimeline } else { ProblemId::OtherData }, message)
         }));
-        warnings.extend(other_history);
-        warnings.extend(self.warn_about_later_history(backup, revision, verb));
-        warnings.extend(self.lost_backup());
+        warnings.push_each(ProblemId::OtherData, other_history);
+        warnings.push_each(ProblemId::OtherData, self.warn_about_later_history(backup, revision, verb));
+        warnings.push_each(ProblemId::BackupIncomplete, self.lost_backup());
         warnings
     }
 
@@ -144,7 +147,7 @@ impl Timeline {
         let mut recordings = self.recordings.iter().filter(|one| one.last.last_revision > revision);
         match recordings.rfind(|recording| self.fit(backup, recording) >= Fit::Equal) {
             Some(recording) => self.plan(Way { backup, recording: Some(recording) }, recording.last.last_revision),
-            None => Plan { backup, revision: None, changes: None, warnings: Vec::new() },
+            None => Plan { backup, revision: None, changes: None, warnings: Problems::default() },
         }
     }
 

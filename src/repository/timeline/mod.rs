@@ -43,6 +43,7 @@
 //! | module | question |
 //! |---|---|
 //! | `advice` | Which flags choose this data? What can be restored instead? |
+//! | `doubts` | Which backup may have wrong data, and what else would stop a write? |
 //! | `refusals` | Is the newest data cut short, or does it follow a reset? What can be chosen instead? |
 
 #![expect(clippy::indexing_slicing, reason = "the position of a backup always comes from the same timeline")]
@@ -53,6 +54,7 @@ mod backups;
 mod bases;
 mod clocks;
 mod clusters;
+mod doubts;
 mod files;
 mod foreign;
 mod gardener;
@@ -93,7 +95,6 @@ use self::recording::Recording;
 pub use self::refusals::KeyGuard;
 pub use self::resets::Reset;
 pub use self::select::Among;
-pub use self::sharing::Sharing;
 pub use self::states::State;
 pub use self::views::{Adviser, Health, Wording};
 pub use self::window::{Excerpt, Window};
@@ -105,6 +106,7 @@ use super::marks::{Loss, Mark};
 use super::tail::Tail;
 use super::{DrillResult, KeepRules, StoredBackup, policy, role};
 use crate::base::error::{Error, Result};
+use crate::base::problem::Problems;
 use crate::storage::Location;
 
 /// The time that chooses the newest data that can be restored: the default, `--at now` and `--revision latest`.
@@ -135,7 +137,7 @@ pub struct Timeline {
     /// The number of each history in these files, and in the manifests that were read.
     numbers: BTreeMap<HistoryId, u64>,
     /// Warnings about files that are not listed.
-    remarks: Vec<String>,
+    remarks: Problems,
     /// Other paths that the user may have meant, if there is no backup.
     hint: Option<String>,
     /// True if the backups are those of other tools, although the directory is a repository of ours.
@@ -268,13 +270,13 @@ pub struct Plan {
     /// The changes that are added to the backup.
     pub changes: Option<PlannedChanges>,
     /// Reasons why this may not be the data that the user means.
-    pub warnings: Vec<String>,
+    pub warnings: Problems,
 }
 
 impl Plan {
     /// Plans all data of a backup, without changes.
     pub fn whole(backup: usize) -> Self {
-        Self { backup, revision: None, changes: None, warnings: Vec::new() }
+        Self { backup, revision: None, changes: None, warnings: Problems::default() }
     }
 }
 
@@ -304,7 +306,7 @@ impl Timeline {
             losses: Vec::new(),
             history_files: Vec::new(),
             numbers: BTreeMap::new(),
-            remarks: Vec::new(),
+            remarks: Problems::default(),
             hint: None,
             is_stand_in: false,
             gardener: Order::default(),

@@ -10,6 +10,7 @@
 use super::histories::{MAX_READ, Same};
 use super::recording::Recording;
 use super::{Plan, Timeline, differ};
+use crate::base::problem::{ProblemId, Problems};
 use crate::repository::StoredBackup;
 
 impl Timeline {
@@ -115,21 +116,24 @@ impl Timeline {
     }
 
     /// Returns warnings if a plan for the newest data up to `at` uses a backup without a quorum, or passes over one.
-    pub fn warn_about_quorum(&self, plan: &Plan, at: Option<u64>) -> Vec<String> {
-        let (chosen, mut warnings) = (self.stored(plan.backup), Vec::new());
+    pub fn warn_about_quorum(&self, plan: &Plan, at: Option<u64>) -> Problems {
+        let (chosen, mut warnings) = (self.stored(plan.backup), Problems::default());
         if plan.changes.is_some() {
             return warnings;
         }
         if chosen.without_quorum {
-            warnings.push(format!(
-                "the backup {} was taken from a member without a quorum or with the alarm CORRUPT, so it may lack \
+            warnings.push(
+                ProblemId::NoQuorum,
+                format!(
+                    "the backup {} was taken from a member without a quorum or with the alarm CORRUPT, so it may lack \
                  the last writes of the cluster",
-                chosen.name
-            ));
+                    chosen.name
+                ),
+            );
         }
         let period = chosen.created_at..=at.unwrap_or(u64::MAX);
         if let Some(stale) = self.stale.iter().rfind(|stale| period.contains(&stale.created_at)) {
-            warnings.push(format!(
+            warnings.push(ProblemId::DataLeftOut, format!(
                 "the later backup {} is not used: it was taken from a member without a quorum or with the alarm CORRUPT, and \
                  the repository has newer data",
                 stale.name

@@ -10,10 +10,11 @@ use crate::base::clock::format_rfc3339;
 use crate::base::error::Error;
 use crate::base::facts::known_cluster;
 use crate::base::hex::hex_id;
+use crate::base::problem::ProblemId;
+use crate::repository::Sighting;
 use crate::repository::catalog::serialize_rfc3339;
 use crate::repository::changes::{ChangeFileName, GapReason};
 use crate::repository::history::HistoryId;
-use crate::repository::{AlertId, Sighting};
 
 /// Changes of so many seconds before the first base are no gap. `record` and `prune` keep such changes on purpose, so
 /// that a restore can compare them with the backup.
@@ -194,7 +195,7 @@ impl Timeline {
 
     /// Returns what an operator accepts after stopping the recorder for good. Its next status is not covered.
     pub fn recording_end(&self) -> Option<Sighting> {
-        Some(AlertId::ChangesNotRecorded.sighting("", self.status?.saved_until))
+        Some(Sighting::new(ProblemId::ChangesNotRecorded.name(), "", self.status?.saved_until))
     }
 
     /// Returns a message if the status of the recorder shows that the newest change files are missing.

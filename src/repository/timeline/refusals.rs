@@ -10,6 +10,8 @@ use super::{Adviser, Among, FileState, Plan};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
 use crate::base::option::command;
+use crate::base::problem::ProblemId;
+use crate::base::risk::accept_option;
 use crate::repository::catalog::parse_file_name;
 use crate::repository::changes::ChangeFileName;
 use crate::repository::continuity::{EMPTIED_RATIO, FEW_KEYS};
@@ -253,10 +255,14 @@ impl Adviser<'_> {
     }
 
     /// Describes one choice, with the flags that give its data at any later time.
-    fn offer_plan(&self, name: &str, plan: &Plan, verb: &str) -> String {
-        if plan.changes.is_none() || !self.wording.has_flags {
-            let advice = self.address_backup(plan.backup).advice_with(verb);
-            return format!("For {name} ({}), {advice}", self.describe_backup(plan.backup));
+    pub(super) fn offer_plan(&self, name: &str, plan: &Plan, verb: &str) -> String {
+        let is_whole = plan.changes.is_none() || !self.wording.has_flags;
+        let mut address = if is_whole { self.address_backup(plan.backup) } else { self.address_plan(plan) };
+        if self.wording.choice.is_written && self.health().resets_before(plan.backup).is_some() {
+            address = address.and(&accept_option([ProblemId::EmptiedCluster]));
+        }
+        if is_whole {
+            return format!("For {name} ({}), {}", self.describe_backup(plan.backup), address.advice_with(verb));
         }
         let base = self.continuity(plan.backup).map(|continuity| {
             format!(", {} at revision {}", count_keys(continuity.key_count()), self.stored(plan.backup).revision)
@@ -266,7 +272,7 @@ impl Adviser<'_> {
             format_rfc3339(self.fixed_time(plan)),
             self.last_revision(plan),
             base.unwrap_or_default(),
-            self.advise_fixed(plan, verb)
+            address.advice_with(verb)
         )
     }
 

@@ -6,6 +6,7 @@
 use super::{Health, Plan, differ};
 use crate::base::clock::format_rfc3339;
 use crate::base::option::command;
+use crate::base::problem::{Problem, ProblemId};
 use crate::repository::catalog::parse_backup_name;
 use crate::repository::continuity::Course;
 use crate::repository::marks::{Loss, MarkKind};
@@ -72,6 +73,17 @@ impl Health<'_> {
     pub fn warn_about_reset(&self, plan: &Plan, verb: &str) -> Option<String> {
         // The user has chosen the history with the path of a backup.
         (!self.wording.names_repository).then(|| self.explain_resets(plan.backup, verb))?
+    }
+
+    /// Returns a problem if the data of a backup at `revision` follows a reset. `None` means all of its data.
+    pub fn doubt_reset(&self, backup: usize, revision: Option<i64>, verb: &str) -> Option<Problem> {
+        let (reset, _) = self.resets_before(backup)?;
+        // The first backup after a deletion still has the revisions before it, and they are the way back.
+        let may_be_before = reset.after == backup
+            && revision.is_some_and(|revision| revision < self.stored(backup).revision)
+            && !self.are_apart(reset.before, backup);
+        let id = if may_be_before { ProblemId::ClusterReset } else { ProblemId::EmptiedCluster };
+        Some(Problem::new(id, self.explain_resets(backup, verb)?))
     }
 
     /// Returns what `backup` has decided about the data since the backup before.

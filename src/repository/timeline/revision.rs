@@ -11,6 +11,7 @@ use super::histories::Same;
 use super::recording::Recording;
 use super::{Holder, Plan, PlannedChanges, Timeline};
 use crate::base::error::{Error, Result};
+use crate::base::problem::{ProblemId, Problems};
 use crate::repository::history::HistoryId;
 use crate::repository::tail::Tail;
 
@@ -87,7 +88,7 @@ impl Timeline {
         let mut plan = self.plan(way, query.revision);
         if query.base.is_none() {
             plan.warnings.extend(self.adviser().warn_about_histories(way, others, query));
-            plan.warnings.extend(self.adviser().warn_about_unread_history(way, query));
+            plan.warnings.push_each(ProblemId::OtherData, self.adviser().warn_about_unread_history(way, query));
         }
         Ok(plan)
     }
@@ -107,7 +108,7 @@ impl Timeline {
             let doubt = if is_stored { None } else { self.describe_doubt(way.backup, recording) };
             PlannedChanges { recording: recording.last.id, files, doubt }
         });
-        Plan { backup: way.backup, revision: Some(revision), changes, warnings: Vec::new() }
+        Plan { backup: way.backup, revision: Some(revision), changes, warnings: Problems::default() }
     }
 
     /// Groups the claims to a revision by their data. The newest history is the first, or else that of `head`.

@@ -129,7 +129,7 @@ impl Timeline {
 
     fn explain_empty(&self) -> String {
         let advice = "Check the path. Archives in snapshots/ without a .json file are not listed: pass the path of one";
-        let remarks = self.remarks.iter().map(|remark| format!("; {remark}")).collect::<Vec<_>>().concat();
+        let remarks = self.remarks(0).iter().map(|remark| format!("; {remark}")).collect::<Vec<_>>().concat();
         format!("it is a directory without a complete backup{remarks}. {}", self.hint().unwrap_or(advice))
     }
 

@@ -5,6 +5,7 @@
 
 use super::{COMPARED_BACKUPS, Health, Rivals, differ};
 use crate::base::facts::Member;
+use crate::member::Identity;
 
 /// Seconds for which a new cluster must have written alone until it counts as a replacement. The pauses between earlier
 /// backups are no measure, because one backup by hand shortens them.
@@ -16,38 +17,9 @@ const MAX_SEARCHED: usize = 128;
 const TAKEOVER: &str = "a cluster with other members has begun to write to this repository: either a replacement, or a \
                         copy such as a rehearsal";
 
-/// The doubt whether a chosen backup is of the wanted cluster.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Sharing {
-    /// Names the newest backup of each cluster.
-    pub warning: String,
-    /// The peer URLs in the chosen backup.
-    chosen_urls: Vec<String>,
-    /// The peer URLs of the other clusters that had written before it.
-    earlier_urls: Vec<String>,
-}
-
-impl Sharing {
-    /// Creates a doubt that rests on no backup.
-    pub(in crate::repository) fn unknown(warning: String) -> Self {
-        Self { warning, ..Self::default() }
-    }
-
-    /// Returns the URL by which a member belongs to an earlier cluster, unless the chosen backup has that member too.
-    pub fn find_displaced<'a>(&self, peer_urls: &'a [String]) -> Option<&'a String> {
-        let is_chosen = peer_urls.iter().any(|url| self.chosen_urls.contains(url));
-        peer_urls.iter().find(|url| !is_chosen && self.earlier_urls.contains(url))
-    }
-}
-
 impl Health<'_> {
-    /// Returns the warning of [`Self::sharing`].
+    /// Returns a warning if the backup `chosen` may be of the wrong cluster. It names the newest backup of each cluster.
     pub fn warn_about_sharing(&self, chosen: usize) -> Option<String> {
-        self.sharing(chosen).map(|sharing| sharing.warning)
-    }
-
-    /// Returns `Some` if the backup `chosen` may be of the wrong cluster.
-    pub fn sharing(&self, chosen: usize) -> Option<Sharing> {
         // The user has chosen the cluster with the path of a backup. The backups of other tools have their own rule.
         if self.wording.names_repository || self.is_foreign() {
             return None;
@@ -68,20 +40,16 @@ impl Health<'_> {
         }
         backups.sort_unstable();
         backups.dedup();
-        let urls = |backup| self.members_of(backup).iter().flat_map(|member| member.peer_urls.clone());
-        let others = backups.iter().filter_map(|backup| self.backup_cluster(*backup)).filter(|id| Some(*id) != own);
-        let earlier_urls = others.filter_map(|id| self.last_of(id, chosen)).flat_map(urls).collect();
         let names: Vec<_> = backups.into_iter().filter_map(|backup| self.name_with_cluster(backup)).collect();
         let changes =
             if self.recordings.is_empty() { "" } else { ", with a revision for the changes recorded after it" };
-        let warning = format!(
+        Some(format!(
             "{fact}. The backup {} is of the cluster {}. To choose a cluster, pass the path of its newest \
              backup{scope}{changes}: {}",
             self.stored(chosen).name,
             own.unwrap_or("with an unknown id"),
             names.join(", or ")
-        );
-        Some(Sharing { warning, chosen_urls: urls(chosen).collect(), earlier_urls })
+        ))
     }
 
     /// Returns [`Self::warn_about_sharing`] for the newest backup.
@@ -135,9 +103,8 @@ impl Health<'_> {
 
     /// Returns whether two backups have a member with the same name and address, as after a recovery in place.
     fn share_member(&self, first: usize, second: usize) -> bool {
-        let is_same =
-            |a: &Member, b: &Member| a.name == b.name && a.peer_urls.iter().any(|url| b.peer_urls.contains(url));
-        self.members_of(first).iter().any(|a| self.members_of(second).iter().any(|b| is_same(a, b)))
+        let [first, second] = [first, second].map(|backup| Identity::new(None, self.members_of(backup)));
+        first.shares_place(&second)
     }
 
     fn members_of(&self, backup: usize) -> &[Member] {

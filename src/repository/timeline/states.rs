@@ -1,11 +1,11 @@
-//! Finds the [states](crate::base::warning::Class::State) of a repository, and which of them an operator has accepted.
+//! Finds the [states](crate::base::problem::Class::State) of a repository, and which of them an operator has accepted.
 //!
 //! `backup`, `check` and `list` all report these, so a restart or another machine sees the same dangers.
 
 use super::{Among, Health, Plan};
 use crate::base::error::{Error, Result};
 use crate::base::option::command;
-use crate::base::warning::{Warning, WarningId};
+use crate::base::problem::{Problem, ProblemId};
 use crate::repository::catalog::parse_backup_name;
 use crate::repository::marks::{HoldReason, Mark, MarkKind};
 use crate::repository::plaintext::Encryption;
@@ -15,7 +15,7 @@ use crate::repository::{Danger, Held, Sighting};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct State {
     /// The danger, its fix, and the command that accepts it.
-    pub warning: Warning,
+    pub warning: Problem,
     /// What that command stores.
     pub sighting: Sighting,
     /// True if the danger is no longer reported.
@@ -111,9 +111,9 @@ impl Health<'_> {
     }
 
     /// Returns the warning about a tampered original, which keeps `prune` from deleting anything.
-    pub fn tampering_warning(&self) -> Option<Warning> {
+    pub fn tampering_warning(&self) -> Option<Problem> {
         self.tamperings().next()?;
-        self.open_states().map(|state| state.warning).find(|warning| warning.id == WarningId::OriginalTampered)
+        self.open_states().map(|state| state.warning).find(|warning| warning.id == ProblemId::OriginalTampered)
     }
 
     /// Fails if the newest data of a copy has come from a wiped original. It may be that of an empty cluster.

@@ -14,10 +14,13 @@ use super::revision::{Claim, Query, Way};
 use super::{MAX_CLOCK_DIFFERENCE, Plan, Timeline, differ};
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
+use crate::base::problem::{Problem, ProblemId};
 use crate::repository::changes::{ChangeFileName, GapReason};
 
 /// Number of recordings on each side of a time among which a second cluster is searched. Each costs a read.
 const MAX_RIVALS: usize = 16;
+/// Seconds after which a running recorder has confirmed that nothing has changed, with the time for its upload.
+const STATUS_INTERVAL: u64 = 75;
 
 /// What a recording shows about a time.
 #[derive(Debug, Clone, Copy)]
@@ -63,7 +66,7 @@ impl Timeline {
             plan.backup = self.whole_twin(plan.backup).unwrap_or(plan.backup);
         }
         if plan.warnings.is_empty() {
-            plan.warnings.extend(self.health().warn_about_stamps(&plan, at));
+            plan.warnings.push_each(ProblemId::TimeUncertain, self.health().warn_about_stamps(&plan, at));
         }
         Ok(plan)
     }
@@ -91,7 +94,8 @@ impl Timeline {
         // The time of a backup is never refused.
         if let Some(backup) = exact {
             let mut plan = Plan { backup, ..self.plan_backup(Some(at))? };
-            plan.warnings.extend(self.warn_about_rival(|| self.backup_cluster(backup), at, at));
+            plan.warnings
+                .push_each(ProblemId::SecondCluster, self.warn_about_rival(|| self.backup_cluster(backup), at, at));
             return Ok(plan);
         }
         let last = proven.clone().next().or_else(|| {
@@ -123,7 +127,8 @@ impl Timeline {
                     let known =
                         Known { revision: stored.revision, since: stored.created_at, holder: plan.backup.into() };
                     plan.warnings.extend(self.check_gap(known, last, at)?);
-                    plan.warnings.extend(self.warn_about_rival(|| cluster, stored.created_at, at));
+                    plan.warnings
+                        .push_each(ProblemId::SecondCluster, self.warn_about_rival(|| cluster, stored.created_at, at));
                 }
                 Ok(plan)
             }
@@ -218,16 +223,16 @@ impl Timeline {
 
     fn plan_reading(&self, reading: &Reading<'_>, way: Way<'_>, at: u64) -> Plan {
         let (recording, mut plan) = (reading.recording, self.plan(way, reading.revision));
-        plan.warnings.extend(self.warn_about_rival(|| self.cluster(recording), recording.first.first_arrival, at));
-        plan.warnings.extend(self.warn_about_unread_rival(recording, at));
+        plan.warnings.push_each(
+            ProblemId::SecondCluster,
+            self.warn_about_rival(|| self.cluster(recording), recording.first.first_arrival, at),
+        );
+        plan.warnings.push_each(ProblemId::OtherData, self.warn_about_unread_rival(recording, at));
         let Reading { revision, .. } = *reading;
-        plan.warnings.extend(self.health().warn_about_clock(
-            recording,
-            revision,
-            self.since(reading),
-            at,
-            reading.is_proven(),
-        ));
+        plan.warnings.push_each(
+            ProblemId::TimeUncertain,
+            self.health().warn_about_clock(recording, revision, self.since(reading), at, reading.is_proven()),
+        );
         plan
     }
 
@@ -281,7 +286,7 @@ impl Timeline {
 
     /// Checks that the cluster did not change between the last known data and a time. `last` is the last recording
     /// before this time. Returns a warning if nothing shows this.
-    fn check_gap(&self, known: Known<'_>, last: Option<&Reading<'_>>, at: u64) -> Result<Option<String>> {
+    fn check_gap(&self, known: Known<'_>, last: Option<&Reading<'_>>, at: u64) -> Result<Option<Problem>> {
         if last.is_some_and(Reading::is_proven) {
             return Ok(None);
         }
@@ -353,7 +358,7 @@ impl Timeline {
     }
 
     /// Returns a warning if the cluster may have changed after the last known data.
-    fn warn_about_gap(&self, known: Known<'_>, at: u64) -> Option<String> {
+    fn warn_about_gap(&self, known: Known<'_>, at: u64) -> Option<Problem> {
         // The status describes only the end of the newest recording. It never decides which data is restored, because
         // it can change between the restores of two members.
         let is_newest = !self.files.keys().any(|file| file.first_arrival >= at && file.last_revision != known.revision);
@@ -363,14 +368,29 @@ impl Timeline {
             .is_none_or(|newest| newest.first.first_arrival < known.since || !self.are_apart(newest, known.holder));
         let status = self.status.filter(|status| is_newest && is_own && status.last_revision == known.revision);
         let known_until = status.map_or(known.since, |status| status.saved_until.max(known.since));
-        (known_until < at).then(|| {
-            let [known_until, at] = [known_until, at].map(format_rfc3339);
-            format!(
-                "the data is that of {known_until} (revision {}): nothing was recorded between then and {at}. \
-                 Either the cluster had no changes, which a running recorder confirms only once a minute, or they are \
-                 missing",
-                known.revision
-            )
-        })
+        if known_until >= at {
+            return None;
+        }
+        // Before the first recording, a time stands for the last backup, as in a repository without changes.
+        let was_recorded = self.has_changes_before(at) || self.status.is_some_and(|status| status.saved_until < at);
+        let is_gap = was_recorded && at - known_until > STATUS_INTERVAL;
+        let [known_until, at] = [known_until, at].map(format_rfc3339);
+        let mut message = format!(
+            "the data is that of {known_until} (revision {}): nothing was recorded between then and {at}. Either the \
+             cluster had no changes, which a running recorder confirms only once a minute, or they are missing",
+            known.revision
+        );
+        if is_gap && self.wording.choice.is_written {
+            message = format!("{message}. For that data, pass {}", self.name_known(known, &known_until));
+        }
+        Some(Problem::new(if is_gap { ProblemId::OtherData } else { ProblemId::TimeUncertain }, message))
+    }
+
+    /// Returns the option that chooses the last known data without a doubt.
+    fn name_known(&self, known: Known<'_>, known_until: &str) -> String {
+        match known.holder {
+            Claim::Backup(backup) if !self.is_foreign() => self.wording.choice.at.text(&self.stored(backup).name),
+            _ => self.wording.choice.at.text(known_until),
+        }
     }
 }

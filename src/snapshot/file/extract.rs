@@ -18,6 +18,7 @@ use super::size_limit::{check_len, check_ratio, needed_len};
 use super::snapshot_file::{Layout, SnapshotFile, SnapshotFileInfo, read_trailer};
 use super::tar_reader::{self, EntrySink, Extracted};
 use crate::base::error::{Error, Result, read_error};
+use crate::base::problem::ProblemId;
 use crate::base::progress::{Progress, ProgressStage};
 use crate::base::threads::{cancel_flag, set_cancel_flag};
 
@@ -117,7 +118,7 @@ impl SnapshotFile {
             self.require_single(progress)?;
         }
         let (snapshot_len, mut origin) = self.trim_copy(target, snapshot_len, &text_after)?;
-        origin.warnings.extend((ends == BlockEnd::Damaged).then(|| {
+        origin.warnings.push_each(ProblemId::FileDamaged, (ends == BlockEnd::Damaged).then(|| {
             "the compression of the archive is corrupt, so gzip and tar can't read it; the snapshot is complete, but \
              make a new backup"
                 .to_owned()

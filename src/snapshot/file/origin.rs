@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::mangled::IgnoredText;
 use super::salvage::Salvage;
+use crate::base::problem::{Problem, ProblemId, Problems};
 
 /// Where the database of a snapshot file comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,12 +16,11 @@ pub struct Origin {
     /// The number after `#`, if the user has chosen one of several databases.
     pub number: Option<usize>,
     /// Other warnings about the file around the database.
-    pub warnings: Vec<String>,
+    pub warnings: Problems,
     /// For the data of a member, a warning that says whether the writes of its WAL are included.
-    pub wal_warning: Option<String>,
-    /// True if the WAL could not be added, or if a database file lacks committed writes of it.
-    /// [`Self::wal_warning`] has the reason.
-    pub is_wal_unread: bool,
+    pub wal_warning: Option<Problem>,
+    /// The id of that member, if its WAL was read.
+    pub member_id: Option<u64>,
     /// Text around the snapshot.
     pub ignored: IgnoredText,
     /// The warning about that text.
@@ -35,9 +35,9 @@ impl Origin {
             kind: kind.into(),
             entry: None,
             number: None,
-            warnings: Vec::new(),
+            warnings: Problems::default(),
             wal_warning: None,
-            is_wal_unread: false,
+            member_id: None,
             ignored: IgnoredText::default(),
             text_warning: None,
             salvage: None,
@@ -51,7 +51,7 @@ impl Origin {
     }
 
     /// Returns all warnings about the file around the database, apart from that about a WAL.
-    pub fn file_warnings(&self) -> impl Iterator<Item = &String> {
-        self.warnings.iter().chain(&self.text_warning)
+    pub fn file_warnings(&self) -> Problems {
+        self.warnings.clone().and(Problems::of(ProblemId::FileDamaged, self.text_warning.clone()))
     }
 }

@@ -1,5 +1,6 @@
 //! Says how a database was saved from a damaged member, and what it lacks.
 
+use crate::base::problem::{Problem, ProblemId};
 use std::path::Path;
 
 use serde::Serialize;
@@ -97,8 +98,12 @@ impl Salvage {
         (listed, count as u64)
     }
 
-    /// Returns the report as a warning about the data directory `path`.
-    pub fn describe(&self, path: &Path) -> String {
+    /// Returns the report as a problem of the data directory `path`.
+    pub fn problem(&self, path: &Path) -> Problem {
+        Problem::new(if self.is_exact { ProblemId::Salvaged } else { ProblemId::SalvageInexact }, self.describe(path))
+    }
+
+    fn describe(&self, path: &Path) -> String {
         let (path, revision, way) = (path.display(), self.revision, self.way.describe());
         let wal = if self.way == Way::Wal || self.wal_writes == 0 {
             String::new()

@@ -14,6 +14,7 @@ use super::search::{Chosen, Request};
 use super::snapshot_file::{Layout, SnapshotFile};
 use super::write_detector::WriteDetector;
 use crate::base::error::{Error, Result};
+use crate::base::problem::{Problem, ProblemId};
 use crate::base::progress::Progress;
 use crate::snapshot::verify::with_temp_file;
 use crate::storage::Location;
@@ -56,7 +57,7 @@ impl SnapshotFile {
     /// Opens `copy`, a temporary file with what was saved of the data directory `path`.
     pub fn from_salvage(copy: &File, path: &Path, salvage: Salvage) -> Result<Self> {
         let origin =
-            Origin { wal_warning: Some(salvage.describe(path)), salvage: Some(salvage), ..Origin::new(DIRECTORY) };
+            Origin { wal_warning: Some(salvage.problem(path)), salvage: Some(salvage), ..Origin::new(DIRECTORY) };
         Self::from_file(copy, path, &Identities::default())?.with_database(copy, origin)
     }
 
@@ -138,20 +139,16 @@ impl SnapshotFile {
     }
 
     /// Replaces [`Origin::wal_warning`].
-    pub fn with_wal_warning(mut self, warning: String) -> Self {
+    pub fn with_wal_warning(mut self, warning: Problem) -> Self {
         self.origin.wal_warning = Some(warning);
         self
     }
-
-    /// Notes that the WAL could not be added, or only in part. `warning` says why.
-    pub fn without_wal(mut self, warning: String) -> Self {
-        self.origin.is_wal_unread = true;
-        self.with_wal_warning(warning)
-    }
 }
 
-fn warn_about_wal(path: &Path) -> String {
-    format!("{} is not a snapshot but a data directory: writes that are only in its WAL are missing", path.display())
+fn warn_about_wal(path: &Path) -> Problem {
+    let path = path.display();
+    let message = format!("{path} is not a snapshot but a data directory: writes that are only in its WAL are missing");
+    Problem::new(ProblemId::MemberFiles, message)
 }
 
 fn only_member_in(path: &Path) -> Result<PathBuf> {

@@ -12,6 +12,7 @@ use std::sync::mpsc::channel;
 use bbolt::{FileSource, ReadAt};
 
 use crate::base::error::{Error, Result};
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::base::size::format_size;
 use crate::base::threads::is_cancelled;
@@ -34,7 +35,7 @@ pub(super) struct OpenedStorage {
     /// True if etcd's SHA-256 follows the database in the file.
     pub(super) has_hash_trailer: bool,
     pub(super) origin: Origin,
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Problems,
 }
 
 impl DatabaseStorage {
@@ -51,7 +52,7 @@ impl DatabaseStorage {
             let info = read_info(path, file)?;
             let file = file.try_clone().map_err(Error::io("opening", path))?;
             let storage = Self::File(FileSource::new(file, info.database_len));
-            let warnings = Vec::from_iter((!info.database_len.is_multiple_of(512)).then(|| {
+            let warnings = Problems::of(ProblemId::FileDamaged, (!info.database_len.is_multiple_of(512)).then(|| {
                 format!(
                     "{} has a length that no snapshot has: it was truncated, or data was appended, as by '>>'. Only the \
                      database at its start is read. 'dcos-etcdctl verify' says more",
@@ -68,15 +69,18 @@ impl DatabaseStorage {
                 extracted: OnceLock::new(),
             };
             let storage = Self::Archive(Box::new(archive));
-            return Ok(OpenedStorage { storage, has_hash_trailer: true, origin, warnings: Vec::new() });
+            return Ok(OpenedStorage { storage, has_hash_trailer: true, origin, warnings: Problems::default() });
         }
         let (file, extracted) = extract_to_temp(&snapshot_file, progress)?;
-        let mut warnings = vec![format!(
-            "{} can't be read in parts, so it was copied to a temporary file of {} that exists until it is closed",
-            snapshot_file.path().display(),
-            format_size(file.len())
-        )];
-        warnings.extend(extracted.footer_warning().map(str::to_owned));
+        let mut warnings = Problems::of(
+            ProblemId::TemporaryCopy,
+            [format!(
+                "{} can't be read in parts, so it was copied to a temporary file of {} that exists until it is closed",
+                snapshot_file.path().display(),
+                format_size(file.len())
+            )],
+        );
+        warnings.push_each(ProblemId::FileDamaged, extracted.footer_warning().map(str::to_owned));
         let (has_hash_trailer, origin) = (extracted.trailer.is_some(), extracted.origin);
         Ok(OpenedStorage { storage: Self::File(file), has_hash_trailer, origin, warnings })
     }

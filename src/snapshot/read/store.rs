@@ -14,10 +14,11 @@ use bbolt::{Bucket, Database, Defect, EntryRef, ReadError};
 use super::index::{KeyIndex, KeyIndexBuilder, KeyRange};
 use super::storage::{DatabaseStorage, OpenedStorage};
 use crate::base::error::{Error, Result, read_error};
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::snapshot::file::{Origin, RandomAccessArchive, SnapshotFile, SnapshotFileFormat};
 use crate::snapshot::schema::{
-    KeyBucketEntry, KeySpace, MetaBucketContents, NEWEST_STORAGE_VERSION, Revision, buckets, open_key_space,
+    KeyBucketEntry, KeySpace, MetaBucketContents, NEWEST_STORAGE_VERSION, Revision, Rights, buckets, open_key_space,
 };
 use crate::snapshot::verify::{self, DatabaseSummary, StoredKeys};
 use crate::storage::Location;
@@ -47,7 +48,9 @@ pub struct SnapshotReader {
     key_bucket: Bucket,
     meta: MetaBucketContents,
     last_key_revision: i64,
-    warnings: Vec<String>,
+    warnings: Problems,
+    /// The id of the member that had this data, if it is known.
+    pub(crate) member_id: Option<u64>,
     pub(crate) stored_keys: OnceLock<StoredKeys>,
     index: OnceLock<Arc<KeyIndex>>,
     /// The part of the index that was built so far. A thread holds the lock while it adds some entries to the index. It
@@ -119,11 +122,12 @@ impl SnapshotReader {
     /// Opens a snapshot file for reading, as [`Self::open_snapshot`] does.
     pub fn from_snapshot_file(snapshot_file: SnapshotFile, extraction_progress: &dyn Progress) -> Result<Self> {
         let (path, format) = (&snapshot_file.path().to_owned(), snapshot_file.format());
+        let member_id = verify::find_member_id(snapshot_file.manifest(), snapshot_file.origin());
         let OpenedStorage { storage, has_hash_trailer, origin, mut warnings } =
             DatabaseStorage::open(snapshot_file, extraction_progress)?;
         let database = Database::open(storage).map_err(|error| read_error(error, path))?;
         warnings.extend(verify::warn_about_origin(path, &origin, has_hash_trailer, &database));
-        warnings.extend(verify::warn_about_meta(path, &database));
+        warnings.push_each(ProblemId::FileDamaged, verify::warn_about_meta(path, &database));
         let read = open_key_space(&database);
         check_txid(path, format, &database)?;
         let KeySpace { key_bucket, meta, last_key_revision } = read.map_err(|error| read_error(error, path))?;
@@ -140,6 +144,7 @@ impl SnapshotReader {
             meta,
             last_key_revision,
             warnings,
+            member_id,
             stored_keys: OnceLock::new(),
             index: OnceLock::new(),
             partial_index: Mutex::default(),
@@ -175,14 +180,24 @@ impl SnapshotReader {
     }
 
     /// Adds warnings about the data in the file, for example that it may be older than the wanted time.
-    pub fn with_warnings(mut self, warnings: Vec<String>) -> Self {
+    pub fn with_warnings(mut self, warnings: Problems) -> Self {
         self.warnings.extend(warnings);
         self
     }
 
     /// Returns the warnings that were found when the file was opened.
-    pub fn warnings(&self) -> &[String] {
+    pub fn warnings(&self) -> &Problems {
         &self.warnings
+    }
+
+    /// Returns a problem if etcd had found the data of its member to be wrong. Unreadable alarms show nothing.
+    pub fn find_corrupt_member(&self) -> Option<Problem> {
+        verify::find_corrupt_member(&self.path, &self.alarms().ok()?, self.member_id)
+    }
+
+    /// Reads the users and roles, for a comparison.
+    pub fn rights(&self) -> Result<Rights> {
+        Rights::read(&self.database).map_err(|error| read_error(error, &self.path))
     }
 
     /// Returns the parsed content of bucket `meta`.

@@ -202,7 +202,9 @@ fn warns_if_an_archive_has_lost_its_footer() {
         let store = write(&directory, "without-footer", &bytes[..bytes.len() - footer_len]).unwrap();
 
         assert_eq!(store.current_revision(), 6);
-        assert!(store.warnings().iter().any(|warning| warning.starts_with("the end of the archive is corrupt")));
+        assert!(
+            store.warnings().iter().any(|warning| warning.message.starts_with("the end of the archive is corrupt"))
+        );
     }
 }
 

@@ -15,6 +15,7 @@ mod key_bucket;
 mod meta;
 mod prefixes;
 pub mod proto;
+mod rights;
 mod votes;
 
 pub use cluster_data::{
@@ -25,6 +26,7 @@ pub use encrypted::Encrypted;
 pub use key_bucket::{KeyBucketEntry, KeyValue, KeyVersion, Revision, RevisionKey, folder};
 pub use meta::{KeySpace, MetaBucketContents, NEWEST_STORAGE_VERSION, conf_state_json, open_key_space, parse_u64};
 pub use prefixes::Prefixes;
+pub use rights::Rights;
 pub use votes::{Votes, read_members};
 
 /// Maximum database size of etcd in bytes if `--quota-backend-bytes` is not set. A larger cluster rejects writes.

@@ -9,6 +9,7 @@ use std::path::Path;
 use bbolt::{Database, ReadAt};
 
 use crate::base::advice::shell_word;
+use crate::base::problem::{Problem, ProblemId, Problems};
 use crate::snapshot::file::Origin;
 use crate::snapshot::raft::wal::{WalSummary, read_wal_dir};
 use crate::snapshot::schema::open_key_space;
@@ -27,6 +28,12 @@ struct Finding {
     lacks_writes: bool,
 }
 
+impl From<Finding> for Problem {
+    fn from(found: Finding) -> Self {
+        Self::new(if found.lacks_writes { ProblemId::WalUnread } else { ProblemId::MemberFiles }, found.text)
+    }
+}
+
 impl From<String> for Finding {
     fn from(text: String) -> Self {
         Self { text, lacks_writes: false }
@@ -38,7 +45,7 @@ pub(super) fn note_member<R: ReadAt>(path: &Path, origin: &mut Origin, has_hash_
     if origin.wal_warning.is_none()
         && let Some(found) = warn_about_copy(path, has_hash_trailer, database)
     {
-        (origin.wal_warning, origin.is_wal_unread) = (Some(found.text), found.lacks_writes);
+        origin.wal_warning = Some(found.into());
     }
 }
 
@@ -48,9 +55,9 @@ pub(crate) fn warn_about_origin<R: ReadAt>(
     origin: &Origin,
     has_hash_trailer: bool,
     database: &Database<R>,
-) -> Vec<String> {
-    let member = origin.wal_warning.clone().or_else(|| Some(warn_about_copy(path, has_hash_trailer, database)?.text));
-    member.into_iter().chain(origin.file_warnings().cloned()).collect()
+) -> Problems {
+    let member = origin.wal_warning.clone().or_else(|| Some(warn_about_copy(path, has_hash_trailer, database)?.into()));
+    member.into_iter().chain(origin.file_warnings()).collect()
 }
 
 /// Returns a warning if the file at `path` is the database of a member, or a copy of such a database, which may be

@@ -14,6 +14,7 @@ use super::hashed::{HashedDatabase, with_extracted};
 use super::newest::NewestVersions;
 use super::streamed::StreamCheck;
 use crate::base::error::{Error, Result, read_error};
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::base::timing::{log_time, timed};
 use crate::snapshot::file::{SnapshotFile, SnapshotFileInfo};
@@ -127,12 +128,8 @@ pub(super) fn extract_checked(
 }
 
 /// Returns warnings if the file is the database of a member and not a snapshot, or an archive that has lost its footer.
-pub(super) fn file_warnings(
-    path: &Path,
-    extracted: &SnapshotFileInfo,
-    database: &Database<impl ReadAt>,
-) -> Vec<String> {
+pub(super) fn file_warnings(path: &Path, extracted: &SnapshotFileInfo, database: &Database<impl ReadAt>) -> Problems {
     let mut warnings = warn_about_origin(path, &extracted.origin, extracted.trailer.is_some(), database);
-    warnings.extend(extracted.footer_warning().map(str::to_owned));
+    warnings.push_each(ProblemId::FileDamaged, extracted.footer_warning().map(str::to_owned));
     warnings
 }

@@ -8,7 +8,8 @@ use bbolt::{
 };
 
 use crate::base::error::{BareDefect, Error, OVER_LIMIT, Result};
-use crate::base::option::{COMPACT, DROP_LEASES};
+use crate::base::option::{BUMP_REVISION, COMPACT, DROP_LEASES};
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::{Progress, check_database};
 use crate::snapshot::schema::{
     Lease, MetaBucketContents, Revision, RevisionKey, StoredAlarm, StoredMember, StoredRole, StoredUser, buckets,
@@ -127,8 +128,9 @@ impl DatabaseSummary {
     }
 
     /// Returns warnings about the database that an operator should read before a restore.
-    pub fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::from_iter((self.client_key_count() == 0).then(|| NO_KEYS_WARNING.to_owned()));
+    pub fn warnings(&self) -> Problems {
+        let mut warnings =
+            Problems::of(ProblemId::NoKeys, (self.client_key_count() == 0).then(|| NO_KEYS_WARNING.to_owned()));
         for alarm in &self.alarms {
             let (alarm_type, id) = (alarm.type_name(), alarm.member_id);
             let advice = match alarm_type {
@@ -137,51 +139,54 @@ impl DatabaseSummary {
                      free pages and old versions of keys. If live keys fill the quota, start etcd with a larger \
                      --quota-backend-bytes"
                 ),
-                "CORRUPT" => {
-                    ". The members had different data, and this snapshot may contain the wrong data: compare it with \
-                     an older one ('dcos-etcdctl diff OLD NEW') before you restore it"
-                }
                 _ => "",
             };
-            warnings.push(format!(
-                "alarm {alarm_type} of member {id:x} is active in the snapshot; a restore removes it{advice}"
-            ));
+            let message =
+                format!("alarm {alarm_type} of member {id:x} is active in the snapshot; a restore removes it{advice}");
+            warnings.push(ProblemId::StoredAlarm, message);
         }
         if self.auth_enabled {
-            warnings.push("authentication is enabled in the snapshot and stays enabled after a restore".to_owned());
+            let message = "authentication is enabled in the snapshot and stays enabled after a restore";
+            warnings.push(ProblemId::AuthEnabled, message);
         }
-        if self.keys_with_missing_lease > 0 {
-            let keys = self.keys_with_missing_lease;
-            warnings.push(format!(
+        if let keys @ 1.. = self.keys_with_missing_lease {
+            let message = format!(
                 "{keys} live keys refer to missing leases. They never expire, and `etcdctl put --ignore-lease` on one \
-                 of them crashes every member, again at each restart. Restore with {DROP_LEASES} to \
-                 remove the references. {PERMANENT}"
-            ));
+                 of them crashes every member, again at each restart. A restore detaches these keys from their \
+                 leases, unless it has {}",
+                BUMP_REVISION.number(0)
+            );
+            warnings.push(ProblemId::LeaseMissing, message);
         }
+        warnings.push_each(ProblemId::DatabaseUnusual, self.list_oddities());
+        warnings
+    }
+
+    /// Describes what no ordinary cluster has in its database.
+    fn list_oddities(&self) -> Vec<String> {
+        let mut oddities = Vec::new();
         if self.leases_unchecked {
             let leases = self.leases;
-            warnings.push(format!(
+            oddities.push(format!(
                 "the snapshot has {leases} leases, more than the limit of {MAX_LEASES}, so keys were not checked for \
                  missing leases"
             ));
         }
-        if self.overlong_leases > 0 {
-            let leases = self.overlong_leases;
-            warnings.push(format!(
+        if let leases @ 1.. = self.overlong_leases {
+            oddities.push(format!(
                 "{leases} leases have a longer TTL than etcd allows, and etcd may delete their keys immediately. \
                  Restore with {DROP_LEASES} to keep the keys. {PERMANENT}"
             ));
         }
-        if self.wrong_mod_revisions > 0 {
-            let versions = self.wrong_mod_revisions;
-            warnings.push(format!(
+        if let versions @ 1.. = self.wrong_mod_revisions {
+            oddities.push(format!(
                 "{versions} key versions have a mod_revision that differs from the revision they are stored under"
             ));
         }
         if self.downgrade {
-            warnings.push("the snapshot contains a downgrade job; a restore removes it".to_owned());
+            oddities.push("the snapshot contains a downgrade job; a restore removes it".to_owned());
         }
-        warnings
+        oddities
     }
 }
 

@@ -14,6 +14,7 @@ use bbolt::{Bucket, CheckAbortedError, Database, ReadAt, for_each_leaked_key};
 
 use super::{DatabaseSummary, VerifiedSnapshot};
 use crate::base::error::{Error, Result, read_error};
+use crate::base::problem::{Problem, ProblemId};
 use crate::base::progress::{Progress, ProgressStage};
 use crate::snapshot::extend::{LiveKeyTracker, visit_stored};
 use crate::snapshot::schema::{KeyValue, RevisionKey, open_key_space};
@@ -92,11 +93,15 @@ pub(super) fn find_cut_off(
     Ok(missing)
 }
 
+/// The subject of each problem about a loss.
+pub(crate) const WRITES_LOST: &str = "writes lost";
+
 /// Returns the warning for a file with a loss.
-pub(super) fn warning(path: &Path, proof: &str) -> String {
-    format!(
+pub(super) fn warning(path: &Path, proof: &str) -> Problem {
+    let message = format!(
         "{} has lost writes, so keys may be missing or out of date: {proof}. The disk of its member may have dropped \
          them. Prefer the data of another member, or an older backup",
         path.display()
-    )
+    );
+    Problem::new(ProblemId::DataDoubtful, message).about(WRITES_LOST)
 }

@@ -9,8 +9,8 @@ use super::samples::Samples;
 use super::{EntryList, KeyConfig, KeyProof, NO_KEYS_WARNING, Needs, StreamCheck, free_list, loss};
 use crate::base::error::{OVER_LIMIT, Result};
 use crate::base::facts::Member;
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
-use crate::base::warning::{WarningId, Warnings};
 use crate::snapshot::file::{DatabaseCheck, Verdict};
 use crate::snapshot::schema::read_members;
 
@@ -22,7 +22,7 @@ pub struct ReceivedDatabase {
     /// The defects of a corrupt database.
     pub defects: Vec<Defect>,
     /// What the operator must know about a database that is not corrupt.
-    pub warnings: Warnings,
+    pub warnings: Problems,
     /// A revision that the database lacks, if its member has lost writes.
     pub lost_revision: Option<i64>,
     /// The members that the database lists, by their ids. Empty if they can't be read.
@@ -45,7 +45,7 @@ impl ReceivedDatabase {
         let newer_format = checked.opened.as_ref().and_then(|opened| opened.contents.meta.unsupported_version());
         if let Some(version) = newer_format {
             received.warnings.push(
-                WarningId::DatabaseUnchecked,
+                ProblemId::DatabaseUnchecked,
                 format!(
                     "the database was not checked, because its storage version {version} is too new: upgrade dcos-etcd"
                 ),
@@ -53,10 +53,10 @@ impl ReceivedDatabase {
         } else if let Some(limit) = checked.defects.iter().find(|defect| defect.code == OVER_LIMIT) {
             let reason = &limit.message;
             let message = format!("the database was not checked ({reason}): run 'verify' on this backup");
-            received.warnings.push(WarningId::DatabaseUnchecked, message);
+            received.warnings.push(ProblemId::DatabaseUnchecked, message);
         } else if let Some((repaired, _)) = checked.repair(path, progress)? {
             let message = format!("in the member's database, {}", free_list::advice(false).message);
-            received.warnings.push(WarningId::FreeListBroken, message);
+            received.warnings.push(ProblemId::FreeListBroken, message);
             received.accept(repaired, Verdict::NeedsCompact, path, progress)?;
         } else if let Some(valid) = checked.opened.filter(|_| checked.defects.is_empty()) {
             received.accept(valid, Verdict::Valid, path, progress)?;
@@ -77,7 +77,7 @@ impl ReceivedDatabase {
         let key_count = contents.client_key_count();
         self.check = DatabaseCheck { verdict, revision: Some(contents.current_revision()), key_count: Some(key_count) };
         self.lost_revision = loss::examine_gap(&database, &contents, path, progress)?;
-        self.warnings.push_each(WarningId::NoKeys, (key_count == 0).then(|| NO_KEYS_WARNING.to_owned()));
+        self.warnings.push_each(ProblemId::NoKeys, (key_count == 0).then(|| NO_KEYS_WARNING.to_owned()));
         self.outline = Some(database);
         self.needs = Some(contents.needs);
         Ok(())
@@ -119,7 +119,7 @@ mod tests {
 
         assert_eq!((received.check.verdict, received.check.key_count), (Verdict::NeedsCompact, Some(1)));
         assert!(received.defects.is_empty());
-        assert_eq!(received.warnings.iter().map(|warning| warning.id).collect::<Vec<_>>(), [WarningId::FreeListBroken]);
+        assert_eq!(received.warnings.iter().map(|warning| warning.id).collect::<Vec<_>>(), [ProblemId::FreeListBroken]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use super::Needs;
+use crate::base::problem::Problems;
 use crate::snapshot::file::Manifest;
 
 /// The values that `etcdutl snapshot status` prints for a snapshot.
@@ -55,5 +56,6 @@ pub struct VerifyReport {
     /// What a restored cluster needs besides the data.
     pub needs: Needs,
     /// Warnings about the snapshot that an operator should read before a restore.
-    pub warnings: Vec<String>,
+    #[serde(rename = "problems")]
+    pub warnings: Problems,
 }

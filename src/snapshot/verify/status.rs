@@ -8,6 +8,7 @@ use super::hashed::{HashedDatabase, check_file_hash, hash_defect};
 use super::report::SnapshotStatus;
 use super::temp_file::with_temp_file;
 use crate::base::error::Result;
+use crate::base::problem::Problems;
 use crate::base::progress::Progress;
 use crate::snapshot::file::{SnapshotFile, read_info};
 use crate::storage::Location;
@@ -19,7 +20,7 @@ pub struct StatusReport {
     /// The values that `etcdutl snapshot status` prints.
     pub status: SnapshotStatus,
     /// Warnings if the file is the database of a member and not a snapshot, or an archive that has lost its footer.
-    pub warnings: Vec<String>,
+    pub warnings: Problems,
 }
 
 /// Returns the values that `etcdutl snapshot status` prints, and warnings about the file. The file is not changed.

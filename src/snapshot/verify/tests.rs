@@ -309,7 +309,7 @@ fn warns_about_alarms_auth_leases_and_downgrades() {
     // The TTL is 2^35 - 1 seconds.
     put(&mut buckets, buckets::LEASE, 8_i64.to_be_bytes(), b"\x08\x08\x10\xff\xff\xff\xff\x7f");
 
-    let warnings = verify_buckets(&buckets).unwrap().warnings.join("\n");
+    let warnings = verify_buckets(&buckets).unwrap().warnings.messages().join("\n");
 
     for word in [
         "alarm NOSPACE of member 5",

@@ -8,6 +8,7 @@ use bbolt::{Database, Defect, FileSource, Outline, PageCounts, ReadAt};
 use crate::base::error::{Error, Result, TRANSFER};
 use crate::base::hex::hex;
 use crate::base::option::{SKIP_HASH_CHECK, either};
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::base::version::EtcdVersion;
 use crate::snapshot::file::{HASH_LEN, Manifest, Salvage, SnapshotFile, SnapshotFileInfo, WriteDetector, read_info};
@@ -19,6 +20,7 @@ use crate::storage::encryption::Identities;
 use super::bare_database::note_member;
 use super::checked::{CheckedDatabase, SummarizedDatabase, extract_checked, file_warnings};
 use super::content::DatabaseSummary;
+use super::corrupt_member::{find_corrupt_member, find_member_id};
 use super::free_list;
 use super::hashed::{HashedDatabase, hash_defect, with_hashed};
 use super::loss;
@@ -61,7 +63,7 @@ pub struct VerifiedSnapshot<R: ReadAt = FileSource> {
     /// Detects writes of other processes, if the database is read in place.
     write_detector: WriteDetector,
     /// Warnings about the file and the server that wrote it. They also apply to a database that is built from the file.
-    file_warnings: Vec<String>,
+    file_warnings: Problems,
     /// `Some` if the list of free pages is broken and ignored.
     free_list_warning: Option<String>,
     /// `Some` if the entries prove that the database has lost others.
@@ -258,11 +260,15 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
         }
         note_member(path, &mut extracted.origin, extracted.trailer.is_some(), &database);
         // A salvage has written its file itself, and has a report of its own.
-        let mut file_warnings =
-            if extracted.origin.salvage.is_some() { Vec::new() } else { file_warnings(path, &extracted, &database) };
+        let mut file_warnings = match &extracted.origin.salvage {
+            Some(salvage) => Problems::from_iter([salvage.problem(path)]),
+            None => file_warnings(path, &extracted, &database),
+        };
         if let Some(manifest) = &extracted.manifest {
-            file_warnings.extend(warn_about_release(&manifest.etcd_version));
+            file_warnings.push_each(ProblemId::EtcdOutdated, warn_about_release(&manifest.etcd_version));
         }
+        let member_id = find_member_id(extracted.manifest.as_ref(), &extracted.origin);
+        file_warnings.extend(find_corrupt_member(path, &contents.alarms, member_id));
         let hash_checked = extracted.trailer.is_some() && !skip_hash_check;
         Ok(Self {
             path: path.to_owned(),
@@ -309,16 +315,15 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
         self.extracted.origin.salvage.as_ref()
     }
 
-    /// Returns the warning about a data directory whose WAL could not be added, or about a database file that lacks
-    /// committed writes of its WAL.
-    pub fn unread_wal(&self) -> Option<&String> {
-        let origin = &self.extracted.origin;
-        origin.wal_warning.as_ref().filter(|_| origin.is_wal_unread)
+    /// Returns whether this is a data directory whose WAL could not be added, or a database file that lacks committed
+    /// writes of its WAL.
+    pub fn has_unread_wal(&self) -> bool {
+        self.file_warnings.find(ProblemId::WalUnread).is_some()
     }
 
     /// Notes that no write of the WAL is lost.
     pub(crate) fn clear_unread_wal(&mut self) {
-        self.extracted.origin.is_wal_unread = false;
+        self.file_warnings = self.file_warnings.clone().rename(ProblemId::WalUnread, ProblemId::MemberFiles);
     }
 
     /// Returns the verified database for reading.
@@ -334,6 +339,11 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
     /// Returns the manifest of the archive, or `None` if the file has no manifest.
     pub fn manifest(&self) -> Option<&Manifest> {
         self.extracted.manifest.as_ref()
+    }
+
+    /// Returns the id of the member that had this data, if it is known.
+    pub(crate) fn member_id(&self) -> Option<u64> {
+        find_member_id(self.manifest(), &self.extracted.origin)
     }
 
     /// Returns the size of the uncompressed database in bytes, without the SHA-256 at its end.
@@ -352,20 +362,21 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
         build_status(&self.database, &self.contents)
     }
 
-    /// Returns the warnings about the file. They lack those about its content, and the report of a salvage.
-    pub(crate) fn warn_about_file(&self) -> Vec<String> {
+    /// Returns the warnings about the file. They lack those about its content.
+    pub(crate) fn warn_about_file(&self) -> Problems {
         let mut warnings = self.file_warnings.clone();
         // The report of a salvage says more than these two warnings.
         let is_original = self.salvage().is_none();
         warnings.extend(self.loss().filter(|_| is_original).map(|proof| loss::warning(&self.path, proof)));
-        warnings.extend(self.free_list_warning());
+        warnings.push_each(ProblemId::FreeListBroken, self.free_list_warning());
         if !self.hash_checked && is_original {
-            warnings.push("the SHA-256 was not checked, so the file may differ from what etcd sent".to_owned());
+            let message = "the SHA-256 was not checked, so the file may differ from what etcd sent";
+            warnings.push(ProblemId::HashUnchecked, message);
         }
         if let Some(manifest) = &self.extracted.manifest {
             let last_revision = self.contents.current_revision();
             if manifest.revision > last_revision {
-                warnings.push(format!(
+                warnings.push(ProblemId::DataLeftOut, format!(
                     "the snapshot ends at revision {last_revision}, but the endpoint reported revision {}: the newest \
                      writes are missing",
                     manifest.revision
@@ -377,8 +388,7 @@ impl<R: ReadAt> VerifiedSnapshot<R> {
 
     /// Returns the results of the verification with all warnings.
     pub fn report(&self) -> VerifyReport {
-        let salvage = self.salvage().map(|salvage| salvage.describe(&self.path));
-        let warnings = salvage.into_iter().chain(self.warn_about_file()).chain(self.contents.warnings()).collect();
+        let warnings = self.warn_about_file().and(self.contents.warnings());
         VerifyReport {
             path: self.path.clone(),
             kind: self.extracted.origin.kind.clone(),

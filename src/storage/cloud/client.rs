@@ -28,6 +28,7 @@ use super::url::{ObjectService, ObjectUrl};
 use super::variables::Variables;
 use crate::base::error::{Error, Result};
 use crate::base::per_process::PerProcess;
+use crate::base::problem::Problems;
 use crate::base::threads::is_cancelled;
 use crate::storage::{FileSink, ListedFile};
 
@@ -58,7 +59,7 @@ pub(super) struct ObjectClient {
     /// The environment in which the client was created, so that a forked child reaches the same store.
     variables: Variables,
     session: PerProcess<Session>,
-    warnings: Mutex<Vec<String>>,
+    warnings: Mutex<Problems>,
     /// Whether the credentials were not permitted to read the last upload back.
     pub(super) is_write_only: AtomicBool,
 }
@@ -163,7 +164,7 @@ impl ObjectClient {
     }
 
     /// Returns the warnings about uploads that no report has taken yet.
-    pub(super) fn warnings(&self) -> MutexGuard<'_, Vec<String>> {
+    pub(super) fn warnings(&self) -> MutexGuard<'_, Problems> {
         self.warnings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

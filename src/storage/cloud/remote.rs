@@ -9,6 +9,7 @@ use super::client::ObjectClient;
 use super::failure::{error_while, wrong_length};
 use super::url::{ObjectService, ObjectUrl};
 use crate::base::error::Result;
+use crate::base::problem::{ProblemId, Problems};
 use crate::storage::{FileSink, ListedFile};
 
 /// Number of objects whose labels are read at the same time.
@@ -35,10 +36,10 @@ impl Remote {
     }
 
     pub(in crate::storage) fn warn(&self, warning: String) {
-        self.client.warnings().push(warning);
+        self.client.warnings().push(ProblemId::Store, warning);
     }
 
-    pub(in crate::storage) fn warnings(&self) -> Vec<String> {
+    pub(in crate::storage) fn warnings(&self) -> Problems {
         self.client.warnings().clone()
     }
 
@@ -51,7 +52,7 @@ impl Remote {
         self.client.is_write_only.load(Ordering::Relaxed)
     }
 
-    pub(in crate::storage) fn take_warnings(&self) -> Vec<String> {
+    pub(in crate::storage) fn take_warnings(&self) -> Problems {
         std::mem::take(&mut self.client.warnings())
     }
 

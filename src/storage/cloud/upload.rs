@@ -23,6 +23,7 @@ use super::failure::{aborted, error_while, lacks_bucket, lacks_permission, to_io
 use super::remote::Remote;
 use super::url::{ObjectService, ObjectUrl};
 use crate::base::error::{Error, Result};
+use crate::base::problem::ProblemId;
 use crate::base::threads::uncancellable;
 
 /// Length of an uploaded part in bytes. S3 allows 10,000 parts, so an object can have 80 GB.
@@ -130,7 +131,10 @@ impl ObjectUpload {
     pub fn check_name(remote: &Remote) -> Result<()> {
         let Remote { url, client } = remote;
         if !Self::probe(remote)? {
-            client.warnings().push(format!("reading {url} is denied, so it was not checked whether this name is free"));
+            client.warnings().push(
+                ProblemId::Store,
+                format!("reading {url} is denied, so it was not checked whether this name is free"),
+            );
         }
         Ok(())
     }
@@ -203,7 +207,7 @@ impl ObjectUpload {
                 Err(Error::io("checking", &path)(io::Error::other(message)))
             }
             (Err(error), _) if lacks_permission(&error) => {
-                self.client.warnings().push(format!(
+                self.client.warnings().push(ProblemId::Store, format!(
                     "{} was uploaded, but a read was denied, so it was not checked whether the store has the data that \
                      was sent (run 'verify' with credentials that may read)",
                     self.url

@@ -7,7 +7,6 @@ use std::path::{self, Path, PathBuf};
 
 use rustix::process::geteuid;
 
-use super::fstab::check_mounted;
 use super::new_file::check_writable;
 use super::pinned_dir::PinnedDir;
 use super::private_dir::remove_stale_dirs;
@@ -56,10 +55,9 @@ impl DirDestination {
     ///
     /// # Errors
     /// [`Error::DataDirNotEmpty`] if `path` has content or is not a directory, or if the content can't be replaced
-    /// because of a mounted file system. [`Error::Io`] if the user has no permission, if the disk is not mounted, and
+    /// because of a mounted file system. [`Error::Io`] if the user has no permission, and
     /// for a symbolic link that root must not follow.
     pub fn check(path: &Path, label_in_errors: &'static str, may_replace_content: bool) -> Result<Self> {
-        check_mounted(path)?;
         let absolute_path = path::absolute(path).map_err(Error::io("accessing", path))?;
         let (state, neighbors) = (DestinationState::Missing, Vec::new());
         let mut destination =

@@ -226,7 +226,7 @@ fn manifest_has_no_revision_that_is_newer_than_the_database() {
 
                 assert_eq!((report.manifest.revision, report.manifest.member_id.as_str()), (revision, member_id));
                 let is_expected =
-                    |warning: &&str| warning.contains("ends at revision 3, but the endpoint reported revision 7");
+                    |warning: &String| warning.contains("ends at revision 3, but the endpoint reported revision 7");
                 assert_eq!(
                     (report.warnings.messages().iter().any(is_expected), report.warnings.messages().len()),
                     (warned, usize::from(warned))

@@ -8,13 +8,13 @@ use std::path::PathBuf;
 
 use dcos_etcd::base::clock::format_rfc3339;
 use dcos_etcd::base::progress::NoProgress;
-use dcos_etcd::base::risk::{self, Accepted};
+use dcos_etcd::base::risk::Accepted;
 use dcos_etcd::commands::check::{Check, MaxAges, check};
 use dcos_etcd::commands::list::{ListOptions, list};
 use dcos_etcd::commands::open::{Input, Opened};
 pub(crate) use dcos_etcd::commands::prune::KeepRules;
 use dcos_etcd::commands::prune::{PruneOptions, prune};
-use dcos_etcd::commands::restore::{NoMoveHooks, RestoreOptions, restore};
+use dcos_etcd::commands::restore::{Bump, NoMoveHooks, RestoreOptions, restore};
 use dcos_etcd::commands::verify::{StoredOptions, verify_stored};
 use dcos_etcd::repository::{LATEST, Repository, Selection};
 use dcos_etcd::snapshot::raft::BootstrapConfig;
@@ -111,6 +111,8 @@ impl Product {
     pub(crate) const SECOND_CLUSTER: &str = "second-cluster";
     pub(crate) const RESET: &str = "cluster-reset";
     pub(crate) const DAMAGED: &str = "changes-damaged";
+    /// The risks that are only warnings for a reader, with which a restore is compared.
+    const DOUBTS: [&str; 4] = ["emptied-cluster", "other-data", "prefix-unmatched", "second-cluster"];
 
     pub(crate) fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
@@ -153,7 +155,7 @@ impl Product {
             let value = String::from_utf8(entry.value).unwrap();
             data.insert(key.to_owned(), Version { value, created, modified, number, lease: entry.lease });
         }
-        Ok(Answer { revision, data, warnings })
+        Ok(Answer { revision, data, warnings: warnings.messages() })
     }
 
     /// Returns the cluster token of a dry run. It contains the SHA-256 of the backup.
@@ -168,8 +170,8 @@ impl Product {
             dry_run: true,
             at: query.at,
             // No cluster of a world waits for a member, so a bump below its revisions would be refused.
-            bump_revision: None,
-            accepted: Accepted::parse([risk::PREFIX_UNMATCHED.to_owned()]).unwrap(),
+            bump: Bump::Off,
+            accepted: Accepted::parse(Self::DOUBTS.map(str::to_owned)).unwrap(),
             identities: self.identities.clone(),
             ..RestoreOptions::new(self.dir.path().join("member"), bootstrap)
         };
@@ -196,7 +198,7 @@ impl Product {
     /// Returns the id and the message of each alarm of `check`, except the one that the recorder has stopped.
     pub(crate) fn alarms(&self) -> Result<BTreeMap<&'static str, String>, String> {
         let alarms = text(check(&self.open(), &self.list_options(), MaxAges::default(), TODAY, &NoProgress))?.alarms;
-        let alarms = alarms.into_iter().map(|it| (it.id.into(), it.message));
+        let alarms = alarms.into_iter().map(|it| (it.id.name(), it.message));
         Ok(alarms.filter(|(id, _)| *id != "changes-not-recorded").collect())
     }
 

@@ -36,7 +36,8 @@ def list_tables(report_type: type) -> dict[str, type]:
     annotations = dict(inspect.get_annotations(report_type))
     for name in getattr(report_type, "_DERIVED", ()):
         annotations[name] = inspect.get_annotations(getattr(report_type, name).fget)["return"]
-    for name, annotation in annotations.items():
+    # The first table is the default, which should be the data.
+    for name, annotation in sorted(annotations.items(), key=lambda item: item[0] == "problems"):
         found = re.fullmatch(r"tuple\[(?:\w+\.)*(\w+), \.\.\.\]", str(annotation))
         if found and not name.startswith("_") and _is_record(getattr(module, found[1], None)):
             tables[name] = getattr(module, found[1])
@@ -67,9 +68,10 @@ def _list_columns(
     row_type: type, rows: list[Any], *, is_optional: bool = False
 ) -> Iterator[tuple[str, list[Any], bool]]:
     """Yield the name and the cells of each column, and whether they are integers that can be missing."""
-    for name, hint in get_type_hints(row_type).items():
-        if name.startswith("_"):
+    for declared, hint in get_type_hints(row_type).items():
+        if declared.startswith("_"):
             continue
+        name = "warnings" if declared == "problems" else declared  # a cell holds plain values
         cells = [None if row is None else getattr(row, name) for row in rows]
         kinds = get_args(hint)
         kind, can_miss = (kinds[0], True) if kinds[1:] == (type(None),) else (hint, is_optional)

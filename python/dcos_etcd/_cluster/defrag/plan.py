@@ -24,6 +24,8 @@ from dcos_etcd.exceptions import (
     NoEndpointAvailableError,
 )
 from dcos_etcd.models import DefragMember, DefragReport
+from dcos_etcd.models._problems import make_problem, omit_known
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -33,8 +35,8 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.defrag.cluster import Cluster, Space
     from dcos_etcd.models import Diagnosis, Finding
 
-_TOLERATED = ("alarm-nospace", "database-near-quota", "key-space-denied", "peer-link-broken")
-"""The critical findings that are no reason to refuse. Missing rights have a check of their own."""
+_TOLERATED = ("alarm-nospace", "database-near-quota", "peer-link-broken")
+"""The critical findings that are no reason to refuse."""
 
 _SILENT = ("member-unreachable", "member-unstarted", "endpoint-unreachable", "name-unresolved")
 """The critical findings about a member that does not answer here, while the others may serve."""
@@ -167,7 +169,7 @@ def make_plan(cluster: Cluster, request: Request) -> Plan:
         compact_revision=max(facts.revision or 0 for facts in reached) if request.compact else None,
         alarm="active" if alarmed else "none",
         dry_run=True,
-        warnings=(*_warn_of_pauses(members, spaces), *_warn(members, request, data_dirs), *history),
+        problems=(*_warn_of_pauses(members, spaces), *_warn(members, request, data_dirs), *history),
     )
     if request.shown is not None:
         report = _hold_to(request.shown, report)
@@ -190,7 +192,7 @@ def _hold_to(shown: DefragReport, report: DefragReport) -> DefragReport:
             for member in report.members
             if member.action == "defragment" and member.id not in agreed
         ),
-        *sorted({*report.warnings} - {*shown.warnings}),
+        *(problem.message for problem in omit_known(report.problems, shown.problems)),
     ]
     if news:
         raise DefragError(f"the cluster has changed since the plan: {news[0]}. Repeat the command for a new plan")
@@ -272,7 +274,7 @@ def _choose(member: DefragMember, request: Request, space: Space, data_dir: Path
     return member
 
 
-def _warn_of_history(cluster: Cluster, member: DefragMember, space: Space) -> Iterator[str]:
+def _warn_of_history(cluster: Cluster, member: DefragMember, space: Space) -> Iterator[Problem]:
     """Say what a compaction would add, if a full database would otherwise stay more than half full."""
     if not space.alarmed or 2 * space.used <= space.size:
         return
@@ -280,43 +282,52 @@ def _warn_of_history(cluster: Cluster, member: DefragMember, space: Space) -> It
         live = cluster.measure_keys(member)
         # Pages can be half empty, so a smaller difference shows no old versions.
         if 2 * live < space.used:
-            yield (
+            message = (
                 f"without {option('compact', value=True)}, {member.name} keeps {format_size(space.used)}, and can soon "
                 f"be full again. Its live keys need about {format_size(live)}, so that option would free up to "
                 f"{format_size(space.used - live)} more. It discards the history of all keys, so take a backup first"
             )
+            yield make_problem("quota-exceeded", message, "history")
 
 
-def _warn_of_pauses(members: list[DefragMember], spaces: dict[str, Space]) -> Iterator[str]:
+def _warn_of_pauses(members: list[DefragMember], spaces: dict[str, Space]) -> Iterator[Problem]:
     chosen = [member for member in members if member.action == "defragment"]
     if not chosen:
         return
     voters = {member.id for member in members if member.action != "learner"}
     running = voters & {*spaces, *spaces[chosen[0].id].peers}
     if len(voters) == 1:
-        yield "the cluster has one voting member, so it does not answer while this one is defragmented"
+        message = "the cluster has one voting member, so it does not answer while this one is defragmented"
+        yield make_problem("member-paused", message, "single")
     elif any(member.is_leader for member in chosen):
-        yield "the transfer of leadership resets every lease to its full TTL, so keys with a lease expire later"
+        message = "the transfer of leadership resets every lease to its full TTL, so keys with a lease expire later"
+        yield make_problem("leases-changed", message, "leader")
     if running != voters and len(running) - 1 <= len(voters) // 2:
-        yield f"only {len(running)} of {len(voters)} voting members run, so the whole cluster can pause with each"
-    if unseen := [member.name for member in chosen if spaces[member.id].sends_snapshot is None]:
-        yield (
-            f"the metrics of {', '.join(unseen)} can't be read, so make sure that no backup is running: a member "
-            "would not answer until its backup ends"
+        message = f"only {len(running)} of {len(voters)} voting members run, so the whole cluster can pause with each"
+        yield make_problem("member-paused", message, f"{len(running)} running")
+    if unseen := ", ".join(member.name for member in chosen if spaces[member.id].sends_snapshot is None):
+        message = (
+            f"the metrics of {unseen} can't be read, so make sure that no backup is running: a member would not "
+            "answer until its backup ends"
         )
+        yield make_problem("member-paused", message, unseen)
 
 
-def _warn(members: list[DefragMember], request: Request, data_dirs: dict[str, Path]) -> Iterator[str]:
+def _warn(members: list[DefragMember], request: Request, data_dirs: dict[str, Path]) -> Iterator[Problem]:
     chosen = [member for member in members if member.action == "defragment"]
     if request.compact:
-        yield (
+        message = (
             "compaction discards the history of all keys for good: only a backup from before it still has the old "
             "versions that 'log' and 'revert' need. Clients that watch old revisions must read all keys again"
         )
+        yield make_problem("data-left-out", message, "history")
     for member in members:
         if member.action == "learner":
-            yield f"etcd defragments no learner; promote {member.name} first, or remove it"
+            message = f"etcd defragments no learner; promote {member.name} first, or remove it"
+            yield make_problem("member-left-out", message, f"learner {member.id}")
         if member.action == "unreachable" and request.member is None:
-            yield f"{member.name} can't be reached; until it is defragmented too, it can raise the alarm again"
-    if unseen := [member.name for member in chosen if member.id not in data_dirs]:
-        yield f"the free disk space of {', '.join(unseen)} is unknown here; each needs room for a copy of its used size"
+            message = f"{member.name} can't be reached; until it is defragmented too, it can raise the alarm again"
+            yield make_problem("member-left-out", message, member.id)
+    if unseen := ", ".join(member.name for member in chosen if member.id not in data_dirs):
+        message = f"the free disk space of {unseen} is unknown here; each needs room for a copy of its used size"
+        yield make_problem("file-access", message, unseen)

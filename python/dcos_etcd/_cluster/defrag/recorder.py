@@ -23,26 +23,25 @@ _MAX_SILENCE = timedelta(minutes=10)
 _PAUSE = 1.0
 
 
-def wait_for_recorder(cluster: Cluster, member: DefragMember, repository: StrPath, revision: int) -> str | None:
-    """Wait until the repository has a revision. Return a warning if no recorder runs."""
+def wait_for_recorder(cluster: Cluster, member: DefragMember, repository: StrPath, revision: int) -> None:
+    """Wait until the repository has a revision. Refuse to go on if its recorder lags or has stopped."""
     deadline = clock.monotonic() + cluster.timeout
     while True:
         listing = list_backups(repository)
         until = listing.changes_saved_until
         if until is None:
-            return None
+            return
         saved = cluster.find_saved(member, repository)
         if saved is None:
             saved = _guess_saved(listing)
         if saved >= revision:
-            return None
+            return
         progress = f"only revision {saved} of {revision}" if saved else "nothing of this cluster's timeline"
-        if datetime.now(UTC) - until > _MAX_SILENCE:
-            return f"the recorder of {repository} has stopped, and will have a gap: it has saved {progress}"
-        if clock.monotonic() > deadline:
+        has_stopped = datetime.now(UTC) - until > _MAX_SILENCE
+        if has_stopped or clock.monotonic() > deadline:
             raise DefragError(
-                f"the recorder of {repository} has saved {progress}, and a compaction would "
-                f"leave a gap; repair the recorder, or accept the gap with {option('repository', '')}"
+                f"the recorder of {repository} has {'stopped, and has ' * has_stopped}saved {progress}, and a "
+                f"compaction would leave a gap; repair the recorder, or accept the gap with {option('repository', '')}"
             )
         cluster.caller.report(DefragProgress(member=None, step="waiting for the recorder"))
         pause(_PAUSE)

@@ -40,7 +40,6 @@ class Run:
         self._cluster, self._plan, self._caller = cluster, plan, cluster.caller
         self._voters = list_voters(plan.report.members)
         self._done: list[str] = []
-        self._warnings = list(plan.report.warnings)
 
     def carry_out(self) -> DefragReport:
         revision = self._plan.report.compact_revision
@@ -48,12 +47,12 @@ class Run:
             self._compact(revision)
         members = tuple(map(self._shrink, self._plan.report.members))
         self._wait_for_health()
-        report = replace(self._plan.report, members=members, dry_run=False, warnings=tuple(self._warnings))
+        report = replace(self._plan.report, members=members, dry_run=False)
         return self._clear_alarm(report) if self._plan.alarmed else report
 
     def _compact(self, revision: int) -> None:
         if repository := self._plan.request.repository:
-            self._warnings += filter(None, [wait_for_recorder(self._cluster, self._voters[0], repository, revision)])
+            wait_for_recorder(self._cluster, self._voters[0], repository, revision)
         self._caller.report(DefragProgress(member=None, step="compacting"))
         self._caller.note = f"the old versions may be dropped; {_AGAIN}"
         # Each member compacts by itself, and a defragmentation would copy what it has not dropped yet.

@@ -14,6 +14,7 @@ from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.tasks import make_blocking
 from dcos_etcd._cluster.advice.adviser import Adviser
 from dcos_etcd._cluster.advice.situation import add_unit
+from dcos_etcd._cluster.diagnose.doubts import read_doubts, require_certainty
 from dcos_etcd._cluster.diagnose.report import Report, place_finding
 from dcos_etcd._cluster.diagnose.viewpoints import add_viewpoints
 from dcos_etcd._cluster.examine import peers, sources
@@ -70,6 +71,7 @@ def diagnose_all_members(
     user: tuple[str, str] | None = None,
     dial_timeout: Duration = DIAL_TIMEOUT,
     command_timeout: Duration = COMMAND_TIMEOUT,
+    accept: str | Iterable[str] = (),
     progress: ProgressArgument = None,
 ) -> Job[Diagnosis]:
     """Examine every member, as `dcos-etcdctl diagnostic --all-members` does. Nothing is changed.
@@ -95,6 +97,7 @@ def diagnose_all_members(
         user: See `help(dcos_etcd)`.
         dial_timeout: As in `diagnose`.
         command_timeout: As in `diagnose`.
+        accept: As in `diagnose`.
         progress: See `help(dcos_etcd)`.
 
     Raises:
@@ -108,13 +111,13 @@ def diagnose_all_members(
     access = check_access(
         ssh, remote_command, user, TIMEOUT, Choice(hosts, unit, containers, statefulset, image, client_tls, context)
     )
-    return Job(partial(_diagnose, access, request), open_progress(progress))
+    return Job(partial(_diagnose, access, request, read_doubts(accept)), open_progress(progress))
 
 
-def _diagnose(access: Access, request: _Request, caller: Caller) -> Diagnosis:
+def _diagnose(access: Access, request: _Request, accepted: list[str], caller: Caller) -> Diagnosis:
     request = replace(request, hosts=access.choose_hosts(request.hosts))
     with planning(access, caller, request.unit) as fleet:
-        return _Cluster(fleet, request).diagnose()
+        return require_certainty(_Cluster(fleet, request).diagnose(), accepted)
 
 
 class _Cluster:

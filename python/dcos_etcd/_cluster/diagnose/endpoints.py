@@ -15,6 +15,7 @@ from dcos_etcd._calls.arguments import (
     to_list,
 )
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking, model_task
+from dcos_etcd._cluster.diagnose.doubts import read_doubts, require_certainty
 from dcos_etcd._cluster.examine.answers import DiagnosisTask, choose_flags, to_answers, to_diagnosis
 from dcos_etcd._machine.unfinished import add_recovery_finding
 from dcos_etcd.models import Diagnosis, MemberList
@@ -37,6 +38,7 @@ def diagnose(
     dial_timeout: Duration = DIAL_TIMEOUT,
     command_timeout: Duration = COMMAND_TIMEOUT,
     expected_members: str | Iterable[str] = (),
+    accept: str | Iterable[str] = (),
 ) -> Task[Diagnosis]:
     """Check the health of a cluster. All members are queried at the same time.
 
@@ -47,10 +49,14 @@ def diagnose(
     One endpoint is enough: the others are found through its member list. `expected_members` lists the names, IP
     addresses or peer URLs of the members that the cluster should have. `help(dcos_etcd)` describes the other arguments.
 
+    A diagnosis that can't compare the keys of the voters is not `ok`, and neither is that of a cluster that has started
+    empty. `accept` takes the ids of these findings: `key-space-denied`, `key-space-not-compared` and `started-empty`.
+
     An unreachable member does not raise an exception. It is one of the findings in the result. So is a recovery that is
     unfinished on this machine. `diagnose_member` also examines the member of this machine.
     """
     access = ClusterAccess(endpoints, tls, user, dial_timeout, command_timeout)
+    accepted = read_doubts(accept)
     core_task = _core.diagnose_cluster(
         access=access,
         expected_members=to_list(expected_members),
@@ -59,7 +65,7 @@ def diagnose(
 
     def build(result: DiagnosisResult) -> Diagnosis:
         with using(access.to_flags()):
-            return add_recovery_finding(build_diagnosis(result))
+            return require_certainty(add_recovery_finding(build_diagnosis(result)), accepted)
 
     return DiagnosisTask(core_task, build, access.command_timeout)
 

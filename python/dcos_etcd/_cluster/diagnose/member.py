@@ -13,6 +13,7 @@ from dcos_etcd._base.paths import expand_path
 from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, ClusterAccess
 from dcos_etcd._calls.tasks import BlockingTask, Task, make_blocking
 from dcos_etcd._cluster.advice.adviser import Adviser
+from dcos_etcd._cluster.diagnose.doubts import read_doubts, require_certainty
 from dcos_etcd._cluster.diagnose.repairs import add_repairs
 from dcos_etcd._cluster.diagnose.report import Report
 from dcos_etcd._cluster.examine.local import Examiner, to_flags
@@ -43,6 +44,7 @@ def diagnose_member(
     user: tuple[str, str] | None = None,
     dial_timeout: Duration = DIAL_TIMEOUT,
     command_timeout: Duration = COMMAND_TIMEOUT,
+    accept: str | Iterable[str] = (),
 ) -> Task[Diagnosis]:
     """Check the etcd of this machine and its cluster, as `dcos-etcdctl diagnostic` does without `--endpoints`.
 
@@ -61,6 +63,7 @@ def diagnose_member(
         user: As in `diagnose`.
         dial_timeout: As in `diagnose`.
         command_timeout: As in `diagnose`.
+        accept: As in `diagnose`.
 
     Raises:
         DiscoveryError: No member was found, or its settings can't be read.
@@ -70,7 +73,12 @@ def diagnose_member(
     if setup and data_dir:
         raise InvalidArgumentError("setup and data_dir can't be combined; pass one of them")
     connection = {"user": user, "dial_timeout": dial_timeout, "command_timeout": command_timeout}
-    return BlockingTask(lambda: examine(setup or find_member(data_dir), connection, is_named=bool(data_dir)))
+    accepted = read_doubts(accept)
+
+    def work() -> Diagnosis:
+        return require_certainty(examine(setup or find_member(data_dir), connection, is_named=bool(data_dir)), accepted)
+
+    return BlockingTask(work)
 
 
 def find_member(data_dir: StrPath | None) -> MemberSetup:

@@ -16,6 +16,8 @@ from dcos_etcd._cluster.fleet.target import NAMED_CLUSTER
 from dcos_etcd._cluster.fleet.transport import Transport, check_host, split_command
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Tls
+from dcos_etcd.models._problems import make_problem
+from dcos_etcd.models.problem import Problem
 lazy from dcos_etcd._cluster.fleet.docker import Docker
 lazy from dcos_etcd._cluster.fleet.kubectl import Kubectl
 
@@ -120,7 +122,7 @@ def planning(access: Access, caller: Caller, unit: str | None = None) -> Generat
         raise RecoveryError(f"{error}; {caller.note}") from None
 
 
-def advise_put_back(host: str, kept: Path, access: Access, setup: MemberSetup, *, is_damaged: bool) -> str:
+def advise_put_back(host: str, kept: Path, access: Access, setup: MemberSetup, *, is_damaged: bool) -> Problem:
     """Return the warning for old data with keys that the cluster lacks."""
     source = f"{kept}-saved" if is_damaged else str(kept)
     user = [f"--user={access.user[0]}"] if access.user else []
@@ -130,15 +132,16 @@ def advise_put_back(host: str, kept: Path, access: Access, setup: MemberSetup, *
         flags, program = to_flags(setup, access.login), [*access.runtime.launcher(host)]
         user, place = [], ""
     # The copy is only read by a dry run, and an inexact salvage may still have the lost keys.
-    salvage = ("--salvage", "--accept", "salvage-inexact")
+    salvage = ("--salvage", "--accept", "salvage-inexact", "--accept", "data-doubtful")
     save = [Command(*program, "restore", str(kept), *salvage, "--data-dir", source)] if is_damaged else []
     put_back = Command(*program, "put-back", source, "--prefix", "", "--missing", *user, Need.CLUSTER, "--dry-run")
     with using(flags):
         commands = " && ".join(map(str, [*save, put_back]))
-    return (
+    return make_problem(
+        "old-data",
         f'to list the keys that only the old data of {host} has, run{place}: "{commands}". '
         "They include those that the cluster has deleted since. With --yes instead of --dry-run, put-back creates "
         "them. "
         "It brings back no changed value and no deletion: without --missing, and with --delete-extra, it lists these "
-        "too"
+        "too",
     )

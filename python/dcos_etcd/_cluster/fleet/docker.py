@@ -21,7 +21,8 @@ from dcos_etcd._cluster.fleet.session import Greeting
 from dcos_etcd._machine.hosting import LOOPBACK_OBSTACLE, Container, ContainerState, Mount
 from dcos_etcd._machine.system import find_entry
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-from dcos_etcd.models import RecoveryRisk, Tls
+from dcos_etcd.models import Tls
+from dcos_etcd.models.problem import Problem
 
 _NAME = re.compile(r"[a-zA-Z0-9][\w.-]*", re.ASCII)
 _MISSING = re.compile(r"No such (?:container|object): (\S+)")
@@ -136,7 +137,7 @@ class Docker(Runtime):
         image = self._found[host]["Config"]["Image"]
         return (self.program, "run", "--rm", *flags, *shared, *files, "--entrypoint=etcdctl", image)
 
-    def _list_risks(self, host: str) -> Iterator[RecoveryRisk]:
+    def _list_risks(self, host: str) -> Iterator[Problem]:
         if self._is_podman(self._found[host]):
             yield describe_untested("Podman")
 

@@ -26,7 +26,8 @@ from dcos_etcd._cluster.fleet.wire import ChannelLostError
 from dcos_etcd._machine.discovery.machine import dig, dig_list
 from dcos_etcd._machine.hosting import Container, ContainerState
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-from dcos_etcd.models import RecoveryRisk, Tls
+from dcos_etcd.models import Tls
+from dcos_etcd.models.problem import Problem
 
 _PAUSED = "dcos-etcd/operator-paused"
 _AGENT_RIGHTS = ("get pods/ephemeralcontainers", "patch pods/ephemeralcontainers", "create pods/exec")
@@ -136,7 +137,7 @@ class Kubectl(Runtime):
     def _enter(self, host: str, *flags: str) -> tuple[str, ...]:
         return (self.program, "exec", *flags, *self._scope, host, f"--container={self._pods[host].etcd['name']}", "--")
 
-    def _list_risks(self, host: str) -> Iterator[RecoveryRisk]:
+    def _list_risks(self, host: str) -> Iterator[Problem]:
         return self._pods[host].list_risks()
 
     def _watch(self, host: str, is_done: Callable[[Pod], object], seconds: float) -> Pod | None:

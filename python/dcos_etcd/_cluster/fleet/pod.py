@@ -12,7 +12,8 @@ from dcos_etcd._cluster.fleet.runtime import ENTRYPOINT, describe_untested
 from dcos_etcd._machine.discovery.machine import dig, dig_list
 from dcos_etcd._machine.hosting import ContainerState, Mount
 from dcos_etcd.exceptions import RecoveryError
-from dcos_etcd.models import RecoveryRisk
+from dcos_etcd.models._problems import make_risk
+from dcos_etcd.models.problem import Problem
 
 HELD = "dcos-etcd/image"
 """The annotation with etcd's own image, while another image keeps it stopped."""
@@ -184,14 +185,14 @@ class Pod:
                 "and run 'restore' on each volume, as with deploy/volume-etcd.yaml"
             )
 
-    def list_risks(self) -> Iterator[RecoveryRisk]:
+    def list_risks(self) -> Iterator[Problem]:
         if self.engine != "containerd":
             yield describe_untested(self.engine or "an unknown engine")
         # What a script in the image does is unknown, so only a pause counts as harmless.
         hook = dig(self.etcd, "lifecycle", "preStop")
         if hook and "sleep" not in hook and not _HARMLESS_HOOK.fullmatch(" ".join(dig_list(hook, "exec", "command"))):
-            yield RecoveryRisk(
-                code="stop-hook",
-                message="etcd's container has a preStop hook. While the cluster has a quorum, the hook may remove each "
+            yield make_risk(
+                "stop-hook",
+                "etcd's container has a preStop hook. While the cluster has a quorum, the hook may remove each "
                 "member that is stopped. The old data keeps its keys, but may not start again, so an undo can fail",
             )

@@ -19,11 +19,13 @@ from dcos_etcd._calls.waiting import CALLER
 from dcos_etcd._cluster.fleet.session import Greeting, Hosted
 from dcos_etcd._machine.hosting import TLS_FILES, Container, ContainerState, Verb, read_certificates
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-from dcos_etcd.models import Finding, RecoveryProgress, RecoveryRisk, Tls
+from dcos_etcd.models import Finding, RecoveryProgress, Tls
+from dcos_etcd.models._problems import make_risk
 from dcos_etcd.models.advice import (
     AdviceStep,
     join,
 )
+from dcos_etcd.models.problem import Problem
 
 ENTRYPOINT = ("/usr/bin/python3", "-I", "-m", "dcos_etcd")
 """As in the `Dockerfile`."""
@@ -95,7 +97,7 @@ class Runtime(ABC):
         return ()
 
     @abstractmethod
-    def _list_risks(self, host: str) -> Iterable[RecoveryRisk]: ...
+    def _list_risks(self, host: str) -> Iterable[Problem]: ...
 
     @abstractmethod
     def _describe(self, host: str) -> Container: ...
@@ -141,7 +143,7 @@ class Runtime(ABC):
         words = (word for name, value in given.items() if value for word in (f"--{name}", os.fspath(value)))
         return [*self._choice(), *words]
 
-    def list_risks(self, hosts: Iterable[str]) -> list[RecoveryRisk]:
+    def list_risks(self, hosts: Iterable[str]) -> list[Problem]:
         """Return each danger of a stop and a start of these members once."""
         return [
             *dict.fromkeys(risk for host in hosts for risk in (*self._list_risks(host), *self._greetings[host].risks))
@@ -224,9 +226,9 @@ def report_wait(host: str, step: Literal["checking", "stopping", "starting"], re
         caller.report(RecoveryProgress(host=host, step=step, obstacle=reason))
 
 
-def describe_untested(engine: str) -> RecoveryRisk:
-    return RecoveryRisk(
-        code="untested-engine",
-        message=f"the containers run on {engine}, with which dcos-etcd is untested. If the stop or the start fails, "
+def describe_untested(engine: str) -> Problem:
+    return make_risk(
+        "untested-engine",
+        f"the containers run on {engine}, with which dcos-etcd is untested. If the stop or the start fails, "
         "you may have to start etcd by hand. The old data is kept",
     )

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from dcos_etcd._cluster.fleet.signatures import Call
 from dcos_etcd._machine.hosting import Container
-from dcos_etcd.models import RecoveryRisk
+from dcos_etcd.models.problem import Problem
 
 
 @dataclass(frozen=True, kw_only=True, slots=True, repr=False)
@@ -27,7 +27,7 @@ class Hosted:
     needs_network: bool = False
     client_flags: tuple[str, ...] = ()
     public_url: str | None = None
-    risks: tuple[RecoveryRisk, ...] = ()
+    risks: tuple[Problem, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd._machine.system import is_remote, resolve, url_hosts
 from dcos_etcd.exceptions import RecoveryError
-from dcos_etcd.models import RecoveryRisk
+from dcos_etcd.models._problems import make_risk
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
@@ -59,13 +60,13 @@ def refuse_hosts(named: NamedCluster | None, hosts: Collection[str], *, are_peer
         raise RecoveryError(named.describe_conflict(hosts))
 
 
-def check_members(named: NamedCluster | None, surveys: Mapping[str, Survey]) -> tuple[RecoveryRisk, ...]:
+def check_members(named: NamedCluster | None, surveys: Mapping[str, Survey]) -> tuple[Problem, ...]:
     """Refuse members of another cluster. If only an inherited variable names that, return a risk instead."""
     if named is None or any(_belongs_to(named, survey) for survey in surveys.values()):
         return ()
     if not named.is_inherited:
         raise RecoveryError(named.describe_conflict(surveys))
-    return (RecoveryRisk(code="other-target", message=named.describe_conflict(surveys)),)
+    return (make_risk("other-target", named.describe_conflict(surveys)),)
 
 
 def _belongs_to(named: NamedCluster, survey: Survey) -> bool:

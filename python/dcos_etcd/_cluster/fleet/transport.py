@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import option
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import AdviceStep, Finding, RecoveryRisk
+from dcos_etcd.models import AdviceStep, Finding
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -106,7 +107,7 @@ class Transport:
     def share_network(self, _hosts: Iterable[str]) -> bool:
         return False
 
-    def list_risks(self, _hosts: Iterable[str]) -> list[RecoveryRisk]:
+    def list_risks(self, _hosts: Iterable[str]) -> list[Problem]:
         return []
 
     def place(self, finding: Finding, _user: tuple[str, str] | None, _main_host: str) -> Finding:

@@ -21,7 +21,7 @@ from dcos_etcd._machine.lock import SILENCE
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-PROTOCOL = 2
+PROTOCOL = 3
 """A coordinator works only with agents that have the same number. Raise it after any change of a call."""
 
 CHUNK_SIZE = 4 << 20

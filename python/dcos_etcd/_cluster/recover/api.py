@@ -27,19 +27,23 @@ from dcos_etcd._cluster.recover.forward import warn_about_left_out
 from dcos_etcd._cluster.recover.pending import find_pending
 from dcos_etcd._cluster.recover.planning import Request, make_draft
 from dcos_etcd._cluster.recover.run import warn_about_absent
+from dcos_etcd._cluster.recover.undo import require_raise
 from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd._machine.platforms.wording import Survivor, Wording
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Tls
+from dcos_etcd.models._problems import make_problem, make_problems
 from dcos_etcd.models.advice import (
     Advice,
     join,
 )
 from dcos_etcd.models.needs import RestoreNeeds, needs_fields
+from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.recovery import (
     LostKeys,
     RecoveryMember,
-    RecoveryRisk,
+    RecoveryRisk,  # noqa: F401 - `to_pandas` looks it up here
+    WithRisks,
     lost_field,
     recovery_fields,
     recovery_table,
@@ -60,7 +64,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, kw_only=True)
-class RecoveryPlan(TabularReport):
+class RecoveryPlan(WithRisks, TabularReport):
     """A recovery for which all members were checked. The plan holds its data, so `apply` restores exactly this data.
 
     Attributes:
@@ -83,8 +87,7 @@ class RecoveryPlan(TabularReport):
         file_time: When a local snapshot was last modified, if `time` is unknown. Its data can be older.
         new_revision: The revision at which the new cluster starts. It is higher than any that clients have seen.
         members: The members of the new cluster.
-        warnings: The warnings, which begin with the messages of `risks`. Read them before you apply the plan.
-        risks: The choices that are dangerous, but can be intended. `apply` needs the code of each.
+        problems: The risks and the other warnings. Read them before you apply the plan.
         replaced: The members and the cluster whose other timeline is replaced, as text, or `None`.
         salvage: How the data of a corrupt member was saved, or `None` without `salvage`.
         leased_keys: The keys of a new recovery that have a lease, by prefix.
@@ -102,8 +105,7 @@ class RecoveryPlan(TabularReport):
     lost_revisions: int | None
     new_revision: int
     members: tuple[RecoveryMember, ...]
-    warnings: tuple[str, ...]
-    risks: tuple[RecoveryRisk, ...] = ()
+    problems: tuple[Problem, ...]
     replaced: str | None = None
     salvage: Salvage | None = None
     leased_keys: tuple[LeasedKeys, ...] = ()
@@ -128,7 +130,7 @@ class RecoveryPlan(TabularReport):
         """Check the members again, carry out the plan, and prove the result on every member. The old data is kept.
 
         Args:
-            accept: The code of each of the `risks`.
+            accept: The code of each of the `risks`. For an undo, also `revision-not-raised`.
             progress: See `help(dcos_etcd)`.
 
         Raises:
@@ -138,8 +140,8 @@ class RecoveryPlan(TabularReport):
         return Job(partial(self._carry_out, read_accepted(accept)), open_progress(progress))
 
     def _carry_out(self, accepted: list[str], caller: Caller) -> RecoveryReport:
-        check_risks(self.risks, accepted)
-        return self._work(caller)
+        check_risks(self._list_risks(), accepted)
+        return require_raise(self._work(caller), accepted)
 
     def _printable(self, *, is_complete: bool = True) -> PrintableReport:
         """Return the report. The command line prints the messages of the risks itself, as warnings."""
@@ -165,9 +167,7 @@ class RecoveryPlan(TabularReport):
             *(stopping if any(member.dependents for member in self.members) else ()),
         ]
         blocks = (FieldList(pairs), recovery_table(self.members))
-        risk_messages = {risk.message for risk in self.risks}
-        warnings = tuple(warning for warning in self.warnings if warning not in risk_messages)
-        return PrintableReport("Recovery plan", blocks, warnings)
+        return PrintableReport("Recovery plan", blocks, self._omit_risks())
 
 
 @make_blocking
@@ -332,7 +332,8 @@ def undo_recovery(
     'undone'
 
     If clients may have used the recovered cluster, the old data gets new ids, and a revision above all that they have
-    seen. If that is impossible or could lose writes, it is put back as it was, and a warning says why.
+    seen. If that is impossible or could lose writes, it is put back as it was. Then `RecoveryError` is raised
+    with the outcome `undone`, unless you accept `revision-not-raised`.
 
     The arguments are those of `resume_recovery`. After an undo, `recovery_id` can also name the recovery before.
 
@@ -437,21 +438,16 @@ def _plan_new(access: Access, request: Request, caller: Caller) -> RecoveryPlan:
         draft = make_draft(fleet, request)
         draft.recovery = past.check_timeline(fleet, draft)
         lost, uncounted = lost_keys.find(fleet, draft.recovery, draft.surveys, is_undo=False)
-        selection = changes.count_keys(request.changes, draft.data)
-        draft.risks += changes.check_prefixes(request.changes, selection)
-        draft.risks += access.transport.list_risks(draft.surveys)
+        dropped = changes.count_dropped(request.changes, draft.data)
+        problems = [*draft.problems, *access.transport.list_risks(draft.surveys)]
     work = partial(coordinator.carry_out, access, draft)
     weakref.finalize(work, draft.data.file.close)
     summary = _summarize(draft.surveys.values())
-    warnings = [*draft.warnings, *warn_about_left_out(draft.recovery, draft.surveys)]
-    plan = _build_plan("recover", summary, draft.recovery, draft.surveys, warnings, work)
-    warnings = [*(risk.message for risk in draft.risks), *warnings]
+    problems += warn_about_left_out(draft.recovery, draft.surveys)
     return replace(
-        plan,
-        risks=tuple(draft.risks),
-        warnings=tuple(warnings),
+        _build_plan("recover", summary, draft.recovery, draft.surveys, problems, work),
         changes=tuple(changes.describe(request.changes)),
-        dropped_keys=selection.dropped,
+        dropped_keys=dropped,
         lost_keys=lost,
         uncounted=uncounted,
         keys=draft.data.export.key_count,
@@ -492,15 +488,16 @@ def _prepare(
             replaced = {} if pending.recovery.undoes else surveys
             lost, uncounted = lost_keys.find(fleet, pending.recovery, replaced, is_undo=pending.is_undo)
         work = partial(coordinator.go_on, access, pending)
-        warnings = [*(risk.message for risk in risks), *pending.warnings]
-        warnings += [pending.describe_released()] * bool(pending.released) + warn_about_absent(pending.absent)
+        problems = [*risks, *pending.problems, *warn_about_absent(pending.absent)]
+        if pending.released:
+            problems.append(make_problem("member-left-out", pending.describe_released()))
         if not pending.is_undo:
             setups = (survey.setup for survey in surveys.values())
-            warnings += loss.warn_about_dropped(pending.recovery, surveys, setups, is_undo=False)
+            dropped = loss.warn_about_dropped(pending.recovery, surveys, setups, is_undo=False)
+            problems += make_problems("recovery-unfinished", dropped)
         action: Literal["resume", "undo"] = "undo" if pending.is_undo else "resume"
         return replace(
-            _build_plan(action, pending.summarize(), pending.recovery, surveys, warnings, work),
-            risks=risks,
+            _build_plan(action, pending.summarize(), pending.recovery, surveys, problems, work),
             lost_keys=lost,
             uncounted=uncounted,
         )
@@ -513,7 +510,7 @@ def _build_plan(
     summary: str,
     recovery: Recovery,
     surveys: Mapping[str, Survey],
-    warnings: Iterable[str],
+    problems: Iterable[Problem],
     work: Callable[[Caller], RecoveryReport],
 ) -> RecoveryPlan:
     # An undo that only has its raise left has already dropped the recovered data.
@@ -532,6 +529,6 @@ def _build_plan(
         gives_up_users=not recovery.undoes and loss.gives_up_users(recovery, surveys, is_undo=action == "undo"),
         new_revision=recovery.new_revision,
         members=tuple(survey.describe(host, recovery.id) for host, survey in surveys.items()),
-        warnings=tuple(warnings),
+        problems=tuple(sorted(problems, key=lambda problem: problem.severity != "risk")),
         _work=work,
     )

@@ -12,6 +12,8 @@ from dcos_etcd._cluster.recover import calls, loss
 from dcos_etcd._cluster.recover.loss import Loss
 from dcos_etcd._cluster.recover.run import exchange_step, stop_steps
 from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.models._problems import make_problem, make_problems
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -98,20 +100,20 @@ def start_old(run: Run, failures: dict[str, str]) -> dict[str, Survey]:
     return surveys
 
 
-def report_undo(run: Run, surveys: dict[str, Survey], warnings: list[str]) -> RecoveryReport:
+def report_undo(run: Run, surveys: dict[str, Survey], problems: list[Problem]) -> RecoveryReport:
     """Prove that the old cluster serves again, as far as it did before."""
     cluster_id, proof = _prove(run, surveys)
     if cluster_id is not None:
         surveys |= survey_hosts(run.fleet, run.hosts, None, run.recovery.id)[0]
-    warnings = [*_warn_about_empty(surveys), *warnings]
-    return run.report("undone", surveys, cluster_id=cluster_id, proof=proof, warnings=warnings)
+    problems = [*make_problems("member-left-out", _warn_about_empty(surveys)), *problems]
+    return run.report("undone", surveys, cluster_id=cluster_id, proof=proof, problems=problems)
 
 
-def warn_about_earlier(recovery: Recovery) -> list[str]:
+def warn_about_earlier(recovery: Recovery) -> list[Problem]:
     if recovery.earlier is None:
         return []
     earlier = either(option("id", recovery.earlier), option("recovery_id", recovery.earlier))
-    return [f"the recovery before this one stays; to undo it too, add {earlier}"]
+    return [make_problem("undo-limited", f"the recovery before this one stays; to undo it too, add {earlier}")]
 
 
 def needs_raise(surveys: Collection[Survey]) -> bool:
@@ -135,7 +137,7 @@ def _has_led(survey: Survey) -> bool:
 def add_warnings(cause: str, report: RecoveryReport) -> str:
     """Return the text of the error that takes the place of a report. It names the loss, as the report would."""
     lost = Loss(report.lost_revisions, report.replaced).describe()
-    is_named = not lost or any(lost in warning for warning in report.warnings)
+    is_named = not lost or any(problem.id == "writes-given-up" for problem in report.problems)
     return "; ".join((cause, *(() if is_named else [f"the cluster has lost {lost}"]), *report.warnings))
 
 

@@ -49,6 +49,11 @@ def moved_locks(*, setup: MemberSetup, holders: tuple[Holder, ...]) -> list[str]
 
 
 @Call
+def traces(*, setup: MemberSetup) -> str:
+    """Return the users, the roles and the origin of the member's data, as JSON."""
+
+
+@Call
 def count_written(*, setup: MemberSetup, after: int | None) -> dict[str, int]:
     """Count the keys that the member has written after a revision, or else all of its keys, by prefix."""
 

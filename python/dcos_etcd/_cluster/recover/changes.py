@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.formats import escape_bytes
 from dcos_etcd._base.output.options import option, switch
-from dcos_etcd.models import RecoveryRisk
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -21,21 +20,14 @@ _EFFECTS = {
 }
 
 
-class Selection(NamedTuple):
-    """The number of keys that the prefixes drop, and that of all keys."""
-
-    dropped: int = 0
-    total: int = 0
-
-
-def count_keys(changes: Rewrite, data: ChosenData) -> Selection:
+def count_dropped(changes: Rewrite, data: ChosenData) -> int:
+    """Return the number of keys that the prefixes leave out."""
     if not (changes.prefixes or changes.exclude_prefixes):
-        return Selection()
+        return 0
     with data.open() as keys:
-        kept = sum(
-            key.startswith(changes.prefixes or b"") and not key.startswith(changes.exclude_prefixes) for key in keys
+        return sum(
+            not key.startswith(changes.prefixes or b"") or key.startswith(changes.exclude_prefixes) for key in keys
         )
-        return Selection(len(keys) - kept, len(keys))
 
 
 def describe(changes: Rewrite) -> Iterator[str]:
@@ -45,17 +37,6 @@ def describe(changes: Rewrite) -> Iterator[str]:
     if changes.exclude_prefixes:
         yield f"{option('exclude_prefix')} drops the keys that begin with {_join(changes.exclude_prefixes)}"
     yield from (f"{switch(name)} {effect}" for name, effect in _EFFECTS.items() if getattr(changes, name))
-
-
-def check_prefixes(changes: Rewrite, selection: Selection) -> Iterator[RecoveryRisk]:
-    """Somebody who wants one folder back may not expect that all others go, even those created since the backup."""
-    if changes.prefixes:
-        yield RecoveryRisk(
-            code="keys-dropped",
-            message=f"the cluster will have only keys that begin with {_join(changes.prefixes)}: this recovery drops "
-            f"{selection.dropped} of the {selection.total} keys of its data. To restore only this prefix and keep all "
-            "others, use 'dcos-etcdctl put-back'",
-        )
 
 
 def _join(prefixes: tuple[bytes, ...]) -> str:

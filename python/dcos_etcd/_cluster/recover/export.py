@@ -16,8 +16,9 @@ from dcos_etcd._calls.moments import Revision, Time, choose_moment
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.tasks import StartableTask, run_raw
 from dcos_etcd.exceptions import SnapshotWarning
-from dcos_etcd.models import LeasedKeys, Member, RecoveryRisk, RestoreNeeds, Salvage
+from dcos_etcd.models import LeasedKeys, Member, RestoreNeeds, Salvage
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models.problem import Problem
 lazy from dcos_etcd._commands import read
 
 if TYPE_CHECKING:
@@ -47,18 +48,15 @@ class Export:
         key_count: The number of keys before the options are applied. `None` with a `cut_revision`.
         auth_enabled: True if authentication is enabled after the restore.
         highest_revision: The highest revision in the source, and in the repository around it.
-        warnings: Warnings about the choice of the data, and about its content.
+        problems: Warnings about the choice of the data, and about its content. The plan finds the risks among them.
+        facts: What `find_risks` needs of the data, as JSON.
         last_write_index: The raft index of the last write in the WAL of an exported member.
         wal_writes: The number of writes that were taken from this WAL.
         cluster_id: The id of the old cluster, if the source has it.
-        reset_warning: The warning that the cluster had lost its data before this backup.
-        sharing_warning: The warning that a second cluster has written to the repository.
         login_error: Why the data does not let the given user in as root.
         salvage: How the data of a corrupt member was saved.
-        salvage_warning: The report of the salvage.
         leased_keys: The keys that have a lease, by prefix.
         holders: The first of them that can be locks.
-        risks: The risks of the source and of the options.
         needs: What a restored cluster needs besides the data.
     """
 
@@ -70,18 +68,15 @@ class Export:
     database_size: int
     auth_enabled: bool
     highest_revision: int | None
-    warnings: tuple[str, ...]
+    problems: tuple[Problem, ...]
+    facts: str
     last_write_index: int | None = None
     wal_writes: int = 0
     cluster_id: str | None = None
-    reset_warning: str | None = None
-    sharing_warning: str | None = None
     login_error: str | None = None
     salvage: Salvage | None = None
-    salvage_warning: str | None = None
     leased_keys: tuple[LeasedKeys, ...] = ()
     holders: tuple[Holder, ...] = ()
-    risks: tuple[RecoveryRisk, ...] = ()
     needs: RestoreNeeds | None = None
     key_count: int | None = None
 
@@ -95,11 +90,7 @@ class Export:
         return replace(
             self,
             path=change(self.path),
-            warnings=tuple(map(change, self.warnings)),
-            risks=tuple(replace(risk, message=change(risk.message)) for risk in self.risks),
-            reset_warning=self.reset_warning and change(self.reset_warning),
-            sharing_warning=self.sharing_warning and change(self.sharing_warning),
-            salvage_warning=self.salvage_warning and change(self.salvage_warning),
+            problems=tuple(replace(one, message=change(one.message)) for one in self.problems),
             salvage=None
             if self.salvage is None
             else replace(self.salvage, doubts=tuple(map(change, self.salvage.doubts))),

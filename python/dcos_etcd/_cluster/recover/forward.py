@@ -19,6 +19,8 @@ from dcos_etcd._cluster.recover.run import exchange_step, stop_steps
 from dcos_etcd._machine.journal import Staged
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.models._problems import make_problem, make_problems
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -110,7 +112,7 @@ def go_forward(run: Run, staged: Staged, *, may_undo: bool) -> RecoveryReport:
 
 def warn_about_left_out(
     recovery: Recovery, surveys: Mapping[str, Survey], unretired: Mapping[str, str] | None = None
-) -> list[str]:
+) -> list[Problem]:
     """Name the old members that the new cluster lacks. `unretired` has the learners that could not be stopped."""
     voters = [name for name in recovery.left_out if name not in {learner.name for learner in recovery.learners}]
     warning = (
@@ -121,7 +123,8 @@ def warn_about_left_out(
     lost = [hosts.get(name) or name for name in voters]
     for step in {find_platform(survey.setup).wording.forget_machine(*lost) for survey in surveys.values()} - {""}:
         warning += f". {step}"
-    return [*([warning] if voters else []), *learners.describe(recovery, unretired or {})]
+    messages = [*([warning] if voters else []), *learners.describe(recovery, unretired or {})]
+    return make_problems("member-left-out", messages)
 
 
 def _stop(run: Run, answers: Mapping[str, calls.StopNeeds], *, may_undo: bool) -> None:
@@ -189,19 +192,20 @@ def _fail_back(run: Run, cause: str) -> NoReturn:
 
 def _report(run: Run, cluster_id: str, key_space: HashKv, unretired: Mapping[str, str]) -> RecoveryReport:
     recovery = run.recovery
-    warnings = warn_about_left_out(recovery, run.planned, unretired)
-    warnings += warn_about_v2_keys(run.planned)
+    problems = warn_about_left_out(recovery, run.planned, unretired)
+    problems += make_problems("v2-keys", warn_about_v2_keys(run.planned))
     who = "every member that was not skipped" if run.absent else "every member"
     proof = f"{who} answers with the new cluster id and the hash of the chosen data"
     if key_space.revision != recovery.new_revision:
         proof = f"{who} answers with the new cluster id, and with one hash at revision {key_space.revision}"
-        warnings.append(
+        message = (
             "the hash of the chosen data was compared only before the start: clients have written since, and etcd "
             f"returns no hash for the compacted revision {recovery.new_revision}"
         )
+        problems.append(make_problem("hash-unchecked", message))
     surveys, failures = survey_hosts(run.fleet, run.hosts, None, recovery.id)
     if failures:
-        warnings.append(f"after the last step, {describe_failures(failures)}")
+        problems.append(make_problem("member-error", f"after the last step, {describe_failures(failures)}"))
     return run.report(
-        "recovered", surveys, cluster_id=cluster_id, key_hash=key_space.hash, proof=proof, warnings=warnings
+        "recovered", surveys, cluster_id=cluster_id, key_hash=key_space.hash, proof=proof, problems=problems
     )

@@ -5,24 +5,22 @@ from __future__ import annotations
 import warnings
 from typing import TYPE_CHECKING
 
-from dcos_etcd._base.output.formats import escape_line, list_some
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.recover import calls
 from dcos_etcd._commands import read
 from dcos_etcd._machine.member_files import open_view
 from dcos_etcd.exceptions import SnapshotWarning
-from dcos_etcd.models import RecoveryRisk
+from dcos_etcd.models._problems import make_problem
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Iterable, Mapping
 
     from dcos_etcd._cluster.examine.survey import Survey
     from dcos_etcd._cluster.fleet.hosts import Fleet, Host
     from dcos_etcd._cluster.recover.export import Export, Holder
     from dcos_etcd.models import MemberSetup
-
-_WAY = "Pause these clients first, and leave their keys out with"
 
 
 def read_member(setup: MemberSetup, holders: Iterable[Holder]) -> list[str]:
@@ -50,19 +48,10 @@ def find_moved_locks(fleet: Fleet, export: Export, surveys: Mapping[str, Survey]
     return fleet.attempt([best], ask)[0].get(best) if best else None
 
 
-def check_moved(moved: list[str]) -> Iterator[RecoveryRisk]:
-    if moved:
-        yield RecoveryRisk(
-            code="lock-moved",
-            message=f"other clients hold these keys now, and the backup would give them back to their old holders: "
-            f"{escape_line(list_some(moved))}. An old leader can take over with old data. {_WAY} "
-            f"{option('exclude_prefix')}",
-        )
-
-
-def warn_about_unknown() -> str:
+def warn_about_unknown() -> Problem:
     """Without this, the operator would take the locks for unchanged. It is no risk, because each total loss has it."""
-    return (
+    return make_problem(
+        "locks-unknown",
         "the backup has keys with a lease, and no member shows who has them now. If one is a lock, an old leader can "
-        f"take over with old data. {_WAY} {option('exclude_prefix')}"
+        f"take over with old data. Pause these clients first, and leave their keys out with {option('exclude_prefix')}",
     )

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from dcos_etcd import _core
 from dcos_etcd._base import clock
 from dcos_etcd._base.paths import exists
+from dcos_etcd._calls.risks import REVIEWED
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.examine import peers
 from dcos_etcd._cluster.examine.survey import to_log
@@ -112,7 +113,7 @@ class LocalMember:
             initial_cluster_token=recovery.token,
             owner=setup.owner,
             bump_revision=recovery.new_revision - recovery.revision,
-            accept="prefix-unmatched",  # the plan has checked the prefixes
+            accept=REVIEWED,
             progress=progress,
             **options,
         )

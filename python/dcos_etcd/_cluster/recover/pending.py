@@ -15,10 +15,13 @@ from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.recover import calls
 from dcos_etcd._cluster.recover.backward import needs_raise, warn_about_undo
 from dcos_etcd._cluster.recover.learners import warn_about_retired
-from dcos_etcd._cluster.recover.risks import check_auth, warn_about_members
+from dcos_etcd._cluster.recover.old_data import review_undo
+from dcos_etcd._cluster.recover.risks import warn_about_members
 from dcos_etcd._machine.journal import PATH, Journal, newest_journals
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Member
+from dcos_etcd.models._problems import make_problems
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
@@ -26,7 +29,6 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.examine.survey import Survey
     from dcos_etcd._cluster.fleet.hosts import Fleet, Host
     from dcos_etcd._machine.journal import Recovery, Target
-    from dcos_etcd.models import RecoveryRisk
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -39,7 +41,7 @@ class Pending:
         absent: The names of the members that are skipped.
         released: The members that can't get the wanted data any more, by host. They are not in `surveys`.
         successor: The id of a later recovery that has left the `released` members out.
-        warnings: What the checks have found.
+        problems: What the checks have found.
     """
 
     recovery: Recovery
@@ -49,7 +51,7 @@ class Pending:
     absent: tuple[str, ...]
     released: dict[str, Survey] = field(default_factory=dict)
     successor: str | None = None
-    warnings: tuple[str, ...] = ()
+    problems: tuple[Problem, ...] = ()
 
     @property
     def journals(self) -> dict[str, Journal]:
@@ -69,12 +71,12 @@ class Pending:
         """True if the members end with their old data, raised or not."""
         return not self.is_forward or self.recovery.undoes is not None
 
-    def list_risks(self) -> list[RecoveryRisk]:
+    def list_risks(self) -> list[Problem]:
         """The risks of the way forward were accepted when the recovery began."""
         if self.is_forward:
             return []
         recovered = {host: one for host, one in self.surveys.items() if one.has_new_data and one.side_inode}
-        return [*check_auth(recovered, stays_enabled=any(one.side_auth_enabled for one in self.surveys.values()))]
+        return [*review_undo(recovered, has_auth=any(one.side_auth_enabled for one in self.surveys.values()))]
 
     def describe_released(self) -> str:
         hosts, wanted = ", ".join(self.released), "new" if self.is_forward else "old"
@@ -314,7 +316,9 @@ def _check_forward(fleet: Fleet, pending: Pending) -> Pending:
             f"{_start_again()} with the same {option('without')}"
         )
     old = {host: one for host, one in pending.surveys.items() if not one.has_new_data and host not in outdated}
-    return replace(_release(pending, outdated), warnings=(*_check_skipped(fleet, pending), *warn_about_members(old)))
+    skipped = make_problems("member-left-out", _check_skipped(fleet, pending))
+    running = make_problems("cluster-running", warn_about_members(old))
+    return replace(_release(pending, outdated), problems=(*skipped, *running))
 
 
 def recheck_skipped(fleet: Fleet, pending: Pending) -> None:
@@ -394,4 +398,5 @@ def _check_back(fleet: Fleet, pending: Pending, without: Collection[str]) -> Pen
             f"etcd needs a user to check the old data after its revision is raised; give {option('user')} with the "
             "role root, and the password that the old data has"
         )
-    return replace(_release(pending, lost), warnings=(*warn_about_undo(surveys), *warn_about_retired(recovery)))
+    limits = make_problems("undo-limited", (*warn_about_undo(surveys), *warn_about_retired(recovery)))
+    return replace(_release(pending, lost), problems=tuple(limits))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 import tempfile
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -22,13 +23,14 @@ from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Ids
 from dcos_etcd._cluster.judge.steps import judge
-from dcos_etcd._cluster.recover import calls, identity, learners, locks, loss, risks
+from dcos_etcd._cluster.recover import calls, identity, learners, loss, old_data, risks
 from dcos_etcd._cluster.recover.export import ChosenData, Export, export_snapshot
 from dcos_etcd._cluster.recover.reading import Reading
 from dcos_etcd._machine.data_dir import WAL_SPACE
 from dcos_etcd._machine.journal import Journal, Learner, Recovery, Undo, newest_journals
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-from dcos_etcd.models import RecoveryRisk
+from dcos_etcd.models._problems import make_problems
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -77,8 +79,7 @@ class Draft:
     recovery: Recovery
     data: ChosenData
     surveys: dict[str, Survey]
-    risks: list[RecoveryRisk]
-    warnings: list[str]
+    problems: list[Problem]
     rivals: list[Member]
 
 
@@ -113,7 +114,7 @@ class _Planner:
         self._fleet, self._request, self._file = fleet, request, file
         self._surveys = dict(surveys)
         self._in_backup: Sequence[Member] = ()
-        self._warnings: list[str] = []
+        self._problems: list[Problem] = []
         self._known_names: set[str] = {*(request.hosts or ())}
         self._masters = membership.find_masters(request.without)
 
@@ -147,8 +148,8 @@ class _Planner:
         verdict = self._judge()
         source = next((one for one in verdict.members if one.host == survivor), None)
         uncompared = loss.find_uncompared(verdict, source)
-        found = [*target_risks, *self._find_risks(export, verdict, source)]
-        self._warnings += risks.warn_about_loss(uncompared)
+        problems = [*target_risks, *self._review(export, verdict, source), *self._problems]
+        problems += make_problems("writes-given-up", risks.warn_about_loss(uncompared))
         targets = tuple(loss.compare_target(one, self._surveys, export, verdict, source) for one in targets)
         seen = max(
             export.revision, export.highest_revision or 0, *(one.seen_revision for one in self._surveys.values())
@@ -162,7 +163,7 @@ class _Planner:
             source=export.path if survivor is None else f"{export.path} on {survivor}",
             revision=export.revision,
             time=export.time,
-            new_revision=seen + _core.USUAL_BUMP,
+            new_revision=_core.raise_revision(seen),
             token=f"recovery-{secrets.token_hex(16)}",
             members=targets,
             earlier=None if last is None else last.recovery.earlier if is_undo else last.recovery.id,
@@ -178,17 +179,13 @@ class _Planner:
             former_ids=identity.list_former_ids(export, self._surveys),
             given_up=identity.list_given_up(self._surveys),
         )
-        warnings = [*export.warnings, *risks.warn_about_salvage(export), *self._warnings]
-        warnings += loss.warn_about_unfinished(self._last_journals(), self._surveys)
-        return Draft(
-            request=request,
-            recovery=recovery,
-            data=data,
-            surveys=voters,
-            risks=found,
-            warnings=warnings,
-            rivals=rivals,
+        problems += make_problems(
+            "recovery-unfinished", loss.warn_about_unfinished(self._last_journals(), self._surveys)
         )
+        return Draft(request=request, recovery=recovery, data=data, surveys=voters, problems=problems, rivals=rivals)
+
+    def _warn(self, problem_id: str, *messages: str) -> None:
+        self._problems += make_problems(problem_id, messages)
 
     def _find_standbys(self, in_backup: Sequence[Member], *, are_named: bool) -> tuple[Learner, ...]:
         """Return the learners that the new cluster leaves out.
@@ -199,7 +196,7 @@ class _Planner:
         listed = membership.find_learners(self._surveys, in_backup)
         if are_named and not any(survey.members for survey in self._surveys.values()):
             named = [member for member in listed if membership.is_covered(member, self._surveys)]
-            self._warnings += map(learners.warn_about_vote, named)
+            self._warn("member-mismatch", *map(learners.warn_about_vote, named))
             listed = [member for member in listed if member not in named]
         return learners.locate(listed, self._surveys)
 
@@ -350,7 +347,7 @@ class _Planner:
             if not request.dry_run:
                 host.fetch(self._file)
             if has_base:
-                self._warnings.append(f"the salvage had the data of {lender} as its base")
+                self._warn("salvaged", f"the salvage had the data of {lender} as its base")
             return export
 
         export = self._fleet.run([survivor], fetch)[survivor]
@@ -392,7 +389,7 @@ class _Planner:
             if name not in self._known_names and not any(
                 membership.is_named(one, [name]) for one in (*old, *in_backup)
             ):
-                self._warnings.append(f"{option('without', name)} is no member of the old cluster")
+                self._warn("setting-ignored", f"{option('without', name)} is no member of the old cluster")
         if any(membership.is_covered(member, self._surveys) for member in in_backup):
             # A host that has started a cluster of its own no longer lists the others. Removed members don't answer.
             listed = {member.peer_urls for member in old}
@@ -402,21 +399,23 @@ class _Planner:
                 if membership.is_named(member, without) or self._answers(member):
                     old.append(member)
                 else:
-                    self._warnings.append(
+                    self._warn(
+                        "member-left-out",
                         f"the backup also lists {member.name}, which is on none of the hosts and does not answer. If "
-                        "it still has data, its etcd must never start with it"
+                        "it still has data, its etcd must never start with it",
                     )
         left_out = [member for member in old if not self._has_host(member)]
         # A learner that runs must be among the hosts, so that it can be stopped.
         silent = {one.peer_urls for one in standbys if one.host is None}
         needed = [one for one in left_out if one.peer_urls not in silent or self._answers(one)]
         membership.refuse_forgotten(needed, self._surveys, without)
-        self._warnings += (
+        moved = (
             f"{member.name} was at {', '.join(member.peer_urls)}, which does not answer. If that machine still has "
             "data, its etcd must never start with it"
             for member in old
             if member not in left_out and not membership.is_covered(member, self._surveys)
         )
+        self._warn("member-left-out", *moved)
         quorum = sum(not member.is_learner for member in old) // 2 + 1
         return left_out, left_out if sum(not member.is_learner for member in left_out) >= quorum else []
 
@@ -464,23 +463,18 @@ class _Planner:
         if failures:
             raise RecoveryError(describe_failures(failures))
 
-    def _find_risks(self, export: Export, verdict: Verdict, source: Evidence | None) -> list[RecoveryRisk]:
-        """Return the risks, and add the other warnings."""
-        request, surveys, warnings = self._request, self._surveys, self._warnings
-        warnings += risks.warn_about_settings(surveys)
-        warnings += risks.warn_about_v2_keys(surveys, request.path)
-        warnings += risks.warn_about_members(surveys)
-        own = risks.check_own_member(surveys, request.without, request.unit) if request.hosts is None else ()
-        data = risks.check_survivor(source, verdict) if source else risks.check_source(export, surveys)
-        best = verdict.survivor.host if verdict.survivor and verdict.survivor.has_keys else None
-        moved = [] if source else locks.find_moved_locks(self._fleet, export, surveys, best)
-        warnings += [locks.warn_about_unknown()] if moved is None else []
-        warnings += [] if source else risks.warn_about_source(export, surveys)
-        return [
-            *own,
-            *data,
-            *locks.check_moved(moved or []),
-            *([] if request.changes.disable_auth else risks.check_auth(surveys, stays_enabled=export.auth_enabled)),
-            *export.risks,
-            *risks.check_salvage(export),
-        ]
+    def _review(self, export: Export, verdict: Verdict, source: Evidence | None) -> Iterator[Problem]:
+        """Yield the risks and the warnings about the data and the members."""
+        request, surveys = self._request, self._surveys
+        if request.hosts is None:
+            yield from risks.check_own_member(surveys, request.without, request.unit)
+        if source:
+            yield from risks.check_survivor(source, verdict)
+            yield from old_data.review_survivor(export, request.changes, surveys)
+        else:
+            best = verdict.survivor.host if verdict.survivor and verdict.survivor.has_keys else None
+            yield from old_data.review_backup(self._fleet, export, request.changes, surveys, best)
+            yield from risks.check_empty_hosts(export, surveys)
+        yield from make_problems("setting-doubtful", risks.warn_about_settings(surveys))
+        yield from make_problems("v2-keys", risks.warn_about_v2_keys(surveys, request.path))
+        yield from make_problems("cluster-running", risks.warn_about_members(surveys))

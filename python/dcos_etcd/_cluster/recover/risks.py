@@ -1,4 +1,4 @@
-"""Finds the choices of a plan that are dangerous but can be intended, and its other warnings."""
+"""Finds the risks about the hosts of a plan, and its other warnings. `old_data.py` has the risks about the data."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from dcos_etcd._cluster.recover import identity
 from dcos_etcd._machine.data_dir import inspect
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.system import is_loopback, url_hosts
-from dcos_etcd.models import RecoveryRisk
+from dcos_etcd.models._problems import make_problem, make_risk
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
@@ -27,41 +28,25 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.recover.export import Export
 
 
-def check_source(export: Export, surveys: Mapping[str, Survey]) -> Iterator[RecoveryRisk]:
-    """Check the data of a backup."""
-    if identity.is_foreign(export, surveys) and not _may_be_new_hosts(export, surveys):
-        yield RecoveryRisk(code="other-cluster", message=_describe_foreign(export, surveys))
-    if export.reset_warning:
-        yield RecoveryRisk(code="emptied-cluster", message=export.reset_warning)
-    if export.sharing_warning:
-        yield RecoveryRisk(code="second-cluster", message=export.sharing_warning)
+def check_empty_hosts(export: Export, surveys: Mapping[str, Survey]) -> Iterator[Problem]:
+    """New hosts, as after a total loss, can't show where the data belongs. They have no keys to lose.
 
-
-def warn_about_source(export: Export, surveys: Mapping[str, Survey]) -> Iterator[str]:
-    """New hosts, as after a total loss, can't show where the data belongs. They have no keys to lose."""
-    if identity.is_foreign(export, surveys) and _may_be_new_hosts(export, surveys):
-        yield _describe_foreign(export, surveys)
-
-
-def _may_be_new_hosts(export: Export, surveys: Mapping[str, Survey]) -> bool:
-    """Data that lists these very hosts with other peer URLs is that of a second cluster on them."""
-    listed = set(url_hosts(keep_remote(url for member in export.members for url in member.peer_urls)))
-    is_neighbor = all(not listed.isdisjoint(url_hosts(survey.setup.peer_urls)) for survey in surveys.values())
-    return not is_neighbor and not any(survey.has_keys for survey in surveys.values())
-
-
-def _describe_foreign(export: Export, surveys: Mapping[str, Survey]) -> str:
+    But data that lists these very hosts with other peer URLs is that of a second cluster on them.
+    """
+    if any(survey.has_keys for survey in surveys.values()) or not identity.is_foreign(export, surveys):
+        return
     members = ", ".join(f"{one.name or one.id} at {membership.host_of(one)}" for one in export.members)
     cluster = f"the cluster {export.cluster_id}" if export.cluster_id else "a cluster"
-    return (
+    message = (
         f"the data is from other machines, or from another cluster on them: from {cluster} with {members}. Neither the "
         f"data nor the journals of {', '.join(surveys)} have its ids: check that it belongs there"
     )
+    listed = set(url_hosts(keep_remote(url for member in export.members for url in member.peer_urls)))
+    is_neighbor = all(not listed.isdisjoint(url_hosts(survey.setup.peer_urls)) for survey in surveys.values())
+    yield make_risk("other-cluster", message) if is_neighbor else make_problem("other-cluster", message)
 
 
-def check_own_member(
-    surveys: Mapping[str, Survey], without: Collection[str], unit: str | None
-) -> Iterator[RecoveryRisk]:
+def check_own_member(surveys: Mapping[str, Survey], without: Collection[str], unit: str | None) -> Iterator[Problem]:
     """Check that default hosts include the member of this machine, if it has one."""
     setup, data, _ = membership.find_own_member(unit)
     if setup is None or not {setup.name, *url_hosts(setup.peer_urls)}.isdisjoint(without):
@@ -76,15 +61,15 @@ def check_own_member(
         (member_id and member_id == one.member_id) or not set(setup.peer_urls).isdisjoint(one.peer_urls)
         for one in surveys.values()
     ):
-        yield RecoveryRisk(
-            code="own-member-left-out",
-            message=f"this machine has the member {setup.name} ({', '.join(setup.peer_urls)}), but the plan replaces "
+        yield make_risk(
+            "own-member-left-out",
+            f"this machine has the member {setup.name} ({', '.join(setup.peer_urls)}), but the plan replaces "
             f"the data of {', '.join(surveys)}, which the backup or the survivor lists. To recover the cluster of this "
             f"machine, name its members with {option('hosts')}",
         )
 
 
-def check_survivor(source: Evidence, verdict: Verdict) -> Iterator[RecoveryRisk]:
+def check_survivor(source: Evidence, verdict: Verdict) -> Iterator[Problem]:
     """Report the members with writes that the source lacks. Those of a cluster that began empty are only a warning."""
     best = verdict.survivor or source
     ahead = {
@@ -105,22 +90,22 @@ def check_survivor(source: Evidence, verdict: Verdict) -> Iterator[RecoveryRisk]
     is_fork = best in ahead and ahead[best].is_fork and not copies.is_left_out(source, best)
     weakness = _describe_weakness(source, best, verdict) if is_fork else None
     if weakness:
-        yield RecoveryRisk(
-            code="survivor-behind",
-            message=f"{source.host} {weakness}, and lacks the writes of {hosts}: {evidence}. "
+        yield make_risk(
+            "survivor-behind",
+            f"{source.host} {weakness}, and lacks the writes of {hosts}: {evidence}. "
             f"{describe_copies([source, *ahead])}. To keep those writes, use "
             f"{option('from_member', best.host)}{salvage}, unless the keys of {source.host} are the correct ones",
         )
     elif best is source:
-        yield RecoveryRisk(
-            code="other-history",
-            message=f"{hosts} has another timeline than {source.host}: {evidence}. These writes stay in its old data, "
+        yield make_risk(
+            "other-history",
+            f"{hosts} has another timeline than {source.host}: {evidence}. These writes stay in its old data, "
             f"and the report says how to put their keys back. {describe_copies([source, *ahead])}",
         )
     else:
-        yield RecoveryRisk(
-            code="survivor-behind",
-            message=f"{hosts} has newer data than {source.host}: {evidence}. To keep the acknowledged writes, use "
+        yield make_risk(
+            "survivor-behind",
+            f"{hosts} has newer data than {source.host}: {evidence}. To keep the acknowledged writes, use "
             f"{option('from_member', best.host)}{salvage}, unless {best.host} was started without data",
         )
 
@@ -201,25 +186,3 @@ def warn_about_members(surveys: Mapping[str, Survey]) -> Iterator[str]:
                 f"{', '.join(survey.setup.peer_urls)} in {survey.setup.source} does not lead to it; correct its "
                 "initial-advertise-peer-urls"
             )
-
-
-def check_auth(surveys: Mapping[str, Survey], *, stays_enabled: bool) -> Iterator[RecoveryRisk]:
-    """Report the members that have authentication enabled, unless their next data has it too."""
-    hosts = [host for host, survey in surveys.items() if survey.auth_enabled]
-    if hosts and not stays_enabled:
-        yield RecoveryRisk(
-            code="auth-off",
-            message=f"the data on {', '.join(hosts)} has authentication enabled, but the data that replaces it has "
-            "not, so every client could read and write all keys. Keep the clients out until you have enabled it again",
-        )
-
-
-def warn_about_salvage(export: Export) -> Iterator[str]:
-    if export.salvage is not None and export.salvage.is_exact and export.salvage_warning:
-        yield export.salvage_warning
-
-
-def check_salvage(export: Export) -> Iterator[RecoveryRisk]:
-    if export.salvage is not None and not export.salvage.is_exact:
-        report = export.salvage_warning or f"the salvage of {export.path} is NOT exact"
-        yield RecoveryRisk(code="salvage-inexact", message=report)

@@ -14,6 +14,8 @@ from dcos_etcd._cluster.recover import calls, loss
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import RecoveryReport
+from dcos_etcd.models._problems import make_problem, make_problems
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping
@@ -118,7 +120,7 @@ class Run:
         cluster_id: str | None = None,
         key_hash: int | None = None,
         proof: str,
-        warnings: Iterable[str],
+        problems: Iterable[Problem],
     ) -> RecoveryReport:
         recovery, is_undo = self.recovery, outcome == "undone"
         lost = loss.count_kept(recovery, surveys, is_undo=is_undo)
@@ -136,18 +138,18 @@ class Run:
             hash=key_hash,
             proof=proof,
             members=tuple(survey.describe(host, recovery.id) for host, survey in surveys.items()),
-            warnings=(
-                *(dropped if lost.describe() and (is_more or is_undo) else ()),
+            problems=(
+                *make_problems("writes-given-up", dropped if lost.describe() and (is_more or is_undo) else ()),
                 *([] if is_undo else self._advise_put_back(surveys)),
                 *warn_about_absent(self.absent),
-                *warnings,
-                *_warn_about_services(surveys),
+                *problems,
+                *make_problems("services-stopped", _warn_about_services(surveys)),
             ),
             lost_revisions=lost.revisions,
             replaced=lost.replaced,
         )
 
-    def _advise_put_back(self, surveys: Mapping[str, Survey]) -> Iterator[str]:
+    def _advise_put_back(self, surveys: Mapping[str, Survey]) -> Iterator[Problem]:
         """Name the old data that has, or may have, writes which the survivor lacks."""
         recovery = self.recovery
         unknown = set(recovery.uncompared) - {recovery.survivor} if recovery.survivor else set()
@@ -216,9 +218,9 @@ def _warn_about_services(surveys: Mapping[str, Survey]) -> Iterator[str]:
         )
 
 
-def warn_about_absent(absent: Iterable[str]) -> list[str]:
+def warn_about_absent(absent: Iterable[str]) -> list[Problem]:
+    step = f"repeat this command without {option('without')} when it is up"
     return [
-        f"{name} is skipped, and may come back with other data: repeat this command without {option('without')} when "
-        "it is up"
+        make_problem("member-left-out", f"{name} is skipped, and may come back with other data: {step}")
         for name in absent
     ]

@@ -6,11 +6,13 @@ put back while etcd stays stopped, and a second recovery, from the best old memb
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._calls.rewrite import Rewrite
+from dcos_etcd._calls.risks import accept_option
 from dcos_etcd._cluster.fleet import membership
 from dcos_etcd._cluster.fleet.calls import survey as survey_call
 from dcos_etcd._cluster.fleet.hosts import TakenOverError, announce
@@ -18,12 +20,20 @@ from dcos_etcd._cluster.fleet.surveys import survey_hosts
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.steps import judge
 from dcos_etcd._cluster.recover import calls, loss
-from dcos_etcd._cluster.recover.backward import needs_raise, report_undo, start_old, swap_back, warn_about_earlier
+from dcos_etcd._cluster.recover.backward import (
+    add_warnings,
+    needs_raise,
+    report_undo,
+    start_old,
+    swap_back,
+    warn_about_earlier,
+)
 from dcos_etcd._cluster.recover.forward import go_forward, stage
 from dcos_etcd._cluster.recover.planning import Request, make_draft
 from dcos_etcd._cluster.recover.run import Run
 from dcos_etcd._machine.journal import SIDE_PREFIX, Undo
 from dcos_etcd.exceptions import EtcdError, RecoveryError
+from dcos_etcd.models._problems import make_problem, make_problems
 
 if TYPE_CHECKING:
     from dcos_etcd._cluster.examine.survey import Survey
@@ -32,6 +42,8 @@ if TYPE_CHECKING:
     from dcos_etcd._machine.journal import Recovery
     from dcos_etcd.models import RecoveryReport
 
+_NOT_RAISED = "revision-not-raised"
+
 
 class _NotRaisedError(Exception):
     """The revision can't be raised, and the old data is in place as it was."""
@@ -39,7 +51,7 @@ class _NotRaisedError(Exception):
 
 def undo(run: Run) -> RecoveryReport:
     """Give the members their old data, with a raised revision if clients may have used the recovered cluster."""
-    fleet, warnings = run.fleet, []
+    fleet, problems = run.fleet, []
     with fleet.caller.shield():
         failures = swap_back(run, None)
         if not failures and _may_have_served(run):
@@ -50,12 +62,21 @@ def undo(run: Run) -> RecoveryReport:
             except _NotRaisedError as error:
                 fleet.run(run.hosts, lambda host: host.turn_to(run.recovery.id))
                 run.set_outcome("unfinished")
-                warnings.append(
+                message = (
                     "the old data is back as it was, with its low revision, so restart all clients that have watched "
                     f"the recovered cluster. The revision could not be raised: {error}"
                 )
+                problems.append(make_problem(_NOT_RAISED, message))
         surveys = start_old(run, failures)
-    return report_undo(run, surveys, [*warnings, *warn_about_earlier(run.recovery)])
+    return report_undo(run, surveys, [*problems, *warn_about_earlier(run.recovery)])
+
+
+def require_raise(report: RecoveryReport, accepted: Collection[str]) -> RecoveryReport:
+    """Fail an undo after which watchers would miss changes, unless that is accepted."""
+    if _NOT_RAISED not in accepted and any(problem.id == _NOT_RAISED for problem in report.problems):
+        way_on = f"To raise it, remove that cause and repeat the undo. To do without, add {accept_option(_NOT_RAISED)}"
+        raise RecoveryError(f"{add_warnings('the recovery was undone', report)}. {way_on}", outcome="undone")
+    return report
 
 
 def report_raised(recovery: Recovery, report: RecoveryReport) -> RecoveryReport:
@@ -75,7 +96,7 @@ def report_raised(recovery: Recovery, report: RecoveryReport) -> RecoveryReport:
         proof=f"the members have the old data of {recovery.survivor}, raised to revision {recovery.new_revision}, and "
         f"{report.proof}. The old files are in {SIDE_PREFIX}{recovery.id}",
         members=tuple(replace(one, kept=one.kept and one.kept.with_name(side)) for one in report.members),
-        warnings=(*dropped, *report.warnings, *warn_about_earlier(recovery)),
+        problems=(*make_problems("writes-given-up", dropped), *report.problems, *warn_about_earlier(recovery)),
         lost_revisions=undone.lost_revisions,
         replaced=None,
     )
@@ -152,5 +173,5 @@ def _plan(run: Run) -> Draft:
         raise RecoveryError(f"{names} are a quorum of the old cluster, and may have later writes")
     # The hosts that are not in the old cluster have served the recovered one too.
     seen = max(one.seen_revision for one in (*surveys.values(), *run.planned.values(), *run.released.values()))
-    draft.recovery = replace(draft.recovery, new_revision=max(draft.recovery.new_revision, seen + _core.USUAL_BUMP))
+    draft.recovery = replace(draft.recovery, new_revision=max(draft.recovery.new_revision, _core.raise_revision(seen)))
     return draft

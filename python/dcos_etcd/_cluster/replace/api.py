@@ -21,9 +21,10 @@ from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.replace import checks
 from dcos_etcd._cluster.replace.finding import Finder, Request, refuse_managed
 from dcos_etcd._cluster.replace.run import carry_out
-from dcos_etcd.exceptions import InvalidArgumentError, Risk
+from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Member, Tls
-from dcos_etcd.models.recovery import RecoveryMember, RecoveryRisk, ReplacementReport, recovery_table
+from dcos_etcd.models.problem import Problem
+from dcos_etcd.models.recovery import RecoveryMember, ReplacementReport, WithRisks, recovery_table
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, kw_only=True)
-class ReplacementPlan(TabularReport):
+class ReplacementPlan(WithRisks, TabularReport):
     """The replacement of one member, for which all machines were checked.
 
     Attributes:
@@ -46,8 +47,7 @@ class ReplacementPlan(TabularReport):
         removed: The ids of the members that are removed.
         summary: What `apply` does, as text.
         members: The machine of the new member, and those of the members that serve.
-        warnings: The warnings, which begin with the messages of `risks`. Read them before you apply the plan.
-        risks: The choices that are dangerous.
+        problems: The risks and the other warnings. Read them before you apply the plan.
         removed_members: The entries of the member list whose ids are in `removed`.
     """
 
@@ -58,8 +58,7 @@ class ReplacementPlan(TabularReport):
     removed: tuple[str, ...]
     summary: str
     members: tuple[RecoveryMember, ...]
-    warnings: tuple[str, ...]
-    risks: tuple[RecoveryRisk, ...] = ()
+    problems: tuple[Problem, ...]
     removed_members: tuple[Member, ...] = ()
     _work: Callable[..., ReplacementReport] = field(repr=False, compare=False, metadata={"json": False})
 
@@ -83,7 +82,7 @@ class ReplacementPlan(TabularReport):
             RiskError: The plan has a risk whose code is not in `accept`.
             RecoveryError: The plan is outdated, or a step has failed. After the outcome `unfinished`, apply a new plan.
         """
-        check_risks((Risk(code=risk.code, message=risk.message) for risk in self.risks), read_accepted(accept))
+        check_risks(self.problems, read_accepted(accept))
         return Job(self._work, open_progress(progress))
 
     def _printable(self) -> PrintableReport:
@@ -241,7 +240,6 @@ def _plan(access: Access, request: Request, caller: Caller) -> ReplacementPlan:
         removed_members=removed,
         summary=f"go on with the new member: {rest}" if is_joining else f"stop etcd, and move its data aside; {rest}",
         members=tuple(survey.describe(host, "") for host, survey in scene.surveys.items()),
-        warnings=tuple(checked.warnings),
-        risks=checked.risks,
+        problems=(*checked.risks, *checked.warnings),
         _work=partial(carry_out, access, request, scene, checked),
     )

@@ -20,9 +20,11 @@ from dcos_etcd._cluster.replace.loss import Loss, check_consent, find_loss
 from dcos_etcd._machine.data_dir import WAL_SPACE
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.models._problems import make_problem
 from dcos_etcd.models.advice import (
     on_etcd,
 )
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -30,7 +32,6 @@ if TYPE_CHECKING:
     from dcos_etcd._cluster.fleet.hosts import Fleet
     from dcos_etcd._cluster.judge.verdict import Step, Verdict
     from dcos_etcd._cluster.replace.finding import Request, Scene
-    from dcos_etcd.models import RecoveryRisk
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,17 +40,17 @@ class Checked:
 
     Attributes:
         old_losses: What the others lack of the writes on each of `Scene.old_hosts`.
-        warnings: They begin with the messages of `risks`.
+        warnings: Each has a subject, because the checks are repeated.
     """
 
-    risks: tuple[RecoveryRisk, ...]
+    risks: tuple[Problem, ...]
     loss: Loss
     old_losses: dict[str, Loss]
-    warnings: list[str]
+    warnings: list[Problem]
 
 
-def check(fleet: Fleet, request: Request, scene: Scene, planned: Checked | None = None) -> Checked:
-    """Refuse an unsafe replacement. `planned` is the result for its plan, if that is being applied."""
+def check(fleet: Fleet, request: Request, scene: Scene) -> Checked:
+    """Refuse an unsafe replacement."""
     risks = _find_risks(fleet, scene)
     refuse_unrelated_containers(scene.surveys)
     _check_journals(fleet, scene)
@@ -73,13 +74,9 @@ def check(fleet: Fleet, request: Request, scene: Scene, planned: Checked | None 
         loss = find_loss(scene)
     check_consent(request, scene, loss)
     old_losses = {host: _check_old_host(fleet, request, scene, host) for host in scene.old_hosts}
-    warnings = [
-        *(risk.message for risk in risks),
-        *loss.describe(planned.loss if planned else None),
-        *_warn(scene, loss),
-    ]
+    warnings = [*loss.describe(), *_warn(scene, loss)]
     for host, old_loss in old_losses.items():
-        warnings += old_loss.describe(planned.old_losses.get(host) if planned else None)
+        warnings += old_loss.describe()
         warnings += _warn_about_old_host(scene, host, old_loss)
     return Checked(risks, loss, old_losses, warnings)
 
@@ -107,7 +104,7 @@ def _survey_others(fleet: Fleet, request: Request, scene: Scene, earlier: dict[s
     return replace(scene, others=others)
 
 
-def _find_risks(fleet: Fleet, scene: Scene) -> tuple[RecoveryRisk, ...]:
+def _find_risks(fleet: Fleet, scene: Scene) -> tuple[Problem, ...]:
     return (*check_members(fleet.access.named, scene.surveys), *fleet.access.transport.list_risks([scene.host]))
 
 
@@ -218,34 +215,37 @@ def _seems_healthy(scene: Scene) -> bool:
     return is_ours and is_listed and has_files and is_finished and target.inode is not None
 
 
-def _warn_about_old_host(scene: Scene, host: str, loss: Loss) -> Iterator[str]:
+def _warn_about_old_host(scene: Scene, host: str, loss: Loss) -> Iterator[Problem]:
     if loss.gap is not None:
         data_dir = scene.old_hosts[host].setup.data_dir
-        yield f"keep {data_dir} on {host}: 'dcos-etcdctl put-back' can copy keys from there into the cluster"
+        message = f"keep {data_dir} on {host}: 'dcos-etcdctl put-back' can copy keys from there into the cluster"
+        yield make_problem("old-data", message, host)
     if loss.is_open:
-        yield f"stop etcd on {host} yourself, because this command leaves it running"
+        message = f"stop etcd on {host} yourself, because this command leaves it running"
+        yield make_problem("cluster-running", message, host)
 
 
-def _warn(scene: Scene, loss: Loss) -> list[str]:
-    target, warnings = scene.target, [*scene.target.setup.warnings]
+def _warn(scene: Scene, loss: Loss) -> Iterator[Problem]:
+    target = scene.target
     own = target.to_evidence(scene.host)
+    yield from (make_problem("setting-doubtful", message, scene.host) for message in target.setup.warnings)
     if isinstance(own.version, Unknown):
-        warnings.append(
-            f"the version of etcd on {scene.host} is unknown. If it is older than the others, it can't join"
+        message = f"the version of etcd on {scene.host} is unknown. If it is older than the others, it can't join"
+        yield make_problem("etcd-outdated", message, scene.host)
+    for one in scene.unstarted:
+        message = (
+            f"the learner {one.id} at {', '.join(one.peer_urls)} has never started. It is removed, because etcd allows "
+            "only one"
         )
-    warnings += [
-        f"the learner {one.id} at {', '.join(one.peer_urls)} has never started. It is removed, because etcd allows "
-        "only one"
-        for one in scene.unstarted
-    ]
+        yield make_problem("member-left-out", message, one.id)
     is_left_out = any(copies.is_left_out(own, one.to_evidence(host)) for host, one in scene.others.items())
     if is_left_out and not copies.needs_consent(loss.gap):
-        warnings.append(f"{scene.host} has data from before the last recovery. It is kept, and not used")
+        message = f"{scene.host} has data from before the last recovery. It is kept, and not used"
+        yield make_problem("old-data", message, scene.host)
     for old in scene.old:
         if not target.holds(old):
             if not membership.is_covered(old, scene.old_hosts):
                 place = f"{old.name or old.id} was at {', '.join(old.peer_urls)}"
-                warnings.append(f"{place}. Its data was not compared with the cluster")
+                yield make_problem("old-data", f"{place}. Its data was not compared with the cluster", old.id)
             if step := find_platform(target.setup).wording.forget_machine(membership.host_of(old)):
-                warnings.append(step)
-    return warnings
+                yield make_problem("member-left-out", step, old.id)

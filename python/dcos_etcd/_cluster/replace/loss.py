@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -10,6 +11,8 @@ from dcos_etcd._base.output.options import switch
 from dcos_etcd._cluster.judge.copies import Gap, needs_consent
 from dcos_etcd._cluster.judge.evidence import Unknown
 from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.models._problems import make_problem
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from dcos_etcd._cluster.replace.finding import Request, Scene
@@ -30,23 +33,18 @@ class Loss:
     revision: int | None
     is_open: bool
 
-    def describe(self, planned: Loss | None = None) -> list[str]:
-        """Keep the words of the plan for a loss that has only grown since, so that the operator reads them once."""
+    def describe(self) -> Iterator[Problem]:
+        """A loss that has only grown keeps its subject, so that the operator reads of it once."""
         name, gap = self.name, self.gap
-        if planned is not None and isinstance(gap, Gap) and isinstance(planned.gap, Gap):
-            return planned.describe()
-        if gap is None:
-            return []
         if isinstance(gap, Unknown):
-            return [
-                f"it is unknown whether {name} has writes that the others lack, because {gap.reason}. Its data is kept"
-            ]
-        dropped = f"writes that only {name} has stay in its old data, and are not in the cluster: {gap.evidence}"
-        return (
-            [dropped, f"{name} still takes writes. All writes until its stop are given up too"]
-            if self.is_open
-            else [dropped]
-        )
+            message = f"it is unknown whether {name} has writes that the others lack, because {gap.reason}"
+            yield make_problem("old-data", f"{message}. Its data is kept", f"uncompared {name}")
+        elif gap is not None:
+            message = f"writes that only {name} has stay in its old data, and are not in the cluster: {gap.evidence}"
+            yield make_problem("writes-given-up", message, name)
+            if self.is_open:
+                message = f"{name} still takes writes. All writes until its stop are given up too"
+                yield make_problem("cluster-running", message, f"open {name}")
 
     def check_growth(self, planned: Loss) -> None:
         """Refuse writes that the plan has not given up."""

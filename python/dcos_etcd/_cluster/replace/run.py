@@ -25,6 +25,8 @@ from dcos_etcd._cluster.replace.loss import check_consent, find_loss
 from dcos_etcd._cluster.replace.seed import Seed
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import RecoveryProgress, ReplacementReport
+from dcos_etcd.models._problems import make_problem, make_problems, omit_known
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -120,7 +122,8 @@ class _Run:
             loss.check_growth(self._planned.loss)
             self._set_note(has_quorum=True)
             self._loss = loss.gap
-            warnings += [*loss.describe(self._planned.loss), *loss.count_late(self._planned.loss)]
+            warnings += omit_known(loss.describe(), warnings)
+            warnings += make_problems("writes-given-up", loss.count_late(self._planned.loss))
             self._report("exchanging")
             self._repeat(lambda host: self._remove(host, {one.id for one in (*scene.old, *scene.unstarted)}))
             new = self._repeat(self._add_learner)
@@ -174,25 +177,25 @@ class _Run:
             raise _NotYetError(describe_failures(failures) or f"{name} does not list the new member")
         return seeds[name]
 
-    def _take_over(self) -> list[str]:
+    def _take_over(self) -> list[Problem]:
         """Lock the machines, and plan again. The new plan must do what the first one has said."""
         planned = self._scene
         claim = self._fleet.lock(planned.surveys, "")
         self._scene = Finder(self._fleet, self._request).find()
         if _list_effects(self._scene) != _list_effects(planned):
             raise RecoveryError("the members have changed since the plan was made; make a new plan")
-        checked = checks.check(self._fleet, self._request, self._scene, self._planned)
+        checked = checks.check(self._fleet, self._request, self._scene)
         checked.loss.check_growth(self._planned.loss)
         for host, planned_loss in self._planned.old_losses.items():
             checked.old_losses.get(host, planned_loss).check_growth(planned_loss)
         for host, now in self._scene.surveys.items():
             if host in planned.surveys and (change := find_changed_fact(planned.surveys[host], now)):
                 raise RecoveryError(f"{host}: {change} since the plan was made; make a new plan")
-        known = {risk.code for risk in self._planned.risks}
-        if new := [risk.message for risk in checked.risks if risk.code not in known]:
+        known = {risk.id for risk in self._planned.risks}
+        if new := [risk.message for risk in checked.risks if risk.id not in known]:
             raise RecoveryError(f"there is a risk that the plan did not show; make a new plan: {'; '.join(new)}")
         claim()
-        return checked.warnings
+        return [*(make_problem(risk.id, risk.message, risk.id) for risk in checked.risks), *checked.warnings]
 
     def _repeat[R](self, step: Callable[[str], R]) -> R:
         """Try a step on one serving member after the other, until it succeeds or the time is up."""
@@ -347,12 +350,13 @@ class _Run:
             revision < (one.status.revision or 0) for one in self._scene.others.values()
         )
 
-    def _build_report(self, new: Member, key_space: HashKv, warnings: list[str]) -> ReplacementReport:
+    def _build_report(self, new: Member, key_space: HashKv, warnings: list[Problem]) -> ReplacementReport:
         scene = self._scene
         surveys, _ = survey_hosts(self._fleet, scene.surveys, self._request.unit, as_is=True)
         target = surveys.get(scene.host)
         if target and (stopped := target.stopped_dependents):
-            warnings.append(f"these services are stopped on {scene.host}: {', '.join(stopped)}")
+            message = f"these services are stopped on {scene.host}: {', '.join(stopped)}"
+            warnings.append(make_problem("services-stopped", message))
         kept = target.replacement.kept if target and target.replacement else None
         if self._loss is not None and kept:
             is_damaged = scene.target.to_evidence(scene.host).is_damaged
@@ -370,7 +374,7 @@ class _Run:
             hash=key_space.hash,
             kept=kept,
             members=tuple(survey.describe(host, "") for host, survey in surveys.items()),
-            warnings=tuple(dict.fromkeys(warnings)),
+            problems=tuple(warnings),
         )
 
     def _report(self, step: Step, obstacle: str | None = None) -> None:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import errno
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
 from dcos_etcd._calls.arguments import check_integer, core_path, read_identities
+from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.steps import run_blocking
 from dcos_etcd._calls.tasks import Task, make_blocking, model_task
 from dcos_etcd._commands.drill.choice import NOT_STORED, choose
@@ -34,6 +36,7 @@ def drill(
     identity: IdentityFiles = None,
     skip_hash_check: bool = False,
     encryption_config: StrPath | None = None,
+    accept: str | Iterable[str] = (),
     progress: ProgressArgument = None,
 ) -> Task[DrillResult]:
     """Test whether a backup can be restored. The result is stored in its repository, if it has one.
@@ -54,7 +57,7 @@ def drill(
 
     Each live value that Kubernetes has encrypted at rest is decrypted with the encryption configurations that the
     backup includes. If they do not open a value, the test fails, but the result is not stored, because the backup is
-    intact. Without a configuration, or without the KMS, the test passes, and `DrillResult.unproven` says so.
+    intact. The same holds without a configuration or without the KMS, unless you accept `unproven`.
 
     Data that can't be restored does not raise an exception. The result contains the reason. An exception means that the
     test itself was not possible. Then no result is stored.
@@ -68,6 +71,8 @@ def drill(
         identity: The file with the private key, if the backup is encrypted.
         skip_hash_check: Accept a snapshot without a SHA-256, such as a data directory or an archive of one.
         encryption_config: The API server's `--encryption-provider-config`, to use instead of the included ones.
+        accept: `unproven` passes data whose encrypted values could not be tested, and `data-doubtful` the data of a
+            corrupt member.
         progress: See `help(dcos_etcd)`.
 
     Raises:
@@ -77,7 +82,10 @@ def drill(
         OSError: The repository can't be read, or storing the result has failed. Then a note has the verdict.
         NoDiskSpaceError: The directory for temporary files has too little free space.
     """
-    return _DrillTask(Drill(path, members, at, revision, identity, progress, skip_hash_check, encryption_config))
+    accepted = read_accepted(accept)
+    return _DrillTask(
+        Drill(path, members, at, revision, identity, progress, skip_hash_check, encryption_config, accepted)
+    )
 
 
 class _DrillTask(Task[DrillResult]):
@@ -102,19 +110,22 @@ async def run_drill(drill: Drill) -> DrillResult:
     repository, source = await choose(drill)
     drill.identity = read_identities(drill.identity)
     if drill.skip_hash_check:
-        drill.warnings.append("the test did not require a SHA-256, so the data may differ from what etcd had")
+        drill.warn("hash-unchecked", "the test did not require a SHA-256, so the data may differ from what etcd had")
     started = clock.monotonic()
     revision, failure = await judge(drill, source)
     seconds = round(clock.monotonic() - started, 3)
     finished_at = datetime.now(UTC).replace(microsecond=0)
+    doubts = drill.describe_risks()
     if repository is not None and drill.unreadable:
         # After a stored failure, restores would skip a backup that the right key opens, and `prune` would delete it.
-        drill.warnings.append(NOT_STORED.format("the data is intact, and stays available for the right key"))
+        drill.warn("drill-incomplete", NOT_STORED.format("the data is intact, and stays available for the right key"))
+    elif repository is not None and doubts and not failure:
+        drill.warn("drill-incomplete", NOT_STORED.format("the data can be restored, and stays available"))
     elif repository is not None:
         core_task = _core.add_drill_result(
             core_path(repository),
             failure=failure,
-            warnings=drill.warnings,
+            notes=[problem.message for problem in drill.problems],
             unproven=drill.unproven,
             backup=source.backup,
             revision=revision,
@@ -130,11 +141,11 @@ async def run_drill(drill: Drill) -> DrillResult:
                 verdict = f"can't be restored: {failure}" if failure else "can be restored"
                 error.add_note(f"the result was not stored, but the test has ended: {source.name} {verdict}")
                 raise
-            drill.warnings.append(NOT_STORED.format(error))
+            drill.warn("drill-incomplete", NOT_STORED.format(error))
     return DrillResult(
         finished_at=finished_at,
-        failure=failure or drill.unreadable,
-        warnings=tuple(drill.warnings),
+        failure=failure or drill.unreadable or doubts,
+        problems=tuple(drill.problems),
         backup=source.backup,
         revision=revision,
         seconds=seconds,

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dcos_etcd._calls import log
+from dcos_etcd._calls.risks import REVIEWED
 from dcos_etcd._calls.tasks import task_factory
 from dcos_etcd._commands import read
 from dcos_etcd._commands.drill.checks import RestoredClusterError, check_hash, check_keys, check_version, check_write
@@ -23,6 +24,7 @@ from dcos_etcd._servers.cluster import Cluster
 from dcos_etcd._servers.member import NotReadyError, ServerExitedError
 from dcos_etcd._servers.private import PrivateCluster
 from dcos_etcd.exceptions import CompactedError, EtcdError, FutureRevisionError, RequestRefusedError
+from dcos_etcd.models._problems import make_problems, read_problems
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -46,14 +48,14 @@ async def try_restore(drill: Drill, source: Source) -> int:
     moment: dict[str, Any] = {"at": source.at, "revision": source.revision, "identity": drill.identity}
     # Authentication is disabled, because the password is not known. Only this user can reach the servers.
     create = partial(task_factory(restore), source.path, disable_auth=True, progress=drill.progress, **moment)
-    # The test replaces no data, and the warning about an unread WAL is in its result.
-    create = partial(create, skip_hash_check=drill.skip_hash_check, accept="wal-unread")
+    # The test replaces no data, and the doubts about its source are in its result.
+    create = partial(create, skip_hash_check=drill.skip_hash_check, accept=REVIEWED)
     await drill.call(delete_leftovers)
     with private_directory() as directory, ExitStack() as stack:
         try:
             binaries = await drill.call(find_server)
             drill.etcd_version = binaries.version
-            drill.warnings += filter(None, [explain_fallback(binaries)])
+            drill.problems += make_problems("etcd-outdated", [explain_fallback(binaries)])
             # The quota of the old cluster is not known, so the test has none.
             flags = ["--quota-backend-bytes=-1"]
             cluster = PrivateCluster(drill.members, binaries=binaries, directory=directory, extra_args=flags)
@@ -63,9 +65,13 @@ async def try_restore(drill: Drill, source: Source) -> int:
             await drill.run_task(create(data_dir=Path(directory, "m1"), bump_revision=0))
             raise
         stack.enter_context(_blame_machine(cluster))
+        reports = []
         for member in cluster.members:
             with log.timed("drill", f"restoring {member.name}"):
-                drill.needs = (await drill.run_task(create(**member.restore_arguments))).needs
+                reports.append(await drill.run_task(create(**member.restore_arguments)))
+        drill.needs = reports[0].needs
+        if doubt := next((one for one in reports[0].problems if one.id == "data-doubtful"), None):
+            drill.doubt(doubt.id, doubt.message)
         # The warnings about the data belong in the result, so the task issues no Python warnings.
         opening = task_factory(read.open)(source.path, **moment)
         opening = replace(opening, build_result=partial(read.Snapshot, path=str(source.path)))
@@ -76,7 +82,8 @@ async def try_restore(drill: Drill, source: Source) -> int:
             with log.timed("drill", f"starting etcd {cluster.binaries.version} from {cluster.binaries.etcd}"):
                 await drill.call(cluster.start)
             is_moment = source.backup is None
-            drill.warnings += snapshot.warnings if is_moment else snapshot._core.properties()["origin_warnings"]
+            found = snapshot.problems if is_moment else read_problems(snapshot._core.properties()["origin_problems"])
+            drill.problems += (problem for problem in found if problem.id != "data-doubtful")
             try:
                 with log.timed("drill", "comparing the keys"):
                     await check_keys(drill, cluster, snapshot)

@@ -32,10 +32,11 @@ def check_version(drill: Drill, cluster: Cluster, snapshot: read.Snapshot) -> No
     """Warn if the servers are from an older release line than the data. A database records no patch version."""
     line = re.match(r"(\d{1,3})\.(\d{1,3})", snapshot.cluster_version or snapshot.storage_version or "")
     if line and cluster.binaries.line < (int(line[1]), int(line[2])):
-        drill.warnings.append(
+        drill.warn(
+            "etcd-outdated",
             f"the backup is from etcd {line[0]}, but the test used the older etcd {cluster.binaries.version}, so the "
             f"verdict may not hold for your cluster; run '{Command(PROGRAM, 'install-etcd', line[0])}', and repeat "
-            "the test"
+            "the test",
         )
 
 
@@ -52,7 +53,7 @@ async def check_keys(drill: Drill, cluster: Cluster, snapshot: read.Snapshot) ->
                 f"{member.name} has {compared.counts.total_different} other keys than the backup"
             )
         if compared.counts.keys_a == 0 and member is cluster.members[0]:
-            drill.warnings.append("the tested data has no keys: check that the backup is from the right cluster")
+            drill.warn("no-keys", "the tested data has no keys: check that the backup is from the right cluster")
 
 
 async def check_hash(drill: Drill, cluster: Cluster, snapshot: read.Snapshot) -> None:
@@ -60,7 +61,7 @@ async def check_hash(drill: Drill, cluster: Cluster, snapshot: read.Snapshot) ->
     skipped = "the hash of the key space was not compared"
     if snapshot.compact_revision >= snapshot.revision:
         # A hash at the compacted revision depends on the etcd version and on when etcd compacted.
-        drill.warnings.append(f"{skipped}, because the data was compacted at its last revision")
+        drill.warn("hash-unchecked", f"{skipped}, because the data was compacted at its last revision")
         return
     core_task = snapshot._core.hash_kv(revision=snapshot.revision, etcd_version=cluster.binaries.version)
     expected = await drill.run_task(model_task(HashKv, core_task))
@@ -71,12 +72,13 @@ async def check_hash(drill: Drill, cluster: Cluster, snapshot: read.Snapshot) ->
         try:
             found = await drill.run_task(model_task(HashKv, request))
         except EtcdError as error:
-            drill.warnings.append(f"{skipped}, because {member.name} returned no hash: {error}")
+            drill.warn("hash-unchecked", f"{skipped}, because {member.name} returned no hash: {error}")
             continue
         if found.compact_revision != expected.compact_revision:
-            drill.warnings.append(
+            drill.warn(
+                "hash-unchecked",
                 f"{skipped}, because {member.name} is compacted at revision {found.compact_revision}, and the backup "
-                f"at {expected.compact_revision}"
+                f"at {expected.compact_revision}",
             )
         elif found.hash != expected.hash:
             raise RestoredClusterError(

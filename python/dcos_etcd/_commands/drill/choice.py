@@ -18,6 +18,7 @@ from dcos_etcd._commands.drill.runner import Drill
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import StoredBackup
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from dcos_etcd._core_types import Data
@@ -38,7 +39,7 @@ class Source:
         likely_revision: The revision that is named if the data of `at` can't be restored.
         is_foreign: True if another tool has written the data. Nothing is written into its directory.
         failure: The corruption that cuts the newest data short. The test then fails without a restore.
-        warnings: Warnings about the choice of the backup.
+        problems: Warnings about the choice of the backup.
     """
 
     path: str
@@ -49,7 +50,7 @@ class Source:
     likely_revision: int | None = None
     is_foreign: bool = False
     failure: str | None = None
-    warnings: tuple[str, ...] = ()
+    problems: tuple[Problem, ...] = ()
 
     @property
     def name(self) -> str:
@@ -66,11 +67,11 @@ async def choose(drill: Drill) -> tuple[StrPath | None, Source]:
         raise InvalidArgumentError(
             f"{option('at', 'random')} chooses the revision itself: omit {option('revision')}, or omit {option('at')}"
         )
-    moment = choose_moment(None if is_random else drill.at, drill.revision)
+    moment = choose_moment(None if is_random else drill.at, drill.revision, only_reads=True)
     identities = drill.identity = read_identities(drill.identity)
     has_time = is_random or moment.at is not None or moment.backup is not None
     path, warnings = await drill.run_task(locate_url(drill.path, "read-at" if has_time else "read"))
-    drill.warnings += warnings
+    drill.problems += warnings
     if moment.backup or not is_repository(path):
         path = drill.path = await drill.run_task(locate(moment.source(path), identities))
     else:
@@ -78,9 +79,9 @@ async def choose(drill: Drill) -> tuple[StrPath | None, Source]:
             path, at=moment.at, revision=moment.revision, is_random=is_random, identities=identities
         )
         source = await drill.run_task(model_task(Source, plan))
-        drill.warnings += source.warnings
+        drill.problems += source.problems
         if source.is_foreign:
-            drill.warnings.append(NOT_STORED.format("nothing is written next to the backups of another tool"))
+            drill.warn("drill-incomplete", NOT_STORED.format("nothing is written next to the backups of another tool"))
         return None if source.is_foreign else drill.path, source
     if is_random:
         raise InvalidArgumentError(f"{option('at', 'random')} needs a repository, but {drill.path} is a single file")
@@ -92,9 +93,9 @@ async def choose(drill: Drill) -> tuple[StrPath | None, Source]:
             repository, backup = found
             if not backup.read_error:
                 return repository, Source(path, backup.name, at)
-            drill.warnings.append(NOT_STORED.format(backup.read_error))
+            drill.warn("drill-incomplete", NOT_STORED.format(backup.read_error))
     except OSError as error:  # for example, the user may only read this archive
-        drill.warnings.append(NOT_STORED.format(error))
+        drill.warn("drill-incomplete", NOT_STORED.format(error))
     return None, Source(path, Path(path).name, at, moment.revision)
 
 

@@ -14,6 +14,7 @@ from dcos_etcd._base.output.formats import escape_bytes, escape_line, format_cou
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.moments import choose_moment
 from dcos_etcd._commands.files import read_contents
+from dcos_etcd.models._problems import make_problems
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -84,7 +85,7 @@ async def _read_included(drill: Drill, source: Source) -> dict[str, _core.Kubern
             invalid.append(f"the included {escape_line(path)} is no valid encryption configuration")
     if invalid and not configs:
         drill.unreadable = f"{invalid.pop(0)}; to see why, pass it as {option('encryption_config')}"
-    drill.warnings += invalid
+    drill.problems += make_problems("drill-incomplete", invalid)
     return configs
 
 
@@ -101,21 +102,25 @@ async def check_decryption(drill: Drill, source: Source, snapshot: Snapshot) -> 
     complete = [path for path, count in tally.by_config.items() if count == tally.opened]
     drill.decrypted_with = tuple(complete[:1] or tally.by_config)
     if tally.opened and not complete:
-        drill.warnings.append(
+        drill.warn(
+            "key-elsewhere",
             f"no single encryption configuration opens all values: an API server that reads them all needs the keys "
-            f"of {', '.join(tally.by_config)}"
+            f"of {', '.join(tally.by_config)}",
         )
     if complete and (unfit := [path for path in configs if path not in complete]):
-        drill.warnings.append(
-            f"the included {', '.join(unfit)} can't open all values: after a restore, give the API server {complete[0]}"
+        drill.warn(
+            "key-elsewhere",
+            f"the included {', '.join(unfit)} can't open all values: after a restore, give the API server "
+            f"{complete[0]}",
         )
     if tally.failed:
         count = format_count(tally.failed, "encrypted value")
         drill.unreadable = f"{count} can't be read with {', '.join(configs)}: {tally.first_failure}"
         if tally.is_included and source.backup is None:
-            drill.warnings.append(
+            drill.warn(
+                "key-elsewhere",
                 "recorded changes contain no files. If a key was added after the backup, take a new backup, and test "
-                f"this point in time with {option('encryption_config')}"
+                f"this point in time with {option('encryption_config')}",
             )
     if tally.unproven:
         drill.unproven = f"that {format_count(tally.unproven, 'value')} encrypted at rest can be read"
@@ -125,4 +130,4 @@ async def check_decryption(drill: Drill, source: Source, snapshot: Snapshot) -> 
             else "the backup includes no encryption configuration; back up the API server's "
             f"--encryption-provider-config file with {option('include')}, or pass it as {option('encryption_config')}"
         )
-        drill.warnings.append(f"it is unproven {drill.unproven}, because {reason}")
+        drill.doubt("unproven", f"it is unproven {drill.unproven}, because {reason}")

@@ -27,6 +27,7 @@ from dcos_etcd.exceptions import (
     NotASnapshotError,
     RestoredDataError,
 )
+from dcos_etcd.models._problems import make_problem, read_problems
 
 _SERVER_ATTEMPTS = 2
 """How often the servers must fail before the data counts as bad. A single failure can come from the machine."""
@@ -79,18 +80,18 @@ async def _check_source(drill: Drill, source: Source) -> None:
     at = int(source.at.timestamp()) if source.at else None
     identities = read_identities(drill.identity)
     core_task = _core.check_drill_source(source.path, at=at, revision=source.revision, identities=identities)
-    drill.warnings += await drill.run_task(StartableTask(core_task, list[str], drill.progress))
+    drill.problems += await drill.run_task(StartableTask(core_task, read_problems, drill.progress))
 
 
 async def _run_attempts(drill: Drill, source: Source) -> int:
     """Call `try_restore`, and repeat it if only the servers fail. `prune` deletes what fails the test."""
     for _ in range(_SERVER_ATTEMPTS - 1):
-        earlier_warnings = drill.warnings.copy()
+        earlier = drill.problems.copy()
         try:
             return await try_restore(drill, source)
         except (ServerExitedError, RestoredClusterError) as error:
             repeated = f"the test was repeated, because the first attempt failed: {_summarize(error)}"
-            drill.warnings[:] = [*earlier_warnings, repeated]
+            drill.problems[:] = [*earlier, make_problem("drill-incomplete", repeated)]
     return await try_restore(drill, source)
 
 

@@ -20,7 +20,7 @@ from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep, describe_fai
 from dcos_etcd._commands.ping import send_result
 from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, InvalidArgumentError
 from dcos_etcd.models import Problem
-from dcos_etcd.models._warnings import add_warnings
+from dcos_etcd.models._problems import add_problems
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -107,7 +107,7 @@ async def _back_up(backup: FirstStep, run: Runner) -> JobReport:
     repository, warnings = await run(locate_repository(_core.Store(core_path(backup.path))))
     with advising_prune():
         saved = await run(backup.save(repository))
-    return replace(saved, backup=add_warnings(saved.backup, warnings), copy=add_warnings(saved.copy, warnings))
+    return replace(saved, backup=add_problems(saved.backup, warnings), copy=add_problems(saved.copy, warnings))
 
 
 async def _run_once(name: Name, backup: FirstStep, upkeep: Upkeep, run: Runner) -> JobReport:

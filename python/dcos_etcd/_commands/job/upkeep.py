@@ -25,7 +25,7 @@ from dcos_etcd._commands.retention import MAX_AGE
 from dcos_etcd.exceptions import EtcdError, JobError
 from dcos_etcd.models import BackupReport, FailedStep, JobReport, Problem, PruneReport
 from dcos_etcd.models._convert import build_model
-from dcos_etcd.models._warnings import add_warnings, list_warnings, make_warning
+from dcos_etcd.models._problems import add_problems, list_problems, make_problem
 lazy from dcos_etcd._commands.job.server import listen
 
 if TYPE_CHECKING:
@@ -165,7 +165,7 @@ class Upkeep:
         return [*(problem.id for problem in last._errors()), *states]
 
     def _log(self, report: JobReport) -> None:
-        logged = list_warnings(report.backup) if self._service == "record" else ()
+        logged = list_problems(report.backup) if self._service == "record" else ()
         _log_problems(report, [note for note in report._notes() if note not in logged])
         steps = "; ".join(f"{step}: {result}" for step, result in report._describe_steps())
         log.info("job", f"{'ok' if report.ok else 'failed'}: {steps}")
@@ -230,7 +230,7 @@ class Upkeep:
             if receipts:
                 await run(StartableTask(_core.add_receipts(self._store, receipts), lambda _: None))
         except (EtcdError, OSError) as error:
-            log_problem("job", make_warning("mark-not-stored", f"the next run will repeat these warnings: {error}"))
+            log_problem("job", make_problem("mark-not-stored", f"the next run will repeat these warnings: {error}"))
 
     async def _check(self, run: Runner, report: JobReport) -> JobReport:
         """Add a new check to a report, and renew the metrics."""
@@ -245,8 +245,8 @@ class Upkeep:
                     if report.backup is None or settings.must_read:
                         raise
                     reason = describe_failure("check", error).message
-                    note = make_warning("listing-denied", f"the repository was not checked: {reason}")
-                    report = replace(report, backup=add_warnings(report.backup, [note]))
+                    note = make_problem("listing-denied", f"the repository was not checked: {reason}")
+                    report = replace(report, backup=add_problems(report.backup, [note]))
         return await self._publish(run, replace(report, check=check, failed_steps=tuple(failures)))
 
     async def _publish(self, run: Runner, report: JobReport) -> JobReport:
@@ -274,7 +274,7 @@ def _without_states(report: JobReport) -> JobReport:
 
     def drop_states[Step: (BackupReport, PruneReport)](step: Step | None) -> Step | None:
         return (
-            None if step is None else replace(step, _problems=tuple(one for one in step._problems if one not in states))
+            None if step is None else replace(step, problems=tuple(one for one in step.problems if one not in states))
         )
 
     return replace(report, backup=drop_states(report.backup), prune=drop_states(report.prune))

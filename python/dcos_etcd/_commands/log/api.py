@@ -20,7 +20,7 @@ from dcos_etcd._calls.arguments import (
     read_identities,
 )
 from dcos_etcd._calls.moments import choose_window
-from dcos_etcd._calls.results import issue_warnings
+from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd._calls.urls import is_bare_url
 from dcos_etcd._commands.log.groups import build_groups
@@ -29,6 +29,7 @@ from dcos_etcd._commands.log.mistakes import build_entries
 from dcos_etcd._commands.log.request import Request, to_time
 from dcos_etcd._commands.lost_logins import compare_backups
 from dcos_etcd.models import ChangeCounts, ChangeGroup, ChangeLog, LoggedChange
+from dcos_etcd.models._problems import make_problems, read_problems
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -90,7 +91,7 @@ def log(
         SnapshotWarning: Changes of the span are missing, because they were not recorded, were compacted, or their file
             is corrupt. `ChangeLog.gaps` and `ChangeLog.damaged` contain the same texts.
     """
-    window = choose_window(since, until, revisions)
+    window = choose_window(since, until, revisions, only_reads=True)
     prefixes, keys = encode_filter(prefix, exact_key)
     key_files = list_identities(identity)
     config = None if encryption_config is None else expand_path(encryption_config)
@@ -125,8 +126,9 @@ def _pass_changes(on_change: Callable[[LoggedChange], object], batch: list[Chang
 
 
 def _build_log(found: Log, request: Request, source: str) -> ChangeLog:
-    warnings = (*found["warnings"], *found["gaps"], *found["damaged"])
-    issue_warnings(warnings)
+    gaps, damaged = make_problems("changes-missing", found["gaps"]), make_problems("changes-damaged", found["damaged"])
+    problems = (*read_problems(found["problems"]), *gaps, *damaged)
+    issue_problems(problems)
     groups, step = build_groups(found["groups"], request), found["step"]
     entries = build_entries(found, request)
     ends_at = to_time(found["backups"][-1][1] * 1000) if found["backups"] else None
@@ -144,9 +146,7 @@ def _build_log(found: Log, request: Request, source: str) -> ChangeLog:
             for number, (created, changed, deleted) in found["steps"].items()
         ),
         compact_revision=found["compact_revision"],
-        gaps=tuple(found["gaps"]),
-        damaged=tuple(found["damaged"]),
-        warnings=(*warnings, *compare_backups(found["logins"], request.key_files)),
+        problems=(*problems, *make_problems("logins-changed", compare_backups(found["logins"], request.key_files))),
         ends_at=ends_at,
         _ending=None if found["has_times"] else _describe_end(ends_at, source, request),
         _hints=tuple(_list_hints(groups, request)),

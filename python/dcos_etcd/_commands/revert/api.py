@@ -34,7 +34,7 @@ from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.moments import Moment, choose_moment, choose_window
 from dcos_etcd._calls.plans import apply_at_once
 from dcos_etcd._calls.progress import forward_progress
-from dcos_etcd._calls.risks import check_risks, read_accepted
+from dcos_etcd._calls.risks import check_risks, find_risks, read_accepted
 from dcos_etcd._calls.tasks import Task, make_blocking
 from dcos_etcd._calls.waiting import CALLER
 from dcos_etcd._commands.log.request import to_time
@@ -49,6 +49,8 @@ from dcos_etcd._commands.revert.work import make_work
 from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Mistake, NearbyChanges, RevertReport, RevertStep
+from dcos_etcd.models._problems import WithProblems, read_problems
+from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.revert import FAULTS, WRITES, count_actions, nearby_blocks, steps_table
 
 if TYPE_CHECKING:
@@ -64,7 +66,7 @@ TIMEOUT = 60
 
 
 @dataclass(frozen=True, kw_only=True)
-class RevertPlan(ReportDisplay):
+class RevertPlan(WithProblems, ReportDisplay):
     """What undoes a span of changes. It shows no value of a Secret, and those of plain keys only on request.
 
     Attributes:
@@ -73,7 +75,7 @@ class RevertPlan(ReportDisplay):
         last_revision: Its last revision. For a return to a state, it is that of the state, and the span is empty.
         steps: A step for each key and object, urgent ones first.
         routine: The number of Events, renewed Leases and own keys of the API server, which are never undone.
-        warnings: The warnings. Read them before you apply the plan.
+        problems: The warnings, each with its id. Read them before you apply the plan.
         nearby: The changes next to the chosen ones that are not routine, and that this plan does not undo.
         wider: The shell commands that undo the closest of these together with the chosen ones. They can undo
             the work of others, so prefer `NearbyChanges.revert`.
@@ -85,7 +87,7 @@ class RevertPlan(ReportDisplay):
     last_revision: int
     steps: tuple[RevertStep, ...]
     routine: int
-    warnings: tuple[str, ...]
+    problems: tuple[Problem, ...]
     nearby: tuple[NearbyChanges, ...] = ()
     wider: tuple[str, ...] = ()
     unchecked: tuple[str, ...] = ()
@@ -262,7 +264,7 @@ def plan_revert(  # noqa: PLR0913 - one for each flag
         raise InvalidArgumentError("the kind is empty; to undo the changes of all kinds, leave it out")
     if name is not None and kind is None:
         raise InvalidArgumentError("name needs kind")
-    window = choose_window(since, until, revisions)
+    window = choose_window(since, until, revisions, only_reads=False)
     prefixes, exact_keys = encode_filter(prefix, exact_key)
     decoder = _core.KubernetesDecoder(None if encryption_config is None else expand_path(encryption_config))
     build_request = partial(
@@ -360,8 +362,8 @@ def _plan(changes: Changes, request: Request, route: Route, caller: Caller) -> R
         changes = replace(changes, path=path)
         request = replace(request, source=format_source(path, request.key_files))
     work = make_work(changes, request, caller)
-    # The plan has its own warning for each selector that matches nothing.
-    check_risks(find_unmatched(work.span, request, work.steps, work.book, caller), request.accepted)
+    unmatched = find_unmatched(work.span, request, work.steps, work.book, caller)
+    problems = check_risks(find_risks((*read_problems(warnings), *work.problems, *unmatched)), request.accepted)
     found = work.span.properties()
     if changes.moment is None:
         work.edges = find_edges(work.span, work.steps, changes, request, caller)
@@ -373,7 +375,8 @@ def _plan(changes: Changes, request: Request, route: Route, caller: Caller) -> R
         last_revision=found["last"],
         steps=tuple(sorted(map(edges.explain, work.steps), key=_urgency)),
         routine=work.routine,
-        warnings=tuple(dict.fromkeys((*warnings, *work.warnings))),
+        # The plan has its own warning for each selector that matches nothing.
+        problems=tuple(problem for problem in dict.fromkeys(problems) if problem.id != "prefix-unmatched"),
         nearby=edges.nearby,
         wider=edges.wider,
         unchecked=edges.unchecked,

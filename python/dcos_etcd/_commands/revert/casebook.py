@@ -21,6 +21,7 @@ from dcos_etcd.kubernetes._managers import is_rollback
 from dcos_etcd.kubernetes._manifests import advice, rules
 from dcos_etcd.kubernetes._resources import Resource, from_definition
 from dcos_etcd.kubernetes._store import Store
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -69,10 +70,10 @@ class Casebook:
         self.short_lived = 0
         found = list(filter(None, map(self._build, filter(None, map(span.object, range(properties["objects"]))))))
         self.namespaces = {case.home for case in found if case.home and not case.is_short_lived}
-        self.warnings: list[str] = []
+        self.problems: list[Problem] = []
         # Only a deleted object brings its parents and its content, so the objects are chosen again afterwards.
         if request.state is not None:
-            found = state.compare(connect(), self.store, request, found, self.warnings)
+            found = state.compare(connect(), self.store, request, found, self.problems)
         choice = Choice(request, self.store, found)
         chosen = list(choice.choose())
         self.keys = {case.key for case in chosen}

@@ -13,8 +13,10 @@ from dcos_etcd._commands.revert.kubectl import Api, Ref
 from dcos_etcd._commands.revert.owners import list_owned_claims
 from dcos_etcd._commands.revert.request import run_core
 from dcos_etcd._commands.view import SnapshotAtRevision
-from dcos_etcd.exceptions import ObjectNotFoundError, Risk
+from dcos_etcd.exceptions import ObjectNotFoundError
 from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS
+from dcos_etcd.models._problems import make_problem
+from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -64,8 +66,8 @@ def check_selectors(request: Request, steps: Sequence[RevertStep], book: Caseboo
 
 def find_unmatched(
     span: _core.Span, request: Request, steps: Sequence[RevertStep], book: Casebook | None, caller: Caller
-) -> Iterator[Risk]:
-    """Yield a risk for each prefix that matches no key. One whose keys have nothing to undo is not mistyped."""
+) -> Iterator[Problem]:
+    """Yield a problem for each prefix that matches no key. One whose keys have nothing to undo is not mistyped."""
     if not (idle := _list_idle(request, _list_keys(steps, book))):
         return
     last = span.properties()["last"]
@@ -76,7 +78,7 @@ def find_unmatched(
         unmatched -= {one for one in unmatched if unescape_bytes(one) == prefix or unescape_bytes(prefix) == one}
     for prefix in sorted(unmatched):
         message = f"{option('prefix', escape_bytes(prefix))} matches no key, so it undoes nothing; check its spelling"
-        yield Risk(code="prefix-unmatched", message=message)
+        yield make_problem("prefix-unmatched", message)
 
 
 def _list_keys(steps: Sequence[RevertStep], book: Casebook | None) -> set[bytes]:

@@ -14,6 +14,7 @@ from dcos_etcd._commands.revert.request import run_core
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.kubernetes._secrets import HIDDEN, reveals
 from dcos_etcd.models import RevertStep
+from dcos_etcd.models._problems import omit_known
 from dcos_etcd.models.revert import WRITES
 
 if TYPE_CHECKING:
@@ -152,8 +153,7 @@ def apply_keys(span: _core.Span, request: Request, caller: Caller, planned: KeyP
     except EtcdError as error:
         failure = error.message
     if plan.report is not None:
-        shown = set(plan.warnings)
-        ledger.warnings += [warning for warning in plan.report.warnings if warning not in shown]
+        ledger.problems += omit_known(plan.report.problems, plan.problems)
     try:
         now = plan_keys(span, request, caller, written=writes)
     except EtcdError as error:

@@ -7,6 +7,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from dcos_etcd.models import RevertReport, RevertStep
+from dcos_etcd.models._problems import make_problems
+from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.revert import FAULTS, WRITES
 
 if TYPE_CHECKING:
@@ -21,14 +23,14 @@ class Ledger:
     Attributes:
         written: The steps that have changed the cluster, by their keys.
         revisions: The revisions of the cluster before and after the writes.
-        warnings: What is different from before, although it is not left.
+        problems: What is different from before, although it is not left.
     """
 
     def __init__(self, planned: Iterable[RevertStep]) -> None:
         self._entries: dict[bytes, tuple[RevertStep, State | None]] = {}
         self.written: dict[bytes, RevertStep] = {}
         self.revisions: list[int] = []
-        self.warnings: list[str] = []
+        self.problems: list[Problem] = []
         # What the plan has found comes first, because other steps can fail for it.
         for step in sorted(planned, key=lambda one: one.action not in FAULTS):
             if step.action in WRITES or step.action == "unchanged":
@@ -50,6 +52,9 @@ class Ledger:
         for step in steps:
             self.written[step.key], self._entries[step.key] = step, (step, "back")
 
+    def warn(self, problem_id: str, *messages: str | None) -> None:
+        self.problems += make_problems(problem_id, messages)
+
     def refuse(self, step: RevertStep, detail: str, code: Code = "") -> None:
         self.enter(replace(step, action="blocked", detail=detail, code=code))
 
@@ -65,7 +70,7 @@ class Ledger:
             complete=self.is_complete,
             done=tuple(one for one in entries if one.state == "back" and one.key in self.written),
             left=left,
-            warnings=tuple(dict.fromkeys(self.warnings)),
+            problems=tuple(dict.fromkeys(self.problems)),
             revisions=span,
             ledger=entries,
         )

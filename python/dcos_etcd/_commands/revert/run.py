@@ -109,8 +109,8 @@ class Run:
                 self._ledger.written[step.key] = step
                 self._ledger.enter(replace(step, action="unchanged"))
             except RefusedError as error:
-                self._ledger.warnings.append(
-                    f"URGENT: the volume {volume.name} must get the policy Retain, but: {error}"
+                self._ledger.warn(
+                    "not-reverted", f"URGENT: the volume {volume.name} must get the policy Retain, but: {error}"
                 )
                 self._ledger.refuse(step, f"URGENT: give it the policy Retain by hand, because {error}")
         return list(dying)
@@ -119,19 +119,22 @@ class Run:
         scene = self._scene
         # The stored value would replace the change. A volume or claim keeps its live value.
         changed = [one for one in dying if one.resource.name not in DISKS and scene.has_changed(one, dying[one])]
-        self._ledger.warnings += (
-            f"{name_step(one.step('wait'))} was changed after the plan was made, so only a new plan can rescue it"
-            for one in changed
+        self._ledger.warn(
+            "key-conflict",
+            *(
+                f"{name_step(one.step('wait'))} was changed after the plan was made, so only a new plan can rescue it"
+                for one in changed
+            ),
         )
         dying = {case: live for case, live in dying.items() if case not in changed}
         rescue = plan_rescue(scene.span, scene.request, scene.book, scene.caller, dying)
         if (plan := rescue.plan) is None:
-            self._ledger.warnings += filter(None, [rescue.obstacle])
+            self._ledger.warn("not-reverted", rescue.obstacle)
             return False
         try:
             missed = {one.key for one in plan.apply(progress=self._scene.caller.report).conflicts}
         except EtcdError as error:
-            self._ledger.warnings.append(f"the deletion can't be stopped: {error.message}")
+            self._ledger.warn("not-reverted", f"the deletion can't be stopped: {error.message}")
             return False
         written = {one.key for one in plan} - missed
         rescued = [case for case in dying if case.key in written]
@@ -139,9 +142,10 @@ class Run:
         for case in rescued:
             self._note(case, case.step("rescue"))
         if any(case.resource.name in (NAMESPACES, rules.DEFINITIONS) for case in rescued):
-            self._ledger.warnings.append(
+            self._ledger.warn(
+                "deletion-stopped",
                 "a deletion was stopped while Kubernetes was emptying the namespace or CRD, and its controller may "
-                "still delete objects. In a minute, run the same command again to check"
+                "still delete objects. In a minute, run the same command again to check",
             )
             pause(_SETTLE_SECONDS)
         return True
@@ -244,7 +248,7 @@ class Run:
                 self._failures[case] = Failure(f"it can't be linked to its owners or its volume: {error}")
 
         list(self._pool.map(link, loose))
-        self._ledger.warnings += linker.list_warnings()
+        self._ledger.warn("object-differs", *linker.list_warnings())
         self._wait_for_volumes(
             [one for one in loose if one not in self._failures and needs_volume(one, Field(one.read(one.old)))]
         )
@@ -315,7 +319,9 @@ class Run:
             elif step.action == "keep" and self._planned[case].action == "delete":
                 ledger.refuse(step, step.detail)
             elif step.action == "skip" and case in self._scene.rescued:
-                ledger.warnings.append(f"{name_step(step)} is rescued, but keeps its other changes: {step.detail}")
+                ledger.warn(
+                    "object-differs", f"{name_step(step)} is rescued, but keeps its other changes: {step.detail}"
+                )
                 ledger.enter(replace(step, action="unchanged"))
             elif step.action == "skip" or (step.code == "heartbeat" and not is_written):
                 ledger.enter(replace(step, action="skip"), "renewed")

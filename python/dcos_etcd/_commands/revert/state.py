@@ -21,14 +21,16 @@ from dcos_etcd.exceptions import ObjectDecodeError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._resources import Object, Resource
 from dcos_etcd.kubernetes._store import Store
+from dcos_etcd.models._problems import make_problem
+from dcos_etcd.models.problem import Problem
 
 _UNLISTED = ("events", "endpoints", "leases.coordination.k8s.io")
 
 
-def compare(api: Api, store: Store, request: Request, stored: list[Case], warnings: list[str]) -> list[Case]:
+def compare(api: Api, store: Store, request: Request, stored: list[Case], problems: list[Problem]) -> list[Case]:
     """Return the chosen objects as they are now. Those that were created since are not yet filtered by name."""
     chosen = _compare_live(api, list(Choice(request, store, stored).choose()))
-    return [*chosen, *_list_created(api, store, request, warnings)]
+    return [*chosen, *_list_created(api, store, request, problems)]
 
 
 def _compare_live(api: Api, cases: list[Case]) -> list[Case]:
@@ -48,7 +50,7 @@ def _compare_live(api: Api, cases: list[Case]) -> list[Case]:
     ]
 
 
-def _list_created(api: Api, store: Store, request: Request, warnings: list[str]) -> Iterator[Case]:
+def _list_created(api: Api, store: Store, request: Request, problems: list[Problem]) -> Iterator[Case]:
     """Yield the live objects that the backup lacks, and that no controller has made. Only its kinds are searched."""
     kinds = [request.kind] if request.kind else [kind for kind, _, _ in request.objects]
     homes = request.namespaces or {namespace for _, namespace, _ in request.objects} or [None]
@@ -62,7 +64,8 @@ def _list_created(api: Api, store: Store, request: Request, warnings: list[str])
                     yield from _describe_created(store, request, resource, live)
             except RefusedError as error:
                 if error.status != HTTPStatus.NOT_FOUND:
-                    warnings.append(f"it is unknown whether {resource.name} were created since: {error}")
+                    message = f"it is unknown whether {resource.name} were created since: {error}"
+                    problems.append(make_problem("not-reverted", message))
 
 
 def _describe_created(store: Store, request: Request, resource: Resource, live: Object) -> Iterator[Case]:

@@ -24,6 +24,8 @@ from dcos_etcd._commands.revert.scene import Scene
 from dcos_etcd.exceptions import EtcdError, FutureRevisionError, InvalidArgumentError, ObjectNotFoundError
 from dcos_etcd.kubernetes._manifests.rules import rank
 from dcos_etcd.models import RevertStep
+from dcos_etcd.models._problems import make_problem, make_problems, read_problems
+from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.revert import advise_repeating
 
 if TYPE_CHECKING:
@@ -62,7 +64,7 @@ class Work:
     span: _core.Span
     request: Request
     steps: list[RevertStep] = field(default_factory=list)
-    warnings: list[str] = field(default_factory=list)
+    problems: list[Problem] = field(default_factory=list)
     routine: int = 0
     short_lived: int = 0
     keys: KeyPlan | None = None
@@ -73,11 +75,14 @@ class Work:
     revision: int | None = None
     gap: str | None = None
     edges: Edges = field(default_factory=Edges)
-    login_warnings: list[str] = field(default_factory=list)
+    login_problems: list[Problem] = field(default_factory=list)
+
+    def warn(self, problem_id: str, message: str) -> None:
+        self.problems.append(make_problem(problem_id, message))
 
     def plan(self, connect: Callable[[], Api], caller: Caller) -> None:
         found, request = self.span.properties(), self.request
-        self.warnings += found["warnings"]
+        self.problems += read_problems(found["problems"])
         is_only_objects = request.is_only_objects
         # Only the cluster shows what was created since a state, so it is asked even if the state has no such keys.
         roots = tuple(f"{root}/".encode() for root in found["roots"])
@@ -97,52 +102,53 @@ class Work:
             self.keys = plan_keys(self.span, request, caller)
             steps = add_values(self.keys, caller) if request.shows_values else self.keys.steps
             self.steps += sorted(steps, key=lambda one: one.key)
-            self.warnings += self.keys.put_back.warnings
+            self.problems += self.keys.put_back.problems
             self.revision = self.keys.put_back.cluster_revision
         signed = {one.key for one in self.objects.values() if one.action in ("update", "delete")} & set(found["signed"])
         if count := len(signed) + (self.keys.returned if self.keys else 0):
-            self.warnings.append(
+            self.warn(
+                "earlier-revert",
                 f"{format_large_count(count, 'change')} may be the work of an earlier revert that has left no note in "
-                f"the repository. Undoing it repeats the mistake, so read the plan, and prefer {option('revisions')}"
+                f"the repository. Undoing it repeats the mistake, so read the plan, and prefer {option('revisions')}",
             )
         if found["reverted"]:
-            self.warnings.append(
+            self.warn(
+                "earlier-revert",
                 f"the span has {format_large_count(found['reverted'], 'write')} of an earlier revert, which are left "
-                "out"
+                "out",
             )
         self.short_lived = (0 if is_only_objects else found["short_lived"]) + (
             self.book.short_lived if self.book else 0
         )
         if self.short_lived:
-            self.warnings.append(_describe_short_lived(self.short_lived))
+            self.warn("not-reverted", _describe_short_lived(self.short_lived))
         self.routine = 0 if is_only_objects else found["routine"]
-        self.login_warnings = check_logins(self.span, request, caller, uses_etcd=self.keys is not None)
-        self.warnings += self.login_warnings
+        logins = check_logins(self.span, request, caller, uses_etcd=self.keys is not None)
+        self.login_problems = [make_problem("logins-changed", message, "revert") for message in logins]
+        self.problems += self.login_problems
 
     def _plan_objects(self, connect: Callable[[], Api], caller: Caller) -> None:
         span = self.span
         book = self.book = Casebook(span, self.request, lambda revision: run_core(span.open(revision), caller), connect)
-        self.warnings += book.warnings
+        self.problems += book.problems
         if book.cases:
             scene = Scene(span, self.request, book, connect(), caller, seen=self.seen)
             self.cluster, doubts = scene.identify()
             self.revision = scene.read_revision() if span.properties()["is_open"] else None
             self.objects, protected, obstacles = scene.plan()
             self.steps += protected
-            self.warnings += [
-                *doubts,
-                *obstacles,
-                *check_claims(self.request, [*self.objects.values()], book, scene.api),
-            ]
+            claims = check_claims(self.request, [*self.objects.values()], book, scene.api)
+            self.problems += make_problems("other-cluster", doubts)
+            self.problems += make_problems("not-reverted", [*obstacles, *claims])
         self.steps += (
             self.objects[case] for case in sorted(self.objects, key=lambda one: (rank(one.resource), one.key))
         )
         self.steps += book.settled
-        self.warnings += check_related(self.request, self.steps, book)
+        self.problems += make_problems("not-reverted", check_related(self.request, self.steps, book))
 
     def check_choice(self) -> None:
         """Warn of each selector that matches nothing, and refuse a choice that is empty as a whole."""
-        self.warnings += check_selectors(self.request, self.steps, self.book)
+        self.problems += make_problems("not-reverted", check_selectors(self.request, self.steps, self.book))
         if self.steps or self.routine or (self.request.state is not None and self.book and self.book.keys):
             return
         found = self.span.properties()
@@ -176,8 +182,8 @@ class Work:
         # The gap can hide further keys of the mistake. An unrecorded change of a named key shows as a conflict.
         if self.gap and (self.request.is_by_time or not self.request.is_by_name):
             ledger.refuse(RevertStep(key=b"", action="blocked"), self.gap)
-        ledger.warnings += self.login_warnings
-        ledger.warnings += filter(None, [self._leave_note(ledger, caller, is_complete=ledger.is_complete)])
+        ledger.problems += self.login_problems
+        ledger.warn("earlier-revert", self._leave_note(ledger, caller, is_complete=ledger.is_complete))
         edges = self.edges
         return replace(ledger.report(span), nearby=edges.nearby, wider=edges.wider, unchecked=edges.unchecked)
 
@@ -230,7 +236,7 @@ def _plan_again(plan: Callable[[], Work], changes: Changes, now: int | None, cal
         pause(_RECORDER_DELAY)
         work = plan()
         if (now := work.revision) is None:
-            work.warnings.append(_UNKNOWN_END)
+            work.warn("changes-unproven", _UNKNOWN_END)
             return work
     if changes.wait_for(now, caller):
         return plan()
@@ -243,7 +249,7 @@ def _plan_again(plan: Callable[[], Work], changes: Changes, now: int | None, cal
     if last < now:
         missing = f"the later changes up to {now} are missing"
         work.gap = f"the recording ends with revision {last}, so {missing}. {_RECORD_AGAIN}"
-        work.warnings.append(work.gap)
+        work.warn("changes-not-recorded", work.gap)
     return work
 
 

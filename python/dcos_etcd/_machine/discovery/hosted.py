@@ -23,7 +23,9 @@ from dcos_etcd._machine.discovery.wrappers import find_etcd, is_etcd
 from dcos_etcd._machine.hosting import LOOPBACK_OBSTACLE, TLS_FILES, Container, Mount
 from dcos_etcd._machine.system import is_local, is_loopback, url_hosts
 from dcos_etcd.exceptions import DiscoveryError
-from dcos_etcd.models import MemberSetup, RecoveryRisk
+from dcos_etcd.models import MemberSetup
+from dcos_etcd.models._problems import make_risk
+from dcos_etcd.models.problem import Problem
 
 _STATE_NAME = ".dcos-etcd"
 _MACHINE = Machine(Path("/"))
@@ -89,13 +91,13 @@ def find_login(container: Container) -> tuple[str, str] | None:
     return ("root", password) if password else None
 
 
-def list_risks(container: Container, setup: MemberSetup) -> Iterator[RecoveryRisk]:
+def list_risks(container: Container, setup: MemberSetup) -> Iterator[Problem]:
     launch = _to_launch(container)
     may_have_peers = "," in launch.variables.get("ETCD_INITIAL_CLUSTER", "") or container.kind == "statefulset"
     if _runs_bitnami(launch) and may_have_peers and setup.keep_dir is None:
-        yield RecoveryRisk(
-            code="old-data-unprotected",
-            message=f"the old data is kept inside {setup.data_dir}, which Bitnami's start script can empty if a member "
+        yield make_risk(
+            "old-data-unprotected",
+            f"the old data is kept inside {setup.data_dir}, which Bitnami's start script can empty if a member "
             "fails while the others are healthy. The undo is then lost. To be safe, copy the volumes first",
         )
 

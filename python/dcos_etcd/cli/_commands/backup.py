@@ -26,6 +26,7 @@ from dcos_etcd._calls.arguments import (
     is_repository,
     list_includes,
 )
+from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.steps import Steps
 from dcos_etcd._calls.urls import is_bare_url, locate_url
 from dcos_etcd._commands.backup import BackupPlan, BackupTask, SaveOptions
@@ -52,6 +53,7 @@ from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._ping import pinging_errors, with_ping
 from dcos_etcd.cli._reload import reload_settings
 from dcos_etcd.cli._report import print_report
+from dcos_etcd.cli._risks import add_accept_flag
 from dcos_etcd.exceptions import ArchiveExistsError, CorruptSnapshotError, JobError
 from dcos_etcd.models import BackupReport
 lazy from dcos_etcd.cli import _plans
@@ -68,6 +70,7 @@ _PLAN_FIELDS = (
     "size",
     "included_files",
     "warnings",
+    "problems",
     "encrypted",
 )
 
@@ -82,6 +85,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     )
     add_backup_flags(parser)
     parser.add_argument("--pin", metavar="REASON", help="keep this backup from 'prune' until you 'unpin' it")
+    add_accept_flag(parser)
     job_flags = _job.add_job_flags(parser)
     shared.add_duration_flag(job_flags, "--every", "run as a service, with this time between two backups, such as 1h")
     shared.add_output_flags(parser, "table", "json")
@@ -158,7 +162,8 @@ def _run(flags: argparse.Namespace) -> int:
 def _create_task(flags: argparse.Namespace) -> BackupTask:
     options = read_backup_flags(flags, kind="db" if flags.is_etcdctl_command else None, pin=flags.pin)
     find_route = _choose_route(flags, read_connection(flags, os.environ))
-    return BackupTask(flags.path, find_route, lambda: options, _job.read_job_flags(flags), flags.every, flags.progress)
+    job, accepted = _job.read_job_flags(flags), read_accepted(flags.accept)
+    return BackupTask(flags.path, find_route, lambda: options, job, flags.every, flags.progress, accepted)
 
 
 def _create_checked_task(flags: argparse.Namespace) -> BackupTask:
@@ -197,8 +202,7 @@ def _run_once(flags: argparse.Namespace) -> None:
             set_hint(error, _SLASH_HINT)
         elif is_bare_url(flags.path):
             _, warnings = locate_url(flags.path, "read").run()
-            for message in warnings:
-                print_warning("store", message)
+            print_problems(warnings)
         raise
 
 
@@ -230,7 +234,7 @@ def _save_file(task: BackupTask, flags: argparse.Namespace) -> None:
     try:
         report = replace(task, job=job).run()
     except JobError as error:
-        # The data is saved, even though an included path is not.
+        # The data is saved all the same.
         if not verdicts and error.report.backup is not None:
             _print_report(error.report.backup, flags)
         raise

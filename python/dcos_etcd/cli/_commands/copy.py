@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import cache, partial
 
 from dcos_etcd._base.paths import clean_repository_path
+from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.stores import replace_store
 from dcos_etcd._commands.copy import CopyJob, DrillSettings
 from dcos_etcd.cli import _job
@@ -19,6 +20,7 @@ from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._ping import pinging_errors, with_ping
 from dcos_etcd.cli._reload import are_files, reload_settings
 from dcos_etcd.cli._report import print_result
+from dcos_etcd.cli._risks import add_accept_flag
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Problem
 
@@ -46,6 +48,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     )
     shared.add_identity_flag(parser)
     add_encryption_flag(parser)
+    add_accept_flag(parser)
     parser.add_argument(
         "--allow-other-cluster",
         action="store_true",
@@ -112,7 +115,8 @@ def _create_step(flags: argparse.Namespace) -> CopyJob:
         return replace_store(outer, {name: value for name, value in found.items() if value is not None})
 
     variables = read_variables if are_files(flags.from_env_file) else cache(read_variables)
-    drill = DrillSettings(list(map(os.fspath, flags.identity or ())), flags.encryption_config) if flags.drill else None
+    identity, accepted = list(map(os.fspath, flags.identity or ())), read_accepted(flags.accept)
+    drill = DrillSettings(identity, flags.encryption_config, accepted) if flags.drill else None
     job = _job.read_job_flags(flags)
     return CopyJob(flags.original, flags.path, variables, job, drill, flags.progress, flags.allow_other_cluster)
 

@@ -52,7 +52,7 @@ def _run(flags: argparse.Namespace) -> int:
     request = Request(**{name: getattr(flags, name) for name in ("compact", "repository", "min_gain", "member")})
     tunnel = [connection.pop(name, None) for name in ("containers", "statefulset", "context", "image")]
     route = Route(ClusterAccess(**{"endpoints": DEFAULT_ENDPOINTS, **connection}), *tunnel)
-    as_json, warned = flags.write_out == "json", set[str]()
+    as_json = flags.write_out == "json"
     events: set[DefragProgress] = set()
 
     def show(event: DefragProgress) -> None:
@@ -70,9 +70,10 @@ def _run(flags: argparse.Namespace) -> int:
         has_work = flags.compact or any(member.action == "defragment" for member in plan.members)
         if not (confirm(flags, has_work=has_work) and has_work):
             return DONE
-        request, warned = replace(request, shown=plan), set(plan.warnings)
+        request = replace(request, shown=plan)
     report = defrag_task(route, request, flags.timeout, dry_run=False, progress=show).run()
-    print_warnings(warning for warning in report.warnings if warning not in warned)
+    if request.shown is None:  # a confirmed plan gets no further warning
+        print_warnings(report.warnings)
     if as_json:
         print_json({"report": report})
     else:

@@ -9,6 +9,7 @@ import dcos_etcd
 from dcos_etcd._base.output.commands import using
 from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd._calls.arguments import to_list
+from dcos_etcd._cluster.diagnose.doubts import read_doubts, require_certainty
 from dcos_etcd.cli._local_member import complete_connection, find_examined, is_chosen
 from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_json, print_quiet_failure, print_stderr
 from dcos_etcd.cli._parsing import shared
@@ -17,6 +18,7 @@ from dcos_etcd.cli._parsing.ignored import accept_always_on
 from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._report import print_report, write_html
+from dcos_etcd.cli._risks import add_accept_flag
 from dcos_etcd.models import Diagnosis, EndpointFacts, Finding, MemberSetup
 from dcos_etcd.models.advice import join
 from dcos_etcd.models.diagnosis import FOLLOW_FIRST
@@ -39,6 +41,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         metavar="DIR",
         help="examine the member in this volume of a container; ETCD_* variables add its settings",
     )
+    add_accept_flag(parser)
     # `--cluster` is ignored: a diagnosis always asks all members, like `etcdctl endpoint health --cluster`.
     accept_always_on(parser, "--cluster")
     shared.add_html_flag(parser)
@@ -54,7 +57,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 
 
 def _run(flags: argparse.Namespace) -> int:
-    connection = read_connection(flags, os.environ)
+    connection, flags.accept = read_connection(flags, os.environ), read_doubts(flags.accept)
     given_flags = (
         given_connection_flags(connection) + ["--expect"] * bool(flags.expect) + ["--data-dir"] * bool(flags.data_dir)
     )
@@ -79,7 +82,7 @@ def _run(flags: argparse.Namespace) -> int:
         report = diagnosis._printable()
     else:
         timeouts = {name: connection[name] for name in ("dial_timeout", "command_timeout")}
-        found = dcos.diagnostic(**timeouts, **master)
+        found = dcos.diagnostic(accept=flags.accept, **timeouts, **master)
         diagnosis, report = found.diagnosis, found._printable()
         dcos_fields = {"masters": found.masters, "masters_source": found.masters_source, "local": found.local}
     if flags.write_out == "json":
@@ -108,8 +111,8 @@ def _diagnose_here(flags: argparse.Namespace, connection: dict[str, Any]) -> Dia
         if isinstance(found, MemberSetup):
             access = {name: completed[name] for name in ("user", "dial_timeout", "command_timeout")}
             endpoints, expected = connection.get("endpoints", ()), to_list(",".join(flags.expect))
-            return examine(found, access, endpoints, expected, is_named=is_named)
-        diagnosis = dcos_etcd.diagnose(expected_members=",".join(flags.expect), **completed)
+            return require_certainty(examine(found, access, endpoints, expected, is_named=is_named), flags.accept)
+        diagnosis = dcos_etcd.diagnose(expected_members=",".join(flags.expect), accept=flags.accept, **completed)
     if found is None:
         return diagnosis
     if any(facts.reachable for facts in diagnosis.endpoints):
@@ -137,7 +140,7 @@ def _diagnose_all(flags: argparse.Namespace, connection: dict[str, Any], remote:
             raise UsageError(f"--{name} cannot be used with --{chooser}", "leave one of them out")
     access = {name: connection[name] for name in ("user", "dial_timeout", "command_timeout")}
     with show_progress(flags) as show:
-        diagnosis = diagnose_all_members(**remote, **access, progress=show)
+        diagnosis = diagnose_all_members(**remote, **access, accept=flags.accept, progress=show)
     if "endpoints" in connection and any(finding.id == "second-etcd" for finding in diagnosis.findings):
         ignored = "--all-members ignores ETCDCTL_ENDPOINTS, and these machines have two clusters"
         print_stderr("warning", f"{ignored}; choose the cluster with --unit")

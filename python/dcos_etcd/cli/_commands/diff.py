@@ -141,6 +141,7 @@ def _run(flags: argparse.Namespace) -> int:
             "compared": result.compared,
             "equal": result.equal,
             "warnings": result.warnings,
+            "problems": result.problems,
         }
         print_json({"summary": summary})
     else:

@@ -9,6 +9,7 @@ from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._ping import add_ping_flag, with_ping
 from dcos_etcd.cli._report import print_report
+from dcos_etcd.cli._risks import add_accept_flag
 lazy from dcos_etcd.cli import _plans
 
 
@@ -32,6 +33,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
     shared.add_identity_flag(parser)
     shared.add_hash_flag(parser)
     add_encryption_flag(parser)
+    add_accept_flag(parser)
     add_ping_flag(parser)
     shared.add_output_flags(parser, "table", "json")
 
@@ -49,16 +51,17 @@ def _run(flags: argparse.Namespace) -> str | None:
         identity=flags.identity,
         skip_hash_check=flags.skip_hash_check,
         encryption_config=flags.encryption_config,
+        accept=flags.accept,
         progress=flags.progress,
     )
-    print_warnings(result.warnings)
+    print_warnings(result._omit_risks())
     if flags.write_out == "json":
         print_json(result)
     else:
         print_report(result._printable())
     if not result.failure:
         return None
-    failure = f"{result.tested_data} can't be restored: {result.failure}"
+    failure = f"{result._summarize()}: {result.failure}"
     print_quiet_failure(failure)
     return failure
 

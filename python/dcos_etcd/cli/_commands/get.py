@@ -15,7 +15,15 @@ from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd._commands import read
 from dcos_etcd.cli._entries import ENTRY_ROW, warn_no_keys, write_lines
 from dcos_etcd.cli._opening import open_snapshot
-from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_error, print_stderr, print_warnings, set_hint
+from dcos_etcd.cli._output import (
+    DONE,
+    FAILED,
+    UsageError,
+    print_error,
+    print_messages,
+    print_stderr,
+    set_hint,
+)
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._printed_keys import choose_key, choose_prefixes
@@ -104,7 +112,7 @@ def _read_times(snapshot: read.Snapshot, entries: list[Entry]) -> dict[int, date
     if snapshot._origin is None:
         return {}
     times, warnings = snapshot._origin.find_times(snapshot._core, (one.mod_revision for one in entries), snapshot._at)
-    print_warnings(warnings)
+    print_messages(warnings)
     return times
 
 
@@ -227,4 +235,4 @@ def _format_entry(entry: Entry, backup: str | None, object_name: str | None, tex
     return f"{format_blocks([fields])}\n\n{text or _format_value(entry.value)}"
 
 
-SPEC = Spec(_add_args, _run)
+SPEC = Spec(_add_args, _run, refuses_endpoints=True)

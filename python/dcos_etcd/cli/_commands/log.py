@@ -7,7 +7,7 @@ from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._calls.arguments import check_integer
 from dcos_etcd._commands.log.api import DEFAULT_LIMIT, log
 from dcos_etcd.cli._objects import add_encryption_flag
-from dcos_etcd.cli._output import DONE, FAILED, print_error, print_json, print_stderr, print_warnings
+from dcos_etcd.cli._output import DONE, FAILED, print_error, print_json, print_messages, print_stderr
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.etcdctl import add_switch
 from dcos_etcd.cli._parsing.span import add_span_flags, read_span
@@ -63,7 +63,7 @@ def _run(flags: argparse.Namespace) -> int:
             identity=flags.identity,
             progress=flags.progress and not flags.keys,
         )
-    print_warnings(warning for warning in found.warnings if warning not in found.damaged)
+    print_messages(problem for problem in found.problems if problem.id != "changes-damaged")
     for message in found.damaged:
         print_error(CorruptSnapshotError, message)
     if as_json:

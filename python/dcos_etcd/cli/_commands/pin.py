@@ -4,7 +4,7 @@ import argparse
 
 from dcos_etcd._base.output.formats import escape_line
 from dcos_etcd._commands.repository import warn_about_pinned
-from dcos_etcd.cli._output import DONE, print_json, print_warnings, would
+from dcos_etcd.cli._output import DONE, print_json, print_messages, would
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._report import hide_warnings
@@ -54,7 +54,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 def _run(flags: argparse.Namespace) -> int:
     with hide_warnings():
         backup = open_repository(flags.path).pin(flags.name, flags.reason, dry_run=flags.dry_run)
-    print_warnings(warn_about_pinned(backup))
+    print_messages(warn_about_pinned(backup))
     print_pin(backup, flags)
     return DONE
 

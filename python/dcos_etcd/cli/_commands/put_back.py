@@ -2,9 +2,10 @@
 
 import argparse
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from dcos_etcd._base.output.formats import dump_json, escape_bytes, format_count, to_json_value
+from dcos_etcd._calls.risks import accept_option
 from dcos_etcd._commands.put_back import PutBackPlan, plan_put_back
 from dcos_etcd.cli._local_member import complete_connection
 from dcos_etcd.cli._output import (
@@ -48,9 +49,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         "--missing", action="store_true", help="create only the keys that the cluster lacks, and change no value"
     )
     parser.add_argument(
-        "--force",
-        action="store_true",
-        help="also change keys that another lease holds or whose change harms Kubernetes, and grant ended leases again",
+        "--force", action="store_true", help="also write keys whose lease has ended, and grant that lease again"
     )
     parser.add_argument(
         "--encryption-config",
@@ -92,7 +91,11 @@ def _run(flags: argparse.Namespace) -> int:
         _print_plan(plan, as_json=as_json)
     if as_json:
         revisions = {"endpoint": plan.endpoint, "revision": plan.revision, "cluster_revision": plan.cluster_revision}
-        findings = {"warnings": plan.warnings, "refusals": [*map(_refusal_json, plan.refusals)]}
+        findings = {
+            "problems": plan.problems,
+            "warnings": plan.warnings,
+            "refusals": [*map(_refusal_json, plan.refusals)],
+        }
         print_json({"plan": revisions | to_json_value(plan.counts) | findings})
     else:
         print_report(plan._printable(with_refusals=False), is_asked=flags.ask)
@@ -119,8 +122,8 @@ def _judge(plan: PutBackPlan, *, changed: Sequence[str] = ()) -> int:
     """Return the exit status. `--quiet` hides the report, so it gets the reason for a failure as an error."""
     if held := plan.counts.held:
         print_quiet_failure(
-            f"{format_count(held, 'key')} can't be written, because of the lease of another client. "
-            "--force writes them anyway"
+            f"{format_count(held, 'key')} can't be deleted, because of the lease of another client. "
+            "--accept lock-moved deletes them anyway"
         )
     if ended := len(plan._held) - held:
         print_quiet_failure(
@@ -137,11 +140,12 @@ def _refusal_json(refusal: PutBackRefusal) -> dict[str, object]:
     return {"code": refusal.code, "message": refusal.message, "keys": keys, "count": refusal.count}
 
 
-def _refuse(refusals: Iterable[PutBackRefusal]) -> int:
+def _refuse(refusals: Sequence[PutBackRefusal]) -> int:
     print(end="", flush=True)
     for refusal in refusals:
         print_error(PutBackRefusedError, f"refused {refusal.message}")
-    print_stderr("hint", "nothing was written; --force makes the changes in spite of these errors")
+    flags = accept_option(*(refusal.code for refusal in refusals))
+    print_stderr("hint", f"nothing was written; {flags} makes the changes in spite of these errors")
     return FAILED
 
 

@@ -52,13 +52,13 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
 def _run(flags: argparse.Namespace) -> int:
     with show_progress(flags, is_listed=True) as progress:
         plan = _make_plan(flags, progress)
-    print_plan_warnings(flags, plan.warnings, plan.risks)
+    print_plan_warnings(flags, plan.problems)
     output: dict[str, object] = {"plan": plan}
     if as_json := flags.write_out == "json":
         print_json(output)
     else:
         print_report(plan._printable(is_complete=False), is_asked=flags.ask)
-    if not confirm(flags, risks=plan.risks):
+    if not confirm(flags, risks=plan._list_risks()):
         return DONE
     with show_progress(flags, is_listed=True) as progress:
         report = plan.apply(accept=flags.accept, progress=progress)

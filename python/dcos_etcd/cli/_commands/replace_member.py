@@ -4,12 +4,13 @@ import argparse
 
 from dcos_etcd._cluster.replace.api import plan_replacement
 from dcos_etcd.cli._members import add_member_flags, guard_target, read_access, show_progress
-from dcos_etcd.cli._output import DONE, failure_note, print_json, print_warnings
+from dcos_etcd.cli._output import DONE, failure_note, print_json, print_messages
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._question import confirm, print_plan_warnings
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.cli._risks import add_accept_flag
+from dcos_etcd.models._problems import omit_known
 
 
 def _add_args(parser: argparse.ArgumentParser) -> None:
@@ -28,19 +29,18 @@ def _run(flags: argparse.Namespace) -> int:
     access = read_access(flags)
     with guard_target(flags, access["user"]), show_progress(flags) as progress:
         plan = plan_replacement(flags.name, progress=progress, **options, **access)
-    print_plan_warnings(flags, plan.warnings, plan.risks)
+    print_plan_warnings(flags, plan.problems)
     output: dict[str, object] = {"plan": plan}
     if as_json := flags.write_out == "json":
         print_json(output)
     else:
         print_report(plan._printable(), is_asked=flags.ask)
-    if not confirm(flags, risks=plan.risks):
+    if not confirm(flags, risks=plan._list_risks()):
         return DONE
     with show_progress(flags, is_listed=True) as progress:
         report = plan.apply(accept=flags.accept, progress=progress)
     with failure_note("the member is replaced"):
-        shown = set(plan.warnings)
-        print_warnings(one for one in report.warnings if one not in shown)
+        print_messages(omit_known(report.problems, plan.problems))
         if as_json:
             output["report"] = report
         elif not flags.quiet:

@@ -21,7 +21,7 @@ from dcos_etcd._calls.arguments import as_local_path, core_path
 from dcos_etcd._calls.moments import locate
 from dcos_etcd._calls.tasks import run_task
 from dcos_etcd._machine.unfinished import recovery_warnings
-from dcos_etcd.cli._output import DONE, IS_QUIET, UsageError, failure_note, print_json, print_warnings
+from dcos_etcd.cli._output import DONE, IS_QUIET, UsageError, failure_note, print_json, print_messages
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.ignored import accept_always_on
 from dcos_etcd.cli._parsing.master import add_master_flags, read_master_flags
@@ -31,6 +31,7 @@ from dcos_etcd.cli._printed_keys import resolve_prefixes
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.cli._terminal import terminal_width
 from dcos_etcd.models import RestoreReport
+from dcos_etcd.models._problems import omit_known
 lazy from dcos_etcd import dcos
 lazy from dcos_etcd._base.output.prose import wrap_prose
 
@@ -113,7 +114,7 @@ def _run(flags: argparse.Namespace) -> int:
     }
     master = read_master_flags(flags, [f"--{name.replace('_', '-')}" for name in member])
     early_warnings = recovery_warnings()
-    print_warnings(early_warnings)
+    print_messages(early_warnings)
     if master is None:
         if flags.name not in (None, "default") and not flags.initial_cluster:
             raise UsageError(
@@ -134,7 +135,7 @@ def _run(flags: argparse.Namespace) -> int:
         report = dcos.restore(flags.path, discard_old=flags.discard_old, progress=flags.progress, **master, **data)
     note = f"the restore is complete: the new data directory is {report.data_dir}"
     with nullcontext() if flags.dry_run else failure_note(note):
-        print_warnings(one for one in report.warnings if one not in early_warnings)
+        print_messages(omit_known(report.problems, early_warnings))
         if flags.write_out == "json":
             print_json(report)
         else:

@@ -11,7 +11,7 @@ from dcos_etcd._commands.revert.api import TIMEOUT, plan_revert
 from dcos_etcd._commands.revert.request import ETCD_FINDER
 from dcos_etcd.cli._local_member import complete_connection
 from dcos_etcd.cli._objects import add_encryption_flag, add_etcd_prefix_flag
-from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_json, print_stderr, print_warnings
+from dcos_etcd.cli._output import DONE, FAILED, UsageError, print_json, print_messages, print_stderr, print_warnings
 from dcos_etcd.cli._parsing import shared
 from dcos_etcd.cli._parsing.connection import read_connection
 from dcos_etcd.cli._parsing.span import add_span_flags, read_span
@@ -19,6 +19,7 @@ from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.cli._question import confirm
 from dcos_etcd.cli._report import print_report
 from dcos_etcd.cli._risks import add_accept_flag
+from dcos_etcd.models._problems import omit_known
 from dcos_etcd.models.revert import WRITES, name_step
 
 
@@ -116,8 +117,7 @@ def _run(flags: argparse.Namespace) -> int:
             print_json({"plan": plan, "result": None})
         return DONE if plan.ok else FAILED
     report = plan.apply(progress=flags.progress)
-    shown = set(plan.warnings)
-    print_warnings(warning for warning in report.warnings if warning not in shown)
+    print_messages(omit_known(report.problems, plan.problems))
     if as_json:
         print_json({"plan": plan, "result": report})
     elif not flags.quiet:

@@ -15,9 +15,9 @@ from dcos_etcd.cli._output import (
     describe_error,
     print_error,
     print_json,
+    print_messages,
     print_quiet_failure,
     print_stderr,
-    print_warnings,
     report_error,
     would,
 )
@@ -65,7 +65,7 @@ def _check(path: str, flags: argparse.Namespace) -> VerifyReport | RepositoryVer
     if is_bare_url(path):
         path, warnings = locate_url(path, "read-at" if flags.all_backups else "read").run()
         # The report of a single file has the same warnings.
-        print_warnings(warnings if is_repository(path) else ())
+        print_messages(warnings if is_repository(path) else ())
     if flags.all_backups:
         if is_repository(path):
             return _check_repository(path, flags)

@@ -3,6 +3,7 @@
 import argparse
 from functools import partial
 
+from dcos_etcd.cli._output import UsageError
 from dcos_etcd.cli._parsing.etcdctl import add_switch
 
 _CLUSTER_FLAGS = (
@@ -37,6 +38,9 @@ def describe_ignored(command: str, ignored: tuple[str, ...], flags: argparse.Nam
     warnings = []
     for flag in ignored:
         if _is_given(flag, flags):
+            if flag == "--endpoints" and flags.spec.refuses_endpoints:
+                hint = f"omit it to read the backup, or use 'etcdctl {command}' for the running cluster"
+                raise UsageError(f"--endpoints cannot be used with '{command}', which reads a backup", hint)
             reason = flags.spec.ignores_endpoints if flag == "--endpoints" else "has no such setting"
             warnings.append(f"{flag} is ignored: '{command}' {reason}")
     for name, value in flags.given.values.items():

@@ -20,6 +20,7 @@ class Spec(NamedTuple):
         rest: The list of arguments that may continue after a flag.
         ignored_flags: Flags of etcdutl that have no effect here.
         ignores_endpoints: Why `--endpoints` has no effect, or `None` if it has one.
+        refuses_endpoints: True if a typed `--endpoints` is an error, because the output could pass for live data.
         failure_status: The lowest exit status after an error.
         is_service: Returns whether this command line prints its log without `--verbose`.
         dry_run: The help of `--dry-run`, or `None` if the command changes nothing.
@@ -38,6 +39,7 @@ class Spec(NamedTuple):
     rest: str | None = None
     ignored_flags: tuple[str, ...] = ()
     ignores_endpoints: str | None = "does not use your cluster"
+    refuses_endpoints: bool = False
     failure_status: int = FAILED
     is_service: Callable[[argparse.Namespace], bool] = lambda _: False
     dry_run: str | None = None

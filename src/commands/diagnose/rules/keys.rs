@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::answers::{by_cluster, join_endpoints, known_members};
-use crate::base::facts::HashKv;
+use crate::base::facts::{HashKv, Member};
 use crate::base::hex::hex_id;
 use crate::base::option::{COMMAND_TIMEOUT, ENDPOINTS, USER};
 use crate::base::version::EtcdVersion;
@@ -33,26 +33,23 @@ pub(super) fn compare_keys(endpoints: &[EndpointFacts], findings: &mut Vec<Findi
     if has_cause {
         return;
     }
+    // Only the command `diagnostic` fails for these findings. They must not keep another command from a repair.
     let (evidence, advice) = explain_uncompared(endpoints);
-    findings.push(
-        if clusters.iter().any(|members| members.len() > 1 && members.iter().any(|entry| is_denied(entry))) {
-            Severity::Critical.for_cluster(
-                "key-space-denied",
-                "the keys of the members were not compared, because this user lacks the role root",
-                evidence,
-                format!(
-                    "The members may have different keys. Run this diagnosis as a user with the role root ({USER})."
-                ),
-            )
-        } else {
-            Severity::Warning.for_cluster(
-                "key-space-not-compared",
-                "the keys of some members could not be compared with the other members",
-                evidence,
-                advice,
-            )
-        },
-    );
+    let is_denied = clusters.iter().any(|members| members.len() > 1 && members.iter().any(|entry| is_denied(entry)));
+    findings.push(if is_denied {
+        Severity::Warning.for_cluster(
+            "key-space-denied",
+            "the keys of the members were not compared, because this user lacks the role root",
+            evidence,
+            format!("The members may have different keys. Run this diagnosis as a user with the role root ({USER})."),
+        )
+    } else if are_compared(endpoints, |member| !member.is_learner) {
+        let message = "the keys of a learner could not be compared with the other members";
+        Severity::Warning.for_cluster("learner-not-compared", message, evidence, advice)
+    } else {
+        let message = "the keys of some members could not be compared with the other members";
+        Severity::Warning.for_cluster("key-space-not-compared", message, evidence, advice)
+    });
 }
 
 /// Returns whether members of one cluster were found to have different keys.
@@ -67,8 +64,17 @@ fn is_denied(entry: &EndpointFacts) -> bool {
 
 /// Returns true if the keys of all members were compared, whatever the result is. A single member needs no comparison.
 pub(in crate::commands::diagnose) fn all_compared(endpoints: &[EndpointFacts]) -> bool {
-    let mut known = known_members(endpoints);
-    known.retain(|_, member| !(member.is_learner && member.is_unstarted()));
+    are_compared(endpoints, |member| !(member.is_learner && member.is_unstarted()))
+}
+
+/// Returns true if the keys of all members that `counts` accepts were compared.
+fn are_compared(endpoints: &[EndpointFacts], counts: impl Fn(&Member) -> bool) -> bool {
+    let (known, left_out): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        known_members(endpoints).into_iter().partition(|(_, member)| counts(member));
+    let mut clusters = members_by_cluster(endpoints);
+    for members in &mut clusters {
+        members.retain(|entry| entry.member_id.is_none_or(|id| !left_out.contains_key(&id)));
+    }
     let is_complete = |members: &Vec<&EndpointFacts>| {
         let is_compared = members.len() == 1
             || can_compare_hashes(members)
@@ -76,7 +82,7 @@ pub(in crate::commands::diagnose) fn all_compared(endpoints: &[EndpointFacts]) -
             || find_mismatch(members).is_some();
         is_compared && known.keys().all(|id| members.iter().any(|entry| entry.member_id == Some(*id)))
     };
-    !known.is_empty() && members_by_cluster(endpoints).iter().any(is_complete)
+    !known.is_empty() && clusters.iter().any(is_complete)
 }
 
 /// Returns true if the hashes of these members show whether their keys are equal.

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::Recorder;
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result};
-use crate::base::warning::WarningId;
+use crate::base::problem::ProblemId;
 use crate::client::{ClusterAccess, EndpointConnector, EndpointUrl};
 use crate::commands::record::Notice;
 use crate::commands::record::RecordingReport;
@@ -80,7 +80,7 @@ impl Recorder {
         if reasons.is_empty() {
             if let Some(error) = writer_error {
                 (self.notify)(
-                    Notice::Warning(WarningId::Store),
+                    Notice::Warning(ProblemId::Store),
                     format!("warning: the status of the recording was not updated: {error}"),
                 );
             }
@@ -119,7 +119,7 @@ impl Recorder {
                 format_rfc3339(read_at / 1000),
                 self.builder.position.covered()
             );
-            (self.notify)(Notice::Warning(WarningId::RecordingInterrupted), message);
+            (self.notify)(Notice::Warning(ProblemId::RecordingInterrupted), message);
         }
     }
 

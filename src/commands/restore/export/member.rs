@@ -7,12 +7,13 @@ use super::pack::Target;
 use super::{ChosenData, Export, describe, simulate, wrong_database};
 use crate::base::advice::shell_word;
 use crate::base::error::{Error, Result};
+use crate::base::problem::ProblemId;
 use crate::base::progress::Progress;
 use crate::commands::restore::RewriteOptions;
 use crate::member::replay::{Refusal, Replay};
 use crate::member::{SalvageOptions, copy_quiet, salvage};
 use crate::snapshot::file::{MemberFiles, SnapshotFile};
-use crate::snapshot::verify::{VerifiedSnapshot, with_temp_file};
+use crate::snapshot::verify::{VerifiedSnapshot, find_corrupt_member, with_temp_file};
 use crate::storage::Location;
 use crate::storage::encryption::Identities;
 
@@ -47,7 +48,7 @@ pub fn export_member(
         let snapshot = VerifiedSnapshot::from_file(&file, true, progress)?;
         let mut export = describe(&snapshot)?;
         export.salvage = snapshot.salvage().cloned();
-        export.salvage_warning.clone_from(&file.origin().wal_warning);
+        export.warnings.extend(file.origin().wal_warning.clone());
         return Ok(ChosenData { export, target, database: Some(snapshot), is_copied: false });
     }
     let member_dir = data_dir.join("member");
@@ -60,14 +61,20 @@ pub fn export_member(
     let (extended, position, wal_writes, last_write_index, warnings) = with_temp_file(&member_dir, |spool, dir| {
         let replay = Replay::run(&copy, &files, spool, dir, progress).map_err(|why| explain(why, data_dir))?;
         let extended = replay.has_changes().then(|| extend(&copy, &replay, &member_dir, progress)).transpose()?;
-        Ok((extended, replay.position, replay.writes, replay.last_write_index, replay.warnings))
+        let alarms = &extended.as_ref().unwrap_or(&copy).contents().alarms;
+        let mut warnings = replay.warnings.and(find_corrupt_member(data_dir, alarms, Some(replay.member_id)));
+        let cut =
+            format!("the WAL in {} is corrupt, so its last writes may be missing. {OTHER_SOURCE}", data_dir.display());
+        warnings.push_each(ProblemId::DataDoubtful, (!replay.is_whole).then_some(cut));
+        Ok((extended, replay.position, replay.writes, replay.last_write_index, warnings))
     })?;
     copy.confirm(Ok(()))?;
     let stored = (copy.contents().meta.consistent_index.unwrap_or_default(), 0);
     let (raft_index, raft_term) = position.filter(|_| extended.is_some()).unwrap_or(stored);
     let snapshot = extended.unwrap_or(copy);
     let mut export = Export { last_write_index, raft_index, raft_term, wal_writes, ..describe(&snapshot)? };
-    export.warnings.extend(snapshot.free_list_warning().into_iter().chain(warnings));
+    export.warnings.push_each(ProblemId::FreeListBroken, snapshot.free_list_warning());
+    export.warnings.extend(warnings);
     Ok(ChosenData { export, target, database: Some(snapshot), is_copied: false })
 }
 
@@ -118,7 +125,7 @@ fn explain(refusal: Refusal, data_dir: &Path) -> Error {
         Refusal::Loss(_) => {
             let message = format!(
                 "{}: {cause}. Keys may be missing or out of date. {OTHER_SOURCE}. To go on with the keys that are \
-                 left, run 'dcos-etcdctl recover {} --skip-hash-check' on this member",
+                 left, run 'dcos-etcdctl recover {} --skip-hash-check --accept data-doubtful' on this member",
                 data_dir.display(),
                 shell_word(database)
             );

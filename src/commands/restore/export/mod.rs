@@ -11,6 +11,7 @@ mod member;
 mod pack;
 
 use std::fs::File;
+use std::mem;
 use std::path::{Path, PathBuf};
 
 use bbolt::{DatabasePatch, Defect, Outline, ReadAt};
@@ -24,12 +25,16 @@ use super::leased::{Leased, LeasedKeys};
 use super::locks::Holder;
 use super::options::RewriteOptions;
 use super::report::{warn_about_changes, warn_about_quota};
+use super::review::{describe_new, read_later};
 use super::rewrite::RewriteOutcome;
 use crate::base::clock::format_rfc3339;
 use crate::base::error::{Error, Result, read_error};
 use crate::base::facts::{Member, known_cluster};
+use crate::base::option::Choice;
+use crate::base::problem::{Problem, Problems};
 use crate::base::progress::Progress;
-use crate::base::risk::Risk;
+use crate::commands::risks::NewData;
+use crate::member::Identity;
 use crate::repository::{Policy, Request, Selection, Source, choose};
 use crate::snapshot::file::{Manifest, Salvage, SnapshotFile};
 use crate::snapshot::schema::{StoredUser, Votes, buckets, read_members};
@@ -66,10 +71,6 @@ pub struct Export {
     pub time: Option<String>,
     /// Id of the cluster that had this data, if it is known.
     pub cluster_id: Option<String>,
-    /// The risk that the cluster had lost its data before.
-    pub reset_warning: Option<String>,
-    /// The risk that a second cluster has written to the repository.
-    pub sharing_warning: Option<String>,
     /// Why the data does not let the user of the options in as root.
     pub login_error: Option<&'static str>,
     /// Members of the old cluster.
@@ -97,21 +98,21 @@ pub struct Export {
     pub wal_writes: u64,
     /// `Some` if the data was saved from a damaged member.
     pub salvage: Option<Salvage>,
-    /// The report of the salvage. It is a warning if the salvage is exact, and otherwise a risk.
-    pub salvage_warning: Option<String>,
     /// The keys that have a lease, by prefix.
     pub leased_keys: Vec<LeasedKeys>,
     /// What a restored cluster needs besides the data.
     pub needs: Needs,
     /// The first of them that can be locks and are text.
     pub holders: Vec<Holder>,
-    /// The risks of the source and of the options.
-    pub risks: Vec<Risk>,
+    /// The facts from which risks follow.
+    #[serde(skip)]
+    pub new_data: NewData,
     /// The warning that only a snapshot gets, because the data of a member is current.
     #[serde(skip)]
-    pub rollback_warning: Option<String>,
+    pub rollback_warning: Option<Problem>,
     /// Warnings about the choice of the data, and about its content.
-    pub warnings: Vec<String>,
+    #[serde(rename = "problems")]
+    pub warnings: Problems,
 }
 
 /// Verified data, and the file for its archive.
@@ -151,7 +152,7 @@ pub fn export_snapshot(
 ) -> Result<ChosenData> {
     options.rewrite.validate()?;
     let target = Target::open(target)?;
-    let selection = Selection { at: options.at, revision: options.rewrite.revision, ..Selection::default() };
+    let selection = Selection { at: options.at, revision: options.rewrite.revision, choice: Choice::WRITTEN };
     let request =
         Request { location, selection, identities: &options.identities, policy: Policy::Cluster, salvage: None };
     let chosen = choose(request, progress, |source, found| {
@@ -165,12 +166,11 @@ pub fn export_snapshot(
         let mut prepared = prepare(&source, target.clear()?, options, progress)?;
         let export = &mut prepared.export;
         export.highest_revision = export.highest_revision.max(found.highest.map(|seen| seen.revision));
-        Ok((export.revision, prepared))
+        export.new_data.later = read_later(&source, &export.new_data, found.newest, &options.identities, progress)?;
+        export.warnings = (found.problems)(export.revision).and(mem::take(&mut export.warnings));
+        Ok(prepared)
     })?;
     let Prepared { mut export, database, is_copied } = chosen.value;
-    export.warnings.extend(chosen.warnings);
-    export.reset_warning = chosen.reset_warning;
-    export.sharing_warning = chosen.sharing_warning;
     if let Some(time) = chosen.time.filter(|_| export.cut_revision.is_none()) {
         export.time = Some(format_rfc3339(time));
     }
@@ -196,7 +196,7 @@ fn prepare(source: &Source, target: &File, options: &ExportOptions, progress: &d
                 && let Some(snapshot) = scan(copy, rewrite, options.skip_hash_check, progress)?
             {
                 let mut export = describe(&snapshot, source.path(), rewrite, user, &|_| Ok(None))?;
-                export.add_origin(snapshot.warn_about_file(), Vec::new(), snapshot.manifest());
+                export.add_origin(snapshot.warn_about_file(), Problems::default(), snapshot.manifest());
                 return Ok(Prepared { export, database: None, is_copied: true });
             }
             let file = copy.as_ref().unwrap_or(file);
@@ -240,10 +240,9 @@ fn scan(
 
 impl Export {
     /// Adds the warnings about the file and its recorded changes, and what only the manifest of a backup shows.
-    fn add_origin(&mut self, about_file: Vec<String>, about_changes: Vec<String>, manifest: Option<&Manifest>) {
-        let is_no_risk = |warning: &String| self.risks.iter().all(|risk| risk.message != *warning);
-        self.warnings.splice(..0, about_file.into_iter().filter(is_no_risk));
-        self.warnings.extend(about_changes.into_iter().chain(self.rollback_warning.take()));
+    fn add_origin(&mut self, about_file: Problems, about_changes: Problems, manifest: Option<&Manifest>) {
+        self.warnings =
+            about_file.and(mem::take(&mut self.warnings)).and(about_changes).and(self.rollback_warning.take());
         let Some(manifest) = manifest else { return };
         self.time = self.cut_revision.is_none().then(|| manifest.created_at.clone());
         self.cluster_id = known_cluster(&manifest.cluster_id).map(str::to_owned);
@@ -255,6 +254,7 @@ impl Export {
                 member.is_learner &= !self.votes.is_voter(member.id);
             }
         }
+        self.new_data.identity = Identity::new(self.cluster_id.as_deref(), &self.members);
     }
 }
 
@@ -292,7 +292,7 @@ fn describe<R: ReadAt>(
         leased_keys: leased.counts.clone(),
         needs: content.needs(outcome.as_ref()),
         holders: leased.list_holders(),
-        risks: content.list_risks(outcome.as_ref()),
+        new_data: describe_new(snapshot, None, revision)?,
         rollback_warning: content.rollback_warning(outcome.as_ref()),
         warnings,
         path: content.path,

@@ -131,6 +131,7 @@ fn rewrite_with_bump(
         rewrite: how,
         revision,
         is_history_compacted: false,
+        missing_leases: &std::collections::BTreeSet::new(),
         changes: &changes,
         to,
     };
@@ -285,6 +286,7 @@ fn reports_the_offset_of_unreadable_pages() {
     let changes = DatabasePatch { replace: BTreeMap::new(), append: None };
     let job = RewriteInputs {
         is_history_compacted: false,
+        missing_leases: &std::collections::BTreeSet::new(),
         database: &database,
         hash,
         from,

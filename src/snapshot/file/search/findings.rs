@@ -12,6 +12,7 @@ use super::super::origin::Origin;
 use crate::base::advice::shell_word;
 use crate::base::error::{Error, Result};
 use crate::base::option::REVISION;
+use crate::base::problem::{ProblemId, Problems};
 use crate::base::size::format_size;
 
 /// Maximum number of WAL segments that are kept open. etcd keeps 5 by default.
@@ -190,7 +191,7 @@ impl<'a> Findings<'a> {
         let taken = self.databases.get_mut(index).and_then(|found| Some((found.name.clone(), found.copy.take()?)));
         let Some((name, copy)) = taken else { return Err(self.ask("holds several snapshots")) };
         let file = copy.map_err(|error| name_entry(error, &name))?;
-        let warnings = if self.wanted.is_some() { Vec::new() } else { self.warn_about_others(index, &name) };
+        let warnings = if self.wanted.is_some() { Problems::default() } else { self.warn_about_others(index, &name) };
         let entry = Some(name.clone()).filter(|name| !name.is_empty());
         let mut origin = Origin { entry, warnings, ..Origin::new(&self.kind) };
         origin.ignore(&self.ignored, self.path);
@@ -212,19 +213,27 @@ impl<'a> Findings<'a> {
         PackedMember { segments: segments.collect(), snap_files, is_complete }
     }
 
-    fn warn_about_others(&self, chosen: usize, name: &str) -> Vec<String> {
+    fn warn_about_others(&self, chosen: usize, name: &str) -> Problems {
         let path = self.path.display();
         let is_other = |(index, found): &(usize, &Found)| *index != chosen && !is_image(&found.name);
         let others: Vec<_> = self.databases.iter().enumerate().filter(is_other).map(|(index, _)| index).collect();
-        let mut warnings = Vec::from_iter((!others.is_empty()).then(|| {
-            let named: Vec<_> = others.iter().take(MAX_NAMED).map(|index| self.describe(*index)).collect();
-            let (count, named) = (others.len(), named.join(", "));
-            format!("{name} is read from {path}, which has other databases too ({count}). To read one, pass {named}")
-        }));
-        warnings.extend(self.unread.iter().filter(|(name, _)| !is_image(name)).map(|(name, error)| {
-            format!("{name} in {path} can't be read, and may contain another snapshot: {}", cause(error))
-        }));
-        warnings.extend(self.warn_about_changes());
+        let mut warnings = Problems::of(
+            ProblemId::OtherDatabases,
+            (!others.is_empty()).then(|| {
+                let named: Vec<_> = others.iter().take(MAX_NAMED).map(|index| self.describe(*index)).collect();
+                let (count, named) = (others.len(), named.join(", "));
+                format!(
+                    "{name} is read from {path}, which has other databases too ({count}). To read one, pass {named}"
+                )
+            }),
+        );
+        warnings.push_each(
+            ProblemId::OtherDatabases,
+            self.unread.iter().filter(|(name, _)| !is_image(name)).map(|(name, error)| {
+                format!("{name} in {path} can't be read, and may contain another snapshot: {}", cause(error))
+            }),
+        );
+        warnings.push_each(ProblemId::OtherData, self.warn_about_changes());
         warnings
     }
 

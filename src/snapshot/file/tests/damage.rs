@@ -77,14 +77,14 @@ fn warns_of_every_accepted_flipped_bit_that_stops_other_programs() {
     for codec in BOTH {
         let mut bytes = archive_with_some_key_revisions(codec, &snapshot(1024));
         let tar = decompress_stream(codec, &bytes).unwrap();
-        assert_eq!(Vec::<String>::new(), extract_bytes(&bytes).unwrap().0.origin.warnings);
+        assert_eq!(Vec::<String>::new(), extract_bytes(&bytes).unwrap().0.origin.warnings.messages());
         for bit in 0..bytes.len() * 8 {
             bytes[bit / 8] ^= 1 << (bit % 8);
             if let Ok((info, _)) = extract_bytes(&bytes)
                 && info.footer_warning().is_none()
             {
                 let is_unreadable = decompress_stream(codec, &bytes).as_ref() != Some(&tar);
-                assert_eq!(is_unreadable, info.origin.file_warnings().next().is_some(), "{codec:?} bit {bit}");
+                assert_eq!(is_unreadable, !info.origin.file_warnings().is_empty(), "{codec:?} bit {bit}");
                 warned += usize::from(is_unreadable);
             }
             bytes[bit / 8] ^= 1 << (bit % 8);
@@ -128,7 +128,7 @@ fn rejects_trailing_data_except_zeros_and_text() {
         let mut bytes = archive(codec, &snapshot(4096));
         let len = bytes.len();
         bytes.extend([b'x'; 100]);
-        assert_eq!(1, extract_bytes(&bytes).unwrap().0.origin.file_warnings().count());
+        assert_eq!(1, extract_bytes(&bytes).unwrap().0.origin.file_warnings().len());
         bytes[len + 50] = 1;
         assert_eq!("compression", defect_code(&bytes));
         bytes[len..].fill(0);

@@ -25,7 +25,7 @@ fn zip(entries: &[(&str, &[u8])]) -> Vec<u8> {
 fn origin(bytes: &[u8]) -> (String, Option<String>, usize) {
     let (info, database) = extract_bytes(bytes).unwrap();
     assert!(database == snapshot(4096)[..4096]);
-    let warnings = info.origin.file_warnings().count();
+    let warnings = info.origin.file_warnings().len();
     (info.origin.kind, info.origin.entry, warnings)
 }
 

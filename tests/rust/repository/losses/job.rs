@@ -74,7 +74,7 @@ impl Job {
             new_holds,
             kept,
             message,
-            alarms: alarms.iter().map(|it| it.id.into()).collect(),
+            alarms: alarms.iter().map(|it| it.id.name()).collect(),
         }
     }
 
@@ -119,6 +119,7 @@ impl Job {
         review.protect(repository, &name).unwrap();
         let file = NewManifest {
             archive_size: archive.len() as u64,
+            corrupt_member: false,
             archive_blake3: &blake3::hash(&archive).to_string(),
             without_quorum: false,
             manifest,

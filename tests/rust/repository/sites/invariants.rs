@@ -1,6 +1,6 @@
 //! What must hold after each operation. A warning is no excuse: a command gives the right data, or it stops.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use dcos_etcd::base::clock::format_rfc3339;
@@ -11,6 +11,8 @@ use super::life::{COPY, HOUR, Life, ORIGINAL, Serial};
 
 const GREEN_IS_NEWEST: &str = "if check is green, restore gives the newest saved data";
 const ONE_CHOICE: &str = "all commands choose the same data, or stop";
+const WRITE_IS_NEWEST: &str = "a write without --accept gives the newest saved data, or stops";
+const SAME_RISKS: &str = "the same facts give restore and recover the same risks";
 const GREEN_COPY_IS_NEWEST: &str = "a green copy restores the newest data of both sides";
 pub(super) const ORIGINAL_STAYS: &str = "copy prunes no repository into which a job writes";
 pub(super) const OTHER_CLUSTER_STAYS: &str = "copy changes no repository of another cluster";
@@ -68,10 +70,16 @@ impl Life {
             .into_iter()
             .find_map(|(command, differs)| differs.then(|| format!("{command} differs from {restored:?} in {place}")))
         });
+        let (of_restore, of_recover) = (site.restore_risks(), site.recover_risks());
+        let is_written = of_restore.as_ref().is_some_and(BTreeSet::is_empty);
+        // After an error of `restore`, `recover` can go on with an older backup.
+        let has_same_risks = of_restore.is_none() || of_restore == of_recover;
         if !is_green {
             self.tell(&format!("{place} has {:?}", Vec::from_iter(verdict.problems.iter().map(|(id, _)| id))));
         }
         self.expect(is_newest || !is_green, GREEN_IS_NEWEST, || format!("{place} has #{newest:?}: {restored:?}"));
+        self.expect(is_newest || !is_written, WRITE_IS_NEWEST, || format!("{place} has #{newest:?}: {restored:?}"));
+        self.expect(has_same_risks, SAME_RISKS, || format!("{place}: {of_restore:?} and {of_recover:?}"));
         self.expect(disagreement.is_none(), ONE_CHOICE, || disagreement.unwrap_or_default());
         self.expect(is_green || !self.is_healthy, HEALTHY_IS_GREEN, || format!("{:?}", verdict.problems));
         is_green

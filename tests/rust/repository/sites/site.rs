@@ -1,18 +1,24 @@
 //! One repository: its files as they are, and all calls of the commands that read it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 
+use dcos_etcd::base::error::Error;
+use dcos_etcd::base::problem::{ProblemId, Severity};
 use dcos_etcd::base::progress::NoProgress;
 use dcos_etcd::commands::check::{MaxAges, check};
 use dcos_etcd::commands::drill;
 use dcos_etcd::commands::list::ListOptions;
 use dcos_etcd::commands::prune::KeepRules;
+use dcos_etcd::commands::restore::{ExportOptions, NoMoveHooks, RestoreOptions, export_snapshot, restore};
+use dcos_etcd::commands::risks::{self, Changes, Effect};
 use dcos_etcd::commands::verify::{StoredOptions, verify_stored};
 use dcos_etcd::repository::{Policy, Repository, Request, Selection, read};
+use dcos_etcd::snapshot::raft::BootstrapConfig;
 use dcos_etcd::storage::Location;
 use dcos_etcd::storage::encryption::Identities;
+use tempfile::NamedTempFile;
 
 use super::life::{SERIAL_KEY, Serial};
 
@@ -84,7 +90,7 @@ impl Site {
     /// No recorder runs all the time, so the alert about that is left out.
     pub(super) fn check(&self, now: u64) -> Verdict {
         let checked = check(&self.open(), &ListOptions::default(), MaxAges::default(), now, &NoProgress).unwrap();
-        let alarms = checked.alarms.into_iter().map(|it| (it.id.into(), it.message));
+        let alarms = checked.alarms.into_iter().map(|it| (it.id.name(), it.message));
         let states = checked.warnings.into_iter().filter(|it| it.fails).map(|it| (it.id.name(), it.message));
         let problems = alarms.chain(states).filter(|(id, _)| *id != "changes-not-recorded").collect();
         Verdict { problems, newest: checked.newest.map(|it| it.name) }
@@ -102,6 +108,32 @@ impl Site {
 
     pub(super) fn restore(&self) -> Result<Choice, String> {
         self.choose(Policy::Member { raises_revision: false, verb: "pass", peers: None })
+    }
+
+    /// Returns the risks of `restore` into a new directory, or `None` after another error.
+    pub(super) fn restore_risks(&self) -> Option<BTreeSet<ProblemId>> {
+        let bootstrap = BootstrapConfig {
+            name: "m1".to_owned(),
+            initial_cluster: "m1=http://127.0.0.1:1".to_owned(),
+            initial_advertise_peer_urls: "http://127.0.0.1:1".to_owned(),
+            initial_cluster_token: "token".to_owned(),
+        };
+        let options =
+            RestoreOptions { dry_run: true, ..RestoreOptions::new(self.path.with_extension("etcd"), bootstrap) };
+        match restore(&Location::local(&self.path), &options, &NoProgress, &NoMoveHooks) {
+            Ok(_) => Some(BTreeSet::new()),
+            Err(Error::Risks { risks }) => Some(risks.iter().map(|it| it.id).collect()),
+            Err(_) => None,
+        }
+    }
+
+    /// The same for `recover` onto empty machines.
+    pub(super) fn recover_risks(&self) -> Option<BTreeSet<ProblemId>> {
+        let (location, archive) = (Location::local(&self.path), NamedTempFile::new().unwrap());
+        let chosen = export_snapshot(&location, archive.path(), &ExportOptions::default(), &|_, _| (), &NoProgress);
+        let export = chosen.ok()?.export;
+        let problems = risks::find(export.warnings, &export.new_data, &[], &Effect::Cluster(Changes::default()));
+        Some(problems.iter().filter(|it| it.severity == Severity::Risk).map(|it| it.id).collect())
     }
 
     /// Returns the names of the verified backups, if nothing has failed.

@@ -66,6 +66,7 @@ impl Life {
         }
         let file = NewManifest {
             archive_size: archive.len() as u64,
+            corrupt_member: false,
             archive_blake3: &blake3::hash(&archive).to_string(),
             without_quorum: sight == Sight::WithoutQuorum,
             manifest,

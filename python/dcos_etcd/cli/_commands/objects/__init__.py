@@ -8,7 +8,7 @@ from dcos_etcd._base.output.text import format_blocks
 from dcos_etcd.cli._commands.objects.history import add_history_flags, check_history_flags, print_history
 from dcos_etcd.cli._commands.objects.listing import Listing
 from dcos_etcd.cli._commands.objects.manifests import add_manifests_flags, check_manifests_flags, print_manifests
-from dcos_etcd.cli._commands.objects.targets import find_targets, split_words
+from dcos_etcd.cli._commands.objects.targets import Target, find_targets, split_words
 from dcos_etcd.cli._objects import add_encryption_flag, add_etcd_prefix_flag, open_cluster
 from dcos_etcd.cli._output import DONE, UsageError, print_stderr
 from dcos_etcd.cli._parsing import shared
@@ -16,6 +16,7 @@ from dcos_etcd.cli._parsing.defaults import REPOSITORY, default_repository
 from dcos_etcd.cli._parsing.spec import Spec
 from dcos_etcd.kubernetes import _resources
 from dcos_etcd.kubernetes._selectors import parse_fields, parse_labels
+from dcos_etcd.kubernetes._store import Store
 
 _FORMATS = ("table", "wide", "name", "yaml", "json")
 
@@ -29,7 +30,7 @@ def _add_args(parser: argparse.ArgumentParser) -> None:
         nargs="*",
         default=[],
         help="as for kubectl get, such as pods, deploy,svc, all, or deploy/web (default: count the objects of each "
-        "kind; with -n, -A, -l or -w, print every kind)",
+        "kind; with -n, -A, -l or -w, print every kind, but in YAML and JSON no Secrets)",
     )
     parser.add_argument("-n", "--namespace", metavar="NAME", help="read only this namespace (default: all)")
     parser.add_argument("-A", "--all-namespaces", action="store_true", help="read all namespaces")
@@ -87,16 +88,22 @@ def _fill_repository(flags: argparse.Namespace) -> None:
 
 def _print_objects(flags: argparse.Namespace) -> int:
     has_selection = flags.words or flags.all_namespaces or flags.selector or flags.field_selector
-    is_typed = "write_out" in flags.given.values or flags.given.values.get("json")
-    if flags.write_out in ("json", "yaml") and not (has_selection or flags.namespace or is_typed):
-        print_stderr(
-            "warning", "because of ETCDCTL_WRITE_OUT, all objects are printed, also Secrets; -w table counts them"
-        )
     with open_cluster(flags) as store:
         if has_selection or flags.namespace is not None or flags.write_out != "table":
-            return Listing(store, flags, find_targets(store, flags.words, flags.namespace)).run()
+            return Listing(store, flags, _choose_targets(store, flags)).run()
         print(format_blocks([store.overview()]))
     return DONE
+
+
+def _choose_targets(store: Store, flags: argparse.Namespace) -> list[Target]:
+    """A dump of all kinds can end in a log or a ticket, so it has Secrets only on request."""
+    targets = find_targets(store, flags.words, flags.namespace)
+    if flags.words or flags.show_secrets or flags.write_out not in ("json", "yaml"):
+        return targets
+    secrets = [target for target in targets if target.resource.name == "secrets"]
+    if any(next(iter(entries), None) for _, entries in store.groups((one for one, _ in secrets), flags.namespace)):
+        print_stderr("warning", "Secrets are left out; to print them, add --show-secrets, or name the kind secrets")
+    return [target for target in targets if target not in secrets]
 
 
 SPEC = Spec(_add_args, _run, rest="words")
