@@ -38,7 +38,8 @@ Functions that connect to a cluster share these arguments:
 
 A duration is a number of seconds, a `timedelta`, or text such as `"90s"`. The argument `at` is a `datetime`, a `date`,
 an age as `timedelta`, text such as `"5 minutes ago"`, or the name of a backup. Text means the same as on the
-command line. If the machine does not use UTC, a time without a zone is refused, and so is a `date`.
+command line. If the machine does not use UTC, a function that only reads takes a time without a zone, or a `date`, as
+local time, and logs that. One that writes refuses it.
 
 Functions that read a snapshot accept the path or URL of a file, or of a repository, from which they read the newest
 backup. A repository is an existing directory, or a path that ends with `/`. Each of them also takes a

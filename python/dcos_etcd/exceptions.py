@@ -445,7 +445,6 @@ class PutBackRefusedError(EtcdError, RuntimeError):
         refusals: The reasons.
     """
 
-    _hint = "to make the changes in spite of this, pass the code of each of the `refusals` in accept="
     refusals: tuple[PutBackRefusal, ...]
 
 

@@ -251,7 +251,7 @@ fn check_locks(old: &[OldData], effect: &Effect) -> Option<Problem> {
     let keys: Vec<_> = old.moved_locks.iter().map(|key| format!("{key:?}")).collect();
     let way = match effect {
         Effect::Keys => {
-            format!("Leave them out with {MISSING} or a longer {PREFIX}, or use 'dcos-etcdctl revert --to'")
+            format!("Leave them out with {MISSING} or a longer {PREFIX}, or use 'dcos-etcdctl revert'")
         }
         Effect::Member(..) => {
             format!(

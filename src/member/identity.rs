@@ -16,8 +16,6 @@ use crate::base::facts::Member;
 use crate::base::hex::hex_id;
 use crate::storage::disk::open_trusted;
 
-/// The path of the note in a data directory.
-const NOTE: &str = "member/restored-from.json";
 /// A longer file is no note.
 const MAX_NOTE_LEN: u64 = 1 << 20;
 
@@ -52,6 +50,9 @@ pub struct Identity {
 }
 
 impl Identity {
+    /// The path of the note in a data directory.
+    pub const NOTE: &str = "member/restored-from.json";
+
     /// Returns the identity of a snapshot. Only a manifest has the id of the cluster.
     pub fn new(cluster_id: Option<&str>, members: &[Member]) -> Self {
         let ids = cluster_id.map(str::to_owned).into_iter().chain(members.iter().map(|member| hex_id(member.id)));
@@ -78,13 +79,13 @@ impl Identity {
 
     /// Returns the identity of the data from which a member was restored. It is empty without a readable note.
     pub fn read_note(data_dir: &Path) -> Self {
-        let read = || serde_json::from_reader(open_trusted(&data_dir.join(NOTE)).ok()?.take(MAX_NOTE_LEN)).ok();
+        let read = || serde_json::from_reader(open_trusted(&data_dir.join(Self::NOTE)).ok()?.take(MAX_NOTE_LEN)).ok();
         read().unwrap_or_default()
     }
 
     /// Writes the note into a new data directory.
     pub fn write_note(&self, data_dir: &Path) -> Result<()> {
-        let path = data_dir.join(NOTE);
+        let path = data_dir.join(Self::NOTE);
         let write = || {
             let mut file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
             file.write_all(&serde_json::to_vec(self)?)?;

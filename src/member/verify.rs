@@ -9,6 +9,7 @@ use bbolt::{Database, Defect, FileSource, ReadError};
 
 use crate::base::error::{Error, Result};
 use crate::base::hex::hex_id;
+use crate::member::Identity;
 use crate::snapshot::raft::wal::{encode_wal, find_nonzero, first_segment_name};
 use crate::snapshot::raft::{InitialMembership, RESTORED_TERM, SEGMENT_SIZE, snap};
 use crate::snapshot::schema::{buckets, conf_state_json, open_key_space};
@@ -33,7 +34,8 @@ pub fn verify_member_files(
     let (snap_name, snap_bytes) = snap::encode_snap(expected_membership);
     let (database, snap) = (snap_dir.join("db"), snap_dir.join(snap_name));
     let segment = wal_dir.join(first_segment_name());
-    let mut defects = stray_files(&[data_dir, wal_dir], &[&database, &snap, &segment])?;
+    let note = data_dir.join(Identity::NOTE);
+    let mut defects = stray_files(&[data_dir, wal_dir], &[&database, &snap, &segment, &note])?;
     let wal_records = encode_wal(expected_membership);
     defects.extend(compare_file(&segment, &wal_records, SEGMENT_SIZE)?);
     defects.extend(compare_file(&snap, &snap_bytes, snap_bytes.len() as u64)?);
@@ -43,7 +45,7 @@ pub fn verify_member_files(
 
 /// Returns a defect for each file in `dirs` that is not in `expected_files`, because etcd could use it when it starts.
 /// Examples are a second WAL segment and the directory `proxy`.
-fn stray_files(dirs: &[&Path], expected_files: &[&PathBuf; 3]) -> Result<Vec<Defect>> {
+fn stray_files(dirs: &[&Path], expected_files: &[&PathBuf]) -> Result<Vec<Defect>> {
     let mut defects = Vec::new();
     let mut pending: Vec<PathBuf> = dirs.iter().map(|dir| (*dir).to_owned()).collect();
     while let Some(dir) = pending.pop() {

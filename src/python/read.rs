@@ -225,7 +225,7 @@ impl PySnapshotReader {
             py,
             kind: &store.origin().kind,
             entry: store.origin().entry.as_deref(),
-            problems: store.warnings().clone(),
+            problems: store.warnings().clone().and(store.find_corrupt_member()),
             salvage: pythonize::pythonize(py, &store.origin().salvage)?,
             origin_problems: Problems::from_iter(store.origin().wal_warning.clone()).and(store.origin().file_warnings()),
             revision: self.chosen_revision.unwrap_or_else(|| store.current_revision()),

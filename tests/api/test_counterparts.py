@@ -193,6 +193,7 @@ def test_the_plan_of_a_backup_is_the_dry_run_of_the_command(cluster, call):
         "size": plan.size,
         "included_files": 0,
         "warnings": list(plan.warnings),
+        "problems": plan.to_dict()["notes"],
         "encrypted": False,
     }
     assert printed["plan"] == expected

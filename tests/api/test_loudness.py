@@ -56,7 +56,7 @@ def test_lost_data_is_printed_unless_its_python_warning_is_filtered(tmp_path):
         warnings.simplefilter("ignore")
         dcos_etcd.open(sys.argv[1], at=sys.argv[3]).close()
         print("restoring", file=sys.stderr)
-        dcos_etcd.restore(sys.argv[1], data_dir=sys.argv[2], at=sys.argv[3])
+        dcos_etcd.restore(sys.argv[1], data_dir=sys.argv[2], at=sys.argv[3], accept="emptied-cluster")
     """
     with Cluster(1, extra_args=QUICK_START) as cluster:
         for number in range(12):

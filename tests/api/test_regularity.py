@@ -305,17 +305,18 @@ def test_a_verdict_is_in_ok_and_is_the_truth_of_its_result(name, ok):
     assert result.ok is bool(result) is ok
 
 
+RISK = dcos_etcd.Problem(id="other-data", severity="risk", message="")
 INEXACT = build(dcos_etcd.Salvage, is_exact=False)
 # The other reports: attributes with which each is `ok`, and those of which each makes it fail.
 FLAWS = {
     "BackupList": {"damaged": ((), [1]), "failed_drills": ((), [1]), "snapshots": ((), [SimpleNamespace(problem="x")])},
     "BackupPlan": {"include_error": (None, "/key: denied")},
-    "ChangeLog": {"damaged": ((), [1])},
+    "ChangeLog": {"problems": ((), [dcos_etcd.Problem(id="changes-damaged", severity="note", message="")])},
     "DataDirInspection": {"exists": (True, False), "defects": ((), [1])},
     "DefragReport": {"alarm": ("cleared", "active")},
     "PutBackPlan": {"_refusals": ((), [1]), "_held": ((), [1])},
-    "RecoveryPlan": {"risks": ((), [1]), "salvage": (None, INEXACT)},
-    "ReplacementPlan": {"risks": ((), [1])},
+    "RecoveryPlan": {"problems": ((), [RISK]), "salvage": (None, INEXACT)},
+    "ReplacementPlan": {"problems": ((), [RISK])},
     "RevertPlan": {"steps": ([SimpleNamespace(action="create")], [SimpleNamespace(action="conflict")])},
     "kubernetes.ObjectHistory": {"errors": ((), [1])},
 }
@@ -353,8 +354,8 @@ def test_the_help_has_the_functions_and_no_classes():
 
 
 def list_tables(cls):
-    """Return the attributes that are tuples of public classes."""
-    hints = {name: str(hint) for name, hint in inspect.get_annotations(cls).items()}
+    """Return the attributes that are tuples of public classes, apart from the warnings."""
+    hints = {name: str(hint) for name, hint in inspect.get_annotations(cls).items() if name != "problems"}
     rows = {name: re.match(r"tuple\[(?:\w+\.)*(\w+), \.\.\.\]", hint) for name, hint in hints.items()}
     known = {name.rpartition(".")[2]: one for name, one in CLASSES.items()}
     return {name: known[row[1]] for name, row in rows.items() if row and row[1] in known and name[0] != "_"}
@@ -382,6 +383,7 @@ def test_each_table_has_its_columns_even_without_rows(name, table):
     frame = result.to_pandas(table)
 
     fields = [field for field in inspect.get_annotations(list_tables(cls)[table]) if not field.startswith("_")]
+    fields = ["warnings" if field == "problems" else field for field in fields]
     assert [field for field in fields if not any(column.startswith(field) for column in frame)] == []
     with pytest.raises(dcos_etcd.InvalidArgumentError, match=f"use one of .*{table}"):
         result.to_pandas("warnings")

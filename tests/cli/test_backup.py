@@ -42,7 +42,7 @@ def test_backup_prints_one_json_document(backup: FakeApiFunction, capsys: pytest
 
     assert cli.main(["backup", "etcd.tar.gz", "-w", "json"]) == 0
     expected = json.loads(json.dumps(sample_reports.BACKUP))
-    derived = {"warnings": ["a learner sent it"], "named_warnings": [], "notes": expected.pop("_problems")}
+    derived = {"warnings": ["a learner sent it"], "named_warnings": [], "notes": expected["problems"]}
     assert json.loads(capsys.readouterr().out) == expected | derived | {"ok": True}
 
 

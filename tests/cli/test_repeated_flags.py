@@ -118,7 +118,11 @@ def test_delete_extra_refuses_a_prefix_inside_another(etcd_state, tmp_path):
 def test_warns_about_endpoints_that_a_command_does_not_use(tmp_path):
     make_snapshot(tmp_path / "a.db", {"/a": "1"})
 
-    assert "--endpoints is ignored" in call_main("get", tmp_path / "a.db", "/a", "--endpoints=127.0.0.1:1").stderr
+    assert "--endpoints is ignored" in call_main("keys", tmp_path / "a.db", "--endpoints=127.0.0.1:1").stderr
+    # The value of the backup would pass for that of the cluster. The variable is in the settings of the job.
+    refused = call_main("get", tmp_path / "a.db", "/a", "--endpoints=127.0.0.1:1")
+    assert (refused.returncode, refused.stdout) == (2, "")
+    assert call_main("get", tmp_path / "a.db", "/a", ETCDCTL_ENDPOINTS="127.0.0.1:1").returncode == 0
     assert "is ignored" in call_main("snapshot", "status", tmp_path / "a.db", "--endpoints=127.0.0.1:1").stderr
 
 

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+import dcos_etcd
 from dcos_etcd import cli
 from dcos_etcd.testing import make_snapshot
 from support.command_line import run_program
@@ -125,7 +126,8 @@ def test_restore_with_a_data_dir_does_not_import_slow_modules(tmp_path: Path) ->
 def test_last_line_points_to_warnings(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], warnings: tuple[str, ...], advice: str
 ) -> None:
-    replace_api_function(monkeypatch, "restore", dataclasses.replace(REPORTS["restore"], warnings=warnings))
+    problems = tuple(dcos_etcd.Problem(id="old-data", severity="note", message=text) for text in warnings)
+    replace_api_function(monkeypatch, "restore", dataclasses.replace(REPORTS["restore"], problems=problems))
 
     assert cli.main(["restore", "x"]) == 0
     assert capsys.readouterr().out.splitlines()[-1] == f"restored m1 to m1.etcd{advice}; next: start etcd"

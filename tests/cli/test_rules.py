@@ -146,7 +146,7 @@ def test_a_dry_run_changes_nothing(command, call, cluster):
 
 @pytest.mark.parametrize("command", OVER_SSH)
 def test_a_dry_run_wins_over_yes(command, call):
-    plan = mock.Mock(warnings=(), risks=(), **{"_printable.return_value": PrintableReport("", ())})
+    plan = mock.Mock(problems=(), _list_risks=tuple, **{"_printable.return_value": PrintableReport("", ())})
     planner = {"recover": "recover.plan_recovery", "replace-member": "replace_member.plan_replacement"}[command]
 
     with mock.patch(f"dcos_etcd.cli._commands.{planner}", return_value=plan):

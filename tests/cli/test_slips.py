@@ -91,10 +91,9 @@ def test_objects_accepts_the_verb_of_kubectl(tmp_path):
     assert call_main("objects", path, "get", "cm", "-o", "NAME").stdout == "configmap/settings\n"
 
 
-def test_objects_warns_if_only_a_variable_makes_it_print_everything(tmp_path):
+def test_objects_mentions_secrets_only_if_there_are_some(tmp_path):
     make_snapshot(path := tmp_path / "a.db", config_map("settings"))
 
-    assert "also Secrets" in call_main("objects", path, ETCDCTL_WRITE_OUT="json").stderr
     assert call_main("objects", path, "--json").stderr == ""
 
 

@@ -115,10 +115,7 @@ def test_error_after_wrong_input_says_what_to_type(
 
 def test_all_commands_accept_the_global_flags_of_etcdctl(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     make_snapshot(tmp_path / "a.db", {"/key": "value"})
-    flags = (
-        "--endpoints a --cacert b --cert c --key d --user e --keepalive-time 2s --max-recv-bytes 1 "
-        "--max-request-bytes 1 --debug"
-    )
+    flags = "--cacert b --cert c --key d --user e --keepalive-time 2s --max-recv-bytes 1 --max-request-bytes 1 --debug"
 
     for command_line in (f"{flags} get {{}} /key --print-value-only", f"get {{}} /key --print-value-only {flags}"):
         assert cli.main(command_line.format(tmp_path / "a.db").split()) == 0

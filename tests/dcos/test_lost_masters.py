@@ -17,4 +17,4 @@ def test_each_command_has_the_address_of_its_master():
 
     [warning] = warn_about_left_out(SimpleNamespace(left_out=("b2", "etcd-10.0.0.3"), learners=()), surveys)
 
-    assert re.findall(r"leave-cluster --node-ip ([\w.]+)", warning) == ["10.0.0.2", "10.0.0.3"]
+    assert re.findall(r"leave-cluster --node-ip ([\w.]+)", warning.message) == ["10.0.0.2", "10.0.0.3"]

@@ -48,7 +48,7 @@ def test_learner_with_authentication_is_healthy(etcd_cluster: ClusterFactory) ->
     cluster = etcd_cluster(1, auth=ROOT, extra_args=[*ALLOW_EARLY_RECONFIG, FAST_PASSWORDS])
     cluster.start()
     cluster.add_member(learner=True)
-    possible = {"facts-incomplete", "key-space-not-compared", "member-is-learner"}
+    possible = {"facts-incomplete", "learner-not-compared", "member-is-learner"}
 
     diagnosis = diagnose_until(
         cluster,

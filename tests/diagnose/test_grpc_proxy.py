@@ -39,8 +39,8 @@ def test_diagnoses_the_cluster_behind_a_proxy(etcd_cluster: ClusterFactory, tmp_
         cluster.members[0].kill()
         dead = diagnose_cluster(cluster, endpoints=[proxy], command_timeout=1)
 
-    assert finding_ids(alone) == [("warning", "key-space-not-compared"), ("info", "peer-links-not-checked")]
-    assert str(alone).splitlines()[0] == "healthy, but the keys of the members were not compared"
+    assert finding_ids(alone) == [("critical", "key-space-not-compared"), ("info", "peer-links-not-checked")]
+    assert not alone.ok
     assert (alone.members, [one.is_proxy for one in alone.endpoints]) == ((), [True])
     assert (finding_ids(with_member), with_member.keys_compared, len(with_member.members)) == ([], True, 3)
     assert (without_quorum.healthy, dead.healthy) == (False, False)

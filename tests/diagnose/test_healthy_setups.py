@@ -58,10 +58,20 @@ def check_way(deployment, visitor, way):
     advertises_own_address = "{" in setup.settings.get("advertise-client-urls", "")
     is_reachable = not has_only_volume or (advertises_own_address and not setup.pki)
 
+    # The other members of k0s accept only the clients of their own machine.
+    accepted = ["key-space-not-compared"] * (setup is SETUPS["k0s"])
+
     if way in flags:
-        report = diagnose(sandbox, *flags[way], *(LONG_TIMEOUT_FLAGS if is_reachable else []))
+        report = diagnose(
+            sandbox,
+            *flags[way],
+            *(f"--accept={code}" for code in accepted),
+            *(LONG_TIMEOUT_FLAGS if is_reachable else []),
+        )
     else:
-        report = call(sandbox, way, **arguments.get(way, {}), **(LONG_TIMEOUTS if is_reachable else {}))
+        report = call(
+            sandbox, way, accept=accepted, **arguments.get(way, {}), **(LONG_TIMEOUTS if is_reachable else {})
+        )
 
     if is_reachable:
         report.check_healthy()

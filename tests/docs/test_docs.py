@@ -214,13 +214,23 @@ def test_every_alarm_is_listed() -> None:
 
 
 def test_every_problem_is_listed_with_its_class() -> None:
+    table = _core.problem_table()
     page = (DOCS / "errors.md").read_text(encoding="utf-8")
     rows = re.findall(
         r"^\| `(.+?)` \| (\w+) \|", page.split("\n## Problems of the job\n")[1].partition("\n## ")[0], re.MULTILINE
     )
 
-    assert sorted(rows) == sorted([*((name, "failure") for name in FAILURES), *CLASSES.items()])
-    assert set(re.findall(r"(?m)^\| `(.+?)` \| \w+ \| yes \|", page)) == {*FAILURES, *_core.failing_warnings()}
+    assert sorted(rows) == sorted(row for row in CLASSES.items() if row[1] in ("failure", "state", "event"))
+    assert sorted(name for name, kind in CLASSES.items() if kind == "failure") == FAILURES
+    assert set(re.findall(r"(?m)^\| `(.+?)` \| \w+ \| yes \|", page)) == {name for name, _ in rows if table[name][1]}
+
+
+def test_every_note_and_risk_is_listed() -> None:
+    notes, risks = ({name for name, found in CLASSES.items() if found == kind} for kind in ("note", "risk"))
+    refusals = set(read_values("Refusals of `put-back`", page="reference/ids.md"))
+
+    assert read_values("Notes", page="reference/ids.md") == sorted(notes)
+    assert {*read_values("Risks"), *(refusals - notes)} == {*risks, "second-cluster"}
 
 
 def test_every_metric_is_listed() -> None:

@@ -73,7 +73,7 @@ def test_the_plan_of_a_recovery_from_the_wiped_member_names_the_risk(empty_start
 
     [risk] = check_survivor(members[0], judge(members))
 
-    assert risk.code == "survivor-behind"
+    assert risk.id == "survivor-behind"
     assert risk.message.startswith(f"m1 {reason}, and lacks the writes of m2, m3")
     assert "m1 has revision 99 and 1 key; m2 has revision 5 and 4 keys" in risk.message
 

@@ -109,7 +109,12 @@ def test_a_list_has_the_indentation_of_kubectl(objects, words):
 
 
 def test_prints_every_kind(objects, stored):
-    done = objects("-w json --encryption-config", stored.encryption_config)
+    plain = objects("-w json --encryption-config", stored.encryption_config)
+    done = objects("-w json --show-secrets --encryption-config", stored.encryption_config)
+
+    others = [one for one in json.loads(done.stdout)["items"] if one["kind"] != "Secret"]
+    assert json.loads(plain.stdout)["items"] == others != json.loads(done.stdout)["items"]
+    assert (plain.returncode, "Secrets are left out" in plain.stderr) == (0, True)
 
     assert (done.returncode, done.stderr) == (0, "")
     uids = [one["metadata"]["uid"] for one in json.loads(done.stdout)["items"]]

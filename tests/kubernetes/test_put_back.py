@@ -53,7 +53,7 @@ def test_an_ordinary_object_comes_back_without_a_warning(scene: Scene) -> None:
     assert all(scene.read(key) == scene.values[key] for key in (DEPLOYMENT, SETTINGS, CACHE))
 
 
-def test_every_way_of_calling_refuses_until_it_is_forced(scene: Scene) -> None:
+def test_every_way_of_calling_refuses_until_it_is_accepted(scene: Scene) -> None:
     scene.delete(NAMESPACE, SETTINGS, "/registry/clusterroles/view")
     backup, before = scene.stored.backup, connect(scene.etcd).read_revision()
     options = {"prefix": [SETTINGS, "/registry/clusterroles/"], **scene.etcd.access}
@@ -74,7 +74,7 @@ def test_every_way_of_calling_refuses_until_it_is_forced(scene: Scene) -> None:
     for flag in ("--dry-run", "--yes", "--yes --quiet"):
         done = scene.run(backup, f"--prefix={SETTINGS}", *flag.split())
         assert (done.returncode, done.stderr.splitlines()[0]) == (1, f"dcos-etcdctl: error: refused {printed}")
-        assert "--force" in done.stderr
+        assert "--accept no-namespace" in done.stderr
         assert flag != "--dry-run" or SETTINGS in done.stdout
     done = scene.run(backup, f"--prefix={SETTINGS}", "--yes", "-w", "json")
     assert done.returncode == 1
@@ -83,9 +83,12 @@ def test_every_way_of_calling_refuses_until_it_is_forced(scene: Scene) -> None:
     ]
     assert connect(scene.etcd).read_revision() == before
 
-    assert warnings_of(asyncio.run(aio.plan_put_back(backup, force=True, **options))) == f"forced {message}"
-    done = scene.run(backup, f"--prefix={SETTINGS}", "--yes", "--force")
-    assert (done.returncode, done.stderr) == (0, f"dcos-etcdctl: warning: forced {printed}\n")
+    assert dcos_etcd.plan_put_back(backup, force=True, accept="no-owner", **options).refusals == plan.refusals
+    accepted = "the risk no-namespace is accepted"
+    plan = asyncio.run(aio.plan_put_back(backup, accept="no-namespace", **options))
+    assert warnings_of(plan) == f"{accepted}: {message}"
+    done = scene.run(backup, f"--prefix={SETTINGS}", "--yes", "--accept=no-namespace")
+    assert (done.returncode, done.stderr) == (0, f"dcos-etcdctl: warning: {accepted}: {printed}\n")
     assert scene.read(SETTINGS) == scene.values[SETTINGS]
 
 
@@ -218,7 +221,7 @@ def test_a_retained_volume_does_not_get_the_policy_delete_back(scene: Scene) -> 
     assert " --object persistentvolumes/shop-uploads\n" in done.stderr
     assert scene.run(*command, "--missing").returncode == 0
     assert (scene.read(VOLUME), scene.read(SETTINGS)) == (retained, scene.values[SETTINGS])
-    assert scene.run(*command, "--force").returncode == 0
+    assert scene.run(*command, "--accept=volume-deleted").returncode == 0
     assert scene.read(VOLUME) == scene.values[VOLUME]
 
 
@@ -379,7 +382,7 @@ def test_a_user_who_may_not_read_the_namespaces_is_refused(etcd_cluster: Cluster
         options = {**etcd.access, "user": ("shop", "shop"), "prefix": SETTINGS}
 
         assert refused(dcos_etcd.plan_put_back(stored.backup, **options)) == {"unchecked": [SETTINGS]}
-        assert dcos_etcd.put_back(stored.backup, force=True, **options).created == 1
+        assert dcos_etcd.put_back(stored.backup, accept="unchecked", **options).created == 1
 
 
 def test_similar_data_of_other_programs_gets_no_checks_and_no_requests(scene: Scene, tmp_path: Path) -> None:

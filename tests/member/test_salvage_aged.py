@@ -4,13 +4,12 @@ import os
 import random
 import tempfile
 from collections import Counter
-from dataclasses import replace
 
 import pytest
 
 import dcos_etcd
+from dcos_etcd._calls.risks import find_risks
 from dcos_etcd._cluster.recover.export import export_member
-from dcos_etcd._cluster.recover.risks import check_salvage, warn_about_salvage
 from member.salvaging import erase_entry, salvage, served
 from oracle.bbolt import PAGE_SIZE
 from support.command_line import call_main
@@ -176,10 +175,9 @@ def test_the_report_of_a_salvage_is_either_a_warning_or_a_risk(aged, tmp_path):
     data_dir = history.write(tmp_path / "etcd", moment.database, history.wal_at(-1))
     with tempfile.TemporaryFile() as target:
         export = pack(export_member(data_dir, target, salvage=True))
-    exact, inexact = (replace(export, salvage=replace(export.salvage, is_exact=one)) for one in (True, False))
 
-    [risk] = check_salvage(inexact)
+    [report] = [problem for problem in find_risks(export.problems) if "was salvaged" in problem.message]
 
-    assert "was salvaged" in risk.message
-    assert (list(warn_about_salvage(exact)), list(check_salvage(exact))) == ([risk.message], [])
-    assert risk.message not in [*inexact.warnings, *warn_about_salvage(inexact)]
+    assert (report.id, report.severity) == (
+        ("salvaged", "note") if export.salvage.is_exact else ("salvage-inexact", "risk")
+    )

@@ -165,7 +165,7 @@ def test_a_killed_member_loses_no_acknowledged_write(etcd_cluster, tmp_path):
     assert (result.revision, result.wal_writes) == (22, 22)
     # A single member of older releases stores the commit index together with the entry.
     is_marked = str(cluster.binaries.version).startswith(("3.4", "3.5"))
-    assert any("WAL (1) are not marked as committed" in warning for warning in result.warnings) != is_marked
+    assert any("WAL (1) are not marked as committed" in problem.message for problem in result.problems) != is_marked
     with Cluster.restored(tmp_path / "export", binaries=cluster.binaries, extra_args=QUICK_START) as restored:
         data = read_cluster(restored)
         assert (data.keys.pop(b"last").value, data.keys, data.leases) == (

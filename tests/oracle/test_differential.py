@@ -78,7 +78,7 @@ def test_restore_writes_the_same_files_as_etcdutl(
         f"--initial-cluster-token={report.initial_cluster_token}",
         *([f"--bump-revision={BUMP}", "--mark-compacted"] if bumped else []),
     )
-    assert list_files(ours) == list_files(theirs)
+    assert list_files(ours) == list_files(theirs) | {"member/restored-from.json": 0}
     ids = assert_same_log(ours, theirs, etcdutl)
     assert int(report.member_id, 16) == ids["node"]
     assert int(report.cluster_id, 16) == ids["cluster"]

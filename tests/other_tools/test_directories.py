@@ -397,10 +397,19 @@ def test_never_chooses_between_clusters(layout, sample, tmp_path):
     assert [alarm.id for alarm in Repository(tmp_path).check(max_age=10**10).alarms] == ["second-cluster"]
 
 
+def test_two_clusters_that_take_turns_with_the_same_names_are_refused(sample, tmp_path):
+    fill(tmp_path, k3s, sample)
+    other = write_files(tmp_path, k3s(TIMES[2] - HOUR, sample.stranger, "node-1"))
+
+    assert str(other) in fail("restore", tmp_path, "--data-dir", tmp_path / "new")
+    assert [alarm.id for alarm in Repository(tmp_path).check(max_age=10**10).alarms] == ["second-cluster"]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(("node", "time"), [("old", TIMES[0] - 100 * HOUR), ("node-1", TIMES[2] - HOUR)])
 def test_warns_about_a_cluster_that_may_have_been_replaced(node, time, sample, tmp_path):
-    fill(tmp_path, k3s, sample)
+    for earlier in fill(tmp_path, k3s, sample)[:-1]:
+        earlier.unlink()
     old = write_files(tmp_path, k3s(time, sample.stranger, node))
 
     value, warning = get(tmp_path)

@@ -14,7 +14,7 @@ import pytest
 from dcos_etcd._cluster.findings import FINDINGS
 from dcos_etcd.models.setup import Kind
 from support.paths import ROOT
-from support.problems import CLASSES, search
+from support.problems import CLASSES, FAILURES, search
 
 PACKAGE = ROOT / "python" / "dcos_etcd"
 SOURCES = ROOT / "src"
@@ -263,7 +263,7 @@ def test_compared_ids_of_findings_are_in_the_table() -> None:
     found = " ".join(ids for path in files for ids in pattern.findall(path.read_text(encoding="utf-8")))
 
     # The operator asks for a replacement, so its problem is no finding.
-    assert set(re.findall("[a-z-]+", found)) - FINDINGS.keys() == {"replacement"}
+    assert set(re.findall("[a-z-]+", found)) - FINDINGS.keys() - CLASSES.keys() == {"replacement"}
 
 
 TEXT_FIELDS = {
@@ -381,7 +381,17 @@ def test_no_warning_of_the_job_and_its_commands_lacks_an_id() -> None:
 
 
 def test_the_ids_of_warnings_are_in_the_table() -> None:
-    assert set(search(r'(?:make|print)_warning\(\s*"(.+?)"', "python/dcos_etcd/**/*.py")) <= CLASSES.keys()
+    makers = r'(?:make_problems?|make_risk|print_warning|\._?warn|\.doubt)\(\s*"([a-z0-9-]+)",'
+    assert set(search(makers, "python/dcos_etcd/**/*.py")) <= CLASSES.keys()
+
+
+def test_each_id_of_the_table_is_used() -> None:
+    table = (ROOT / "src/base/problem/table.rs").read_text(encoding="utf-8")
+    in_rust = set(search(r"ProblemId::(\w+)", "src/**/*.rs"))
+    in_python = {*search(r'"([a-z0-9-]+)"', "python/dcos_etcd/**/*.py"), *FAILURES}
+    rows = re.findall(r'(\w+) = "([a-z0-9-]+)",', table)
+
+    assert [name for variant, name in rows if variant not in in_rust and name not in in_python] == []
 
 
 def test_no_file_imports_a_test_file() -> None:

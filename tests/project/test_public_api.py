@@ -76,7 +76,7 @@ def test_a_short_command_builds_only_its_own_models(tmp_path) -> None:
 
     assert (
         run_program(program).stderr
-        == "['_convert', '_warnings', 'arguments', 'cluster', 'needs', 'problem', 'snapshot']\n"
+        == "['_convert', '_problems', 'arguments', 'cluster', 'needs', 'problem', 'snapshot']\n"
     )
 
 

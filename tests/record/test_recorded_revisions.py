@@ -157,8 +157,10 @@ def test_restore_options_work_with_recorded_changes(scratch: Path) -> None:
         recorder.stop()
     first, last = revisions[0], revisions[-1]
 
-    report = dcos_etcd.restore(repository, revision=last, data_dir=scratch / "all")
-    simulated = dcos_etcd.restore(repository, revision=last, data_dir=scratch / "simulated", dry_run=True)
+    report = dcos_etcd.restore(repository, revision=last, data_dir=scratch / "all", bump_revision=9)
+    simulated = dcos_etcd.restore(
+        repository, revision=last, data_dir=scratch / "simulated", bump_revision=9, dry_run=True
+    )
     older = dcos_etcd.restore(repository, revision=first, data_dir=scratch / "older")
     part = dcos_etcd.restore(repository, revision=last, data_dir=scratch / "part", prefix=["/1"])
 

@@ -73,9 +73,9 @@ def test_only_ssh_gets_its_options(backup: Path, tmp_path: Path, program: str, *
         ("sys.exit(127)", "dcos-etcdctl is not installed there"),
         ("print('unknown command: agent', file=sys.stderr); sys.exit(2)", "(unknown command: agent); its dcos-etcdctl"),
         ('print(\'{"result": {"protocol": 99}}\', flush=True); sys.stdin.read()', "has another protocol"),
-        ('print(\'{"result": {"protocol": 2, "is_root": false}}\', flush=True); sys.stdin.read()', "not run as root"),
+        ('print(\'{"result": {"protocol": 3, "is_root": false}}\', flush=True); sys.stdin.read()', "not run as root"),
         (
-            'print(\'{"result": {"protocol": 2, "is_root": true}}\\n{"result": {}}\', flush=True); sys.stdin.read()',
+            'print(\'{"result": {"protocol": 3, "is_root": true}}\\n{"result": {}}\', flush=True); sys.stdin.read()',
             "can't be read",
         ),
         ("os.write(1, b'x' * (5 << 20)); sys.stdin.read()", "a line of more than 4 MiB"),

@@ -13,6 +13,7 @@ from dcos_etcd._cluster.recover.api import RecoveryPlan
 from dcos_etcd._cluster.recover.backward import add_warnings
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import RecoveryMember, RecoveryReport
+from dcos_etcd.models._problems import make_problem
 from recover.following import Operator
 from support.command_line import call_main
 
@@ -29,7 +30,7 @@ def follow(monkeypatch):
 
     def run(*, planned=0, lost=0, warnings=(), error=None):
         report = RecoveryReport(
-            **FIELDS, outcome="recovered", cluster_id="a", hash=1, proof="", warnings=(), lost_revisions=lost
+            **FIELDS, outcome="recovered", cluster_id="a", hash=1, proof="", problems=(), lost_revisions=lost
         )
 
         def work(_caller):
@@ -37,8 +38,9 @@ def follow(monkeypatch):
                 raise RecoveryError(add_warnings(error, report))
             return report
 
+        problems = tuple(make_problem("old-data", text) for text in warnings)
         plan = RecoveryPlan(
-            **FIELDS, action="recover", summary="", lost_revisions=planned, warnings=warnings, _work=work
+            **FIELDS, action="recover", summary="", lost_revisions=planned, problems=problems, _work=work
         )
         monkeypatch.setattr("dcos_etcd.cli._commands.recover.plan_recovery", lambda *_, **__: plan)
         machine = SimpleNamespace(run=lambda *words, **_: call_main(*shlex.split(words[-1])[1:]))

@@ -4,7 +4,7 @@ import json
 import shutil
 import time
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -58,7 +58,7 @@ def list_readers(recording):
         (["get", path, "/a"], ""),
         (["get", path, "/", "--prefix"], ""),
         (["stats", path], ""),
-        (["restore", path, "--data-dir", path.with_name("restored"), "--dry-run"], ""),
+        (["restore", path, "--data-dir", path.with_name("restored"), "--bump-revision=100", "--dry-run"], ""),
         (["diff", path, cluster.endpoints[0], "--only-keys", *LONG_TIMEOUT_FLAGS], "-a"),
         (["diff", cluster.endpoints[0], path, "--only-keys", *LONG_TIMEOUT_FLAGS], "-b"),
     ]
@@ -136,31 +136,45 @@ def zone(monkeypatch):
     time.tzset()
 
 
-def test_commands_refuse_a_time_without_a_zone_outside_utc(recording, zone):
-    utc = f"{recording.after:%Y-%m-%dT%H:%M:%S}"
-
+def test_only_commands_that_read_take_a_time_without_a_zone_outside_utc(recording, zone):
+    utc, local = (f"{recording.after + timedelta(hours=hours):%Y-%m-%dT%H:%M:%S}" for hours in (0, 2))
     for command, suffix in list_readers(recording):
-        zone("EAST-2")
-        refused = call_main(*command, f"--at{suffix}={utc}")
-        assert (refused.returncode, refused.stdout) == (2, ""), command
-        assert f"write {utc}+02:00 for the local time, or {utc}Z for UTC" in refused.stderr, command
         zone("UTC0")
-        assert "time zone" not in call_main(*command, f"--at{suffix}={utc}").stderr, command
+        expected = call_main(*command, f"--at{suffix}={utc}")
+        assert "zone" not in expected.stderr, command
+
+        zone("EAST-2")
+        done = call_main(*command, f"--at{suffix}={local}")
+        if command[0] == "restore":
+            assert (done.returncode, done.stdout) == (2, "")
+            assert f"write {local}+02:00 for the local time, or {local}Z for UTC" in done.stderr
+        else:
+            assert (done.returncode, done.stdout) == (expected.returncode, expected.stdout), command
+            assert f"counts as local time (EAST): {local}+02:00" in done.stderr, command
 
 
-def test_functions_refuse_a_time_without_a_zone_outside_utc(recording, zone, tmp_path):
+@pytest.mark.filterwarnings("ignore::dcos_etcd.SnapshotWarning")
+def test_only_functions_that_read_take_a_time_without_a_zone_outside_utc(recording, zone, tmp_path, caplog):
     zone("WEST5")
-    path, at = recording.path, recording.after.replace(tzinfo=None)
+    path, at, access = (
+        recording.path,
+        recording.after.replace(tzinfo=None) - timedelta(hours=5),
+        recording.cluster.access,
+    )
 
     for call in (
-        lambda: dcos_etcd.open(path, at=at),
         lambda: dcos_etcd.restore(path, at=at, data_dir=tmp_path / "m1"),
-        lambda: dcos_etcd.put_back(path, at=at, prefix="/", **recording.cluster.access),
-        lambda: dcos_etcd.compare(path, recording.cluster.endpoints, at_a=at),
-        lambda: dcos_etcd.log(path, since=str(at)),
+        lambda: dcos_etcd.export(path, tmp_path / "a.db", at=str(at)),
+        lambda: dcos_etcd.put_back(path, at=at, prefix="/", **access),
+        lambda: dcos_etcd.revert(path, since=str(at), **access),
+        lambda: dcos_etcd.revert(path, to=at, prefix="/", **access),
     ):
         with pytest.raises(dcos_etcd.InvalidArgumentError, match=r"has no time zone.*-05:00 for the local time"):
             call()
+    with dcos_etcd.open(path, at=at) as snapshot:
+        assert snapshot.revision == recording.last
+    assert dcos_etcd.log(path, until=str(at)).groups
+    assert caplog.text.count(f"counts as local time (WEST): {at:%Y-%m-%dT%H:%M:%S}-05:00") == 2
 
 
 def test_drill_tests_the_newest_recorded_data_and_local_times(recording, tmp_path):

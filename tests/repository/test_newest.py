@@ -79,7 +79,7 @@ def read_choices(path, message):
     """Returns the description of each choice, and the number of keys that its flags give."""
     choices = {}
     for name, facts, flags in re.findall(r"For (the [a-z ]+) \(20\S+Z, (.*?)\), [a-z ]+ (--.*?)(?=\. |\n|$)", message):
-        done = call_main("keys", path, *shlex.split(flags))
+        done = call_main("keys", path, *shlex.split(flags.removesuffix(" --accept emptied-cluster")))
         assert done.returncode == 0, done.stderr
         choices[name] = facts, done.stdout.count("/old/") + done.stdout.count("/new/")
     return choices

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 import dcos_etcd
-from dcos_etcd._cluster.recover import risks
+from dcos_etcd._calls.risks import find_risks
 from dcos_etcd._cluster.recover.export import export_snapshot
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags
@@ -70,14 +70,15 @@ def test_a_quiet_command_names_the_newest_backup_of_each_cluster(site, count, co
 
     done = call_main(*(one for word in command.split() for one in values.get(word, [word])), "-q")
 
-    assert (done.returncode, find_named(site, done.stderr)) == (0, [count - 1, count]), done.stderr
+    writes = command.startswith(("restore", "export", "put-back", "revert"))
+    assert (done.returncode, find_named(site, done.stderr)) == (writes, [count - 1, count]), done.stderr
 
 
 def test_recover_has_a_risk_until_a_backup_is_named(site, tmp_path):
     def find_risk(path):
         with (tmp_path / "export").open("w+b") as file:
-            found = risks.check_source(export_snapshot(path, file).run().export, {})
-        return [find_named(site, risk.message) for risk in found if risk.code == "second-cluster"]
+            found = find_risks(export_snapshot(path, file).run().export.problems)
+        return [find_named(site, risk.message) for risk in found if risk.id == "second-cluster" and risk.fails]
 
     assert [*map(find_risk, [site.stages[2], site.stages[4], site.reports[2].path])] == [[[1, 2]], [[3, 4]], []]
 

@@ -66,7 +66,7 @@ def test_a_repository_gives_its_recorded_changes(repository):
 
     assert (result.revision, result.cut_revision, result.highest_revision, keys) == (3, None, 3, {b"key": b"3"})
     assert result.time > get_backups(repository)[1].created_at
-    assert ([member.name for member in result.members], result.warnings) == (["m1"], ())
+    assert ([member.name for member in result.members], result.problems) == (["m1"], ())
 
 
 def test_a_backup_names_the_highest_revision_around_it(repository):
@@ -83,7 +83,7 @@ def test_changes_are_added_to_an_older_backup_if_the_newest_is_damaged(repositor
     result, keys = export(repository.path)
 
     assert keys == {b"key": b"3"}
-    [warning] = result.warnings
+    [warning] = [problem.message for problem in result.problems]
     assert warning.endswith("other files were used")
 
 
@@ -130,7 +130,9 @@ def test_data_after_a_restore_has_a_warning_with_the_way_back(repository):
     result, keys = export(repository.path)
 
     assert keys == {b"key": b"restored"}
-    [warning] = [warning for warning in result.warnings if "saved after a restore" in warning]
+    [warning] = [
+        warning for warning in [problem.message for problem in result.problems] if "saved after a restore" in warning
+    ]
     revision, time = re.search(r'pass revision=(\d+), at="(\S+)Z"$', warning).groups()
     at = datetime.fromisoformat(f"{time}+00:00")
     assert export(repository.path, revision=int(revision), at=at)[1] == {b"key": b"3"}
@@ -154,9 +156,9 @@ def test_the_options_of_the_members_are_tried(tmp_path):
     result, keys = export(path, revision=3, changes=Rewrite((b"/a/2", b"/b")))
 
     assert (result.revision, result.cut_revision, result.highest_revision) == (3, 3, 4)
-    assert (result.time, result.warnings, len(keys)) == (None, (), 2)
-    [risk] = result.risks
-    assert (risk.code, risk.message.startswith('`prefix` "/b" matches no live key')) == ("prefix-unmatched", True)
+    assert (result.time, len(keys)) == (None, 2)
+    [risk] = result.problems
+    assert (risk.id, risk.message.startswith('`prefix` "/b" matches no live key')) == ("prefix-unmatched", True)
     with pytest.raises(dcos_etcd.FutureRevisionError):
         export(path, revision=5)
 
@@ -171,4 +173,4 @@ def test_a_database_without_a_hash_gets_one(tmp_path):
     result, keys = export(path, skip_hash_check=True)
 
     assert keys == {b"key": b"value"}
-    assert any("SHA-256 was not checked" in warning for warning in result.warnings)
+    assert any("SHA-256 was not checked" in warning for warning in [problem.message for problem in result.problems])

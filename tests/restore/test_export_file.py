@@ -75,7 +75,7 @@ def restore_with_etcd(path):
 
 def restore_with_ours(source, **options):
     return lambda cluster: dcos_etcd.restore(
-        source, **cluster.members[0].restore_arguments | {"bump_revision": None} | options
+        source, **cluster.members[0].restore_arguments | {"bump_revision": 1_000_000_000} | options
     )
 
 

@@ -120,7 +120,7 @@ def test_a_recovery_sends_a_valid_database(database):
     with tempfile.NamedTemporaryFile() as target:
         export = pack(export_snapshot(database.save(), target, changes=Rewrite(compact=True)))
 
-        assert any("list of free pages" in warning for warning in export.warnings)
+        assert any("list of free pages" in problem.message for problem in export.problems)
         assert (dcos_etcd.verify(target.name).warnings, read_keys(target.name)) == ((), KEYS)
 
 

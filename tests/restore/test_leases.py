@@ -45,7 +45,7 @@ def test_the_new_revision_and_the_leased_keys_are_named(cluster, tmp_path):
     gateway.put(b"/traefik/rule", b"new")
     cluster.stop()
 
-    done = call_main("restore", backup, "--replace", *member.restore_flags)
+    done = call_main("restore", backup, "--replace", "--bump-revision=1000000000", *member.restore_flags)
 
     assert (done.returncode, "2, raised to 1000000002" in done.stdout) == (0, True)
     assert "1 key below /service/demo/" in done.stdout

@@ -42,7 +42,12 @@ def stopped_cluster(etcd_cluster: ClusterFactory) -> Cluster:
 
 
 def replace_options(cluster: Cluster) -> dict[str, Any]:
-    return {"existing": "keep", "copy_entries": ["fixtures"], **cluster.members[0].restore_arguments}
+    return {
+        "existing": "keep",
+        "copy_entries": ["fixtures"],
+        "accept": "other-cluster",
+        **cluster.members[0].restore_arguments,
+    }
 
 
 def list_related_dirs(data_dir: Path) -> list[str]:

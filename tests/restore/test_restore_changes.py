@@ -146,11 +146,11 @@ def test_warns_about_missing_leases_and_can_remove_them(
     database = dcos_etcd.restore(old.db, data_dir=scratch / "m", revision=old.leased_at).data_dir / "member/snap/db"
     lose_lease(database, old.revoked)
 
-    cluster, report = restore_cluster("3.7", database, skip_hash_check=True)
+    cluster, report = restore_cluster("3.7", database, skip_hash_check=True, bump_revision=0)
 
     [warning] = [warning for warning in report.warnings if "missing leases" in warning]
     assert warning.startswith("1 live keys refer to missing leases. They never expire")
-    assert all(word in warning for word in ("--ignore-lease", "crashes every member", "drop_leases=True"))
+    assert all(word in warning for word in ("--ignore-lease", "crashes every member", "bump_revision=0"))
     [member] = cluster.members
     with pytest.raises(CommandFailedError):
         cluster.etcdctl(*put)
@@ -158,8 +158,8 @@ def test_warns_about_missing_leases_and_can_remove_them(
     assert "unexpected error from lease Attach" in member.log.read_text()
     cluster.close()
 
-    cluster, report = restore_cluster("3.7", database, skip_hash_check=True, drop_leases=True)
-    assert not any("leases" in warning for warning in report.warnings)
+    cluster, report = restore_cluster("3.7", database, skip_hash_check=True, bump_revision=None)
+    assert any("missing lease" in change for change in report.changes), report.changes
     cluster.etcdctl(*put)
     assert connect(cluster).read_keys()[b"/app/leased"].value == b"new"
 
@@ -408,6 +408,7 @@ def test_dry_run_reports_the_same_as_the_restore(history_of_etcd_3_5: ClusterHis
         "revision": history_of_etcd_3_5.deleted_at,
         "prefix": "/app/",
         "drop_leases": True,
+        "bump_revision": 1_000_000_000,
     }
     planned = dcos_etcd.restore(history_of_etcd_3_5.archive, **options, dry_run=True)
     assert list(scratch.iterdir()) == []

@@ -87,7 +87,7 @@ def test_all_report_formats_list_the_changes(snapshot: Path, tmp_path: Path) -> 
 
 def test_rejects_a_bump_that_is_too_small(plan_restore: Callable[..., dcos_etcd.RestoreReport]) -> None:
     for by in (1, 2):
-        message = f"up to 7, so raising the revision from 5 to {5 + by} is not enough.* bump_revision=1000000000$"
+        message = f"up to 7, so raising the revision from 5 to {5 + by} is not enough.* Omit `bump_revision`"
         with pytest.raises(dcos_etcd.InvalidArgumentError, match=message):
             plan_restore(revision=5, bump_revision=by)
 

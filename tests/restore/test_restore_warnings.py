@@ -70,11 +70,16 @@ def test_names_a_bump_above_the_repository(snapshot: Path, etcd_cluster: Cluster
     for file in list(backup.parent.iterdir()):
         shutil.copy(file, file.with_name(re.sub(r".*-r3-", "20200101T000000Z-r2000000007-", file.name)))
 
-    with pytest.raises(dcos_etcd.InvalidArgumentError, match=r"up to 2000000007, .* bump_revision=3000000000$"):
-        restore(backup, tmp_path / "data", dry_run=True)
-    assert restore(backup, tmp_path / "data", 3 * BILLION, dry_run=True).warnings == ()
+    options = {"name": "m1", "initial_cluster": THREE, "accept": "emptied-cluster", "dry_run": True}
+    with pytest.raises(dcos_etcd.InvalidArgumentError, match=r"up to 2000000007, .* bump_revision=3000000000\."):
+        restore(backup, tmp_path / "data", **options)
+    assert restore(backup, tmp_path / "data", 3 * BILLION, **options).bumped_revision > 2000000007
 
-    two_urls = {"name": "m", "initial_cluster": "m=http://127.0.0.1:1380,m=http://127.0.0.1:2380"}
+    two_urls = {
+        "name": "m",
+        "initial_cluster": "m=http://127.0.0.1:1380,m=http://127.0.0.1:2380",
+        "accept": "emptied-cluster",
+    }
     assert [len(one.peer_urls) for one in restore(backup, tmp_path / "data", 0, **two_urls).members] == [2]
 
 
@@ -100,7 +105,7 @@ def test_warns_about_members_that_contradict_the_snapshot(etcd_cluster: ClusterF
     dcos_etcd.backup(path, **cluster.access)
     first = cluster.members[0]
 
-    [warning] = restore(path, data_dir, dry_run=True).warnings
+    [warning] = restore(path, data_dir, existing="refuse", dry_run=True).warnings
     assert 'a cluster with 2 members, but the restored member "default" is a cluster of its own' in warning
     [warning] = restore(path, data_dir, name="m", initial_cluster=f"m={first.client_url}", dry_run=True).warnings
     assert f"lists {first.client_url} as client URLs" in warning

@@ -64,7 +64,7 @@ def test_etcd_runs_with_the_new_and_the_kept_data_of_a_volume(archive, etcd_clus
 
             report = dcos_etcd.restore(archive, existing="keep", **options)
 
-            assert (report.warnings, list_names(volume)) == ((), ["data", "lost+found", "member"])
+            assert (len(report.warnings), list_names(volume)) == (1, ["data", "lost+found", "member"])
             assert (report.replaced.parent, read_tree(report.replaced / "member")) == (volume, old)
             cluster.start()
             assert cluster.get("key") == "restored"
@@ -157,7 +157,17 @@ def test_a_failed_restore_changes_nothing(archive, volume, has_member, moment):
 
 def test_a_killed_restore_leaves_a_complete_member_and_the_old_data(archive, volume):
     command = TracedCommand(
-        volume, [sys.executable, "-m", "dcos_etcd", "restore", archive, f"--data-dir={volume}", "--replace"]
+        volume,
+        [
+            sys.executable,
+            "-m",
+            "dcos_etcd",
+            "restore",
+            archive,
+            f"--data-dir={volume}",
+            "--replace",
+            "--bump-revision=9",
+        ],
     )
     old_id = dcos_etcd.restore(archive, data_dir=volume, bump_revision=0).cluster_id
     running_ids = set()
@@ -227,7 +237,7 @@ def served(archive, etcd_cluster):
 
 def check_refusal(archive, evidence, **options):
     with pytest.raises(dcos_etcd.InvalidArgumentError) as caught:
-        dcos_etcd.restore(archive, **options)
+        dcos_etcd.restore(archive, bump_revision=1_000_000_000, **options)
     assert f"{evidence} has revisions up to 3000000002" in str(caught.value)
 
 

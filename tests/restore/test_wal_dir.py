@@ -57,7 +57,7 @@ def test_accepts_any_path_to_a_wal_dir_in_the_data_directory(
 
     dcos_etcd.restore(archive, data_dir="data", wal_dir=spelling.format(tmp_path))
 
-    assert list_names(tmp_path / "data" / "member") == ["snap", "wal2"]
+    assert list_names(tmp_path / "data" / "member") == ["restored-from.json", "snap", "wal2"]
     assert list_names(tmp_path) == ["data", "link"]
 
 
@@ -84,7 +84,7 @@ def test_etcd_does_not_start_after_a_kill_between_wal_and_database(
     assert list_names(wal_dir) == [UNFINISHED]
     assert not old or read_value(member.data_dir) == b"old"
     # The failed start of etcd may leave an incomplete database.
-    dcos_etcd.restore(archive, existing="keep" if old else "discard", **options)
+    dcos_etcd.restore(archive, existing="keep" if old else "discard", accept="other-cluster", **options)
     assert list_names(wal_dir) == [SEGMENT]
     cluster.start()
     assert cluster.etcdctl("get", "key", "--print-value-only") == "restored\n"

@@ -52,7 +52,7 @@ def test_a_quiet_put_back_says_that_a_key_is_held(cluster, after_deletion, has_w
 
     assert (quiet.returncode, quiet.stdout, loud.returncode) == (1, "", 1)
     assert quiet.stderr.splitlines()[-1].startswith(
-        "dcos-etcdctl: error: 1 key can't be written, because of the lease of another client"
+        "dcos-etcdctl: error: 1 key can't be deleted, because of the lease of another client"
     )
     assert "error" not in loud.stderr
 

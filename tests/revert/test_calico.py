@@ -116,15 +116,19 @@ def test_put_back_warns_if_it_writes_older_assignments(cluster, tmp_path):
         pytest.param([block("web", "db", "api"), None], 1, id="new container and deletion"),
     ],
 )
-def test_revert_warns_only_if_a_container_loses_its_address(cluster, tmp_path, values, expected):
+def test_revert_stops_only_if_a_container_loses_its_address(cluster, tmp_path, values, expected):
     gateway = connect(cluster)
     first = gateway.put(BLOCK, block("web", "db")) + 1
     for value in values:
         last = gateway.transact([delete_op(BLOCK)]) if value is None else gateway.put(BLOCK, value)
     backup = back_up(cluster, tmp_path / "after.tar.zst")
 
-    open_plan = dcos_etcd.plan_revert(backup, revisions=f"{first}-", **cluster.access)
-    report = dcos_etcd.revert(backup, revisions=(first, last), **cluster.access)
+    if expected:
+        with pytest.raises(dcos_etcd.RiskError, match="addresses-freed"):
+            dcos_etcd.revert(backup, revisions=(first, last), **cluster.access)
+    options = {"accept": ["addresses-freed"] * expected, **cluster.access}
+    open_plan = dcos_etcd.plan_revert(backup, revisions=f"{first}-", **options)
+    report = dcos_etcd.revert(backup, revisions=(first, last), **options)
 
     assert (count_warnings(open_plan), count_warnings(report)) == (expected, expected)
     assert gateway.read_keys()[BLOCK].value == block("web", "db")

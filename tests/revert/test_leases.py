@@ -143,8 +143,9 @@ def test_a_lock_stays_with_its_new_holder(cluster, gateway, tmp_path):
 
     command = ("put-back", plan.path, f"--revision={revision}", "--prefix=/", "--delete-extra", "--yes")
     done = call_main(*command, *cluster_flags(cluster.access))
-    assert (done.returncode, f"/leader (lease {new:x})" in done.stderr, read(gateway)) == (1, True, expected)
-    assert call_main(*command, "--force", *cluster_flags(cluster.access)).returncode == 0
+    assert (done.returncode, "[lock-moved]" in done.stderr, read(gateway)) == (1, True, expected)
+    assert (call_main(*command, "--force", *cluster_flags(cluster.access)).returncode, read(gateway)) == (1, expected)
+    assert call_main(*command, "--accept=lock-moved", *cluster_flags(cluster.access)).returncode == 0
     assert read(gateway) == {b"/config": (b"good", 0), b"/leader": (b"pg1", new)}
 
 

@@ -13,11 +13,11 @@ from threading import Event
 import pytest
 
 import dcos_etcd
-from dcos_etcd import FailedStep, Problem, RepositoryAlarm
+from dcos_etcd import FailedStep, Problem
 from dcos_etcd._calls.tasks import BlockingTask
 from dcos_etcd._commands.check import check_task
 from dcos_etcd._commands.job import schedule, upkeep
-from dcos_etcd.models._problems import add_warnings, make_problem
+from dcos_etcd.models._problems import add_problems, make_problem
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags
 from support.etcd.flags import QUICK_START
@@ -78,16 +78,16 @@ def test_every_id_is_in_all_five_outputs(cluster, run_job, monkeypatch):
         dict.fromkeys(FAILURES, "failure") | dict.fromkeys(ALERTS, "alert") | dict.fromkeys(WARNINGS, "warning")
     )
     failures = tuple(FailedStep(step=name.removesuffix("-failed"), message="text") for name in FAILURES)
-    alarms = tuple(RepositoryAlarm(id=name, message="text") for name in ALERTS)
+    alarms = tuple(Problem(id=name, severity="alert", message="text") for name in ALERTS)
     warnings = tuple(Problem(id=name, severity="warning", message="text") for name in WARNINGS)
     check = upkeep.Upkeep._check
 
     def check_with_problems(self, run, report):
         async def add_alerts(task):
             result = await run(task)
-            return replace(result, alarms=alarms) if isinstance(result, dcos_etcd.RepositoryCheck) else result
+            return replace(result, problems=alarms) if isinstance(result, dcos_etcd.RepositoryCheck) else result
 
-        backup = replace(report.backup, _problems=warnings)
+        backup = replace(report.backup, problems=warnings)
         return check(self, add_alerts, replace(report, backup=backup, failed_steps=failures))
 
     def interrupt():
@@ -142,7 +142,7 @@ def test_every_id_has_its_effect_on_status_ping_metrics_and_json(cluster, run_jo
 
     async def check_with_warning(self, run, report):
         def add(step, result):
-            return add_warnings(result, added[step]) if step in added else result
+            return add_problems(result, added[step]) if step in added else result
 
         async def add_to_check(task):
             result = await run(task)
@@ -154,7 +154,7 @@ def test_every_id_has_its_effect_on_status_ping_metrics_and_json(cluster, run_jo
 
     def check_alone(*arguments, **options):
         task = check_task(*arguments, **options)
-        return BlockingTask(lambda: add_warnings(task.run(), *added.values()))
+        return BlockingTask(lambda: add_problems(task.run(), *added.values()))
 
     monkeypatch.setattr(upkeep.Upkeep, "_check", check_with_warning)
     monkeypatch.setattr("dcos_etcd._commands.check.check_task", check_alone)
@@ -195,7 +195,7 @@ def test_a_warning_needs_an_id_of_the_table():
 
 def test_all_lists_of_warnings_come_from_the_stored_problems():
     note, named = make_problem("store", "advice"), make_problem("keys-deleted", "deleted")
-    backup = replace(REPORTS["backup"], _problems=(note, named))
+    backup = replace(REPORTS["backup"], problems=(note, named))
     document = backup.to_dict()
 
     assert (backup.warnings, backup.named_warnings, backup.notes) == (("advice", "deleted"), (named,), (note,))

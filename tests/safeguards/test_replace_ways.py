@@ -121,7 +121,10 @@ def test_each_risk_needs_its_code_and_must_be_in_the_plan(site):
     harmless = site.plan_replacement()
 
     def add_risk(send):
-        greeting, risk = send(), dcos_etcd.RecoveryRisk(code="stop-hook", message="a hook may remove the member")
+        greeting, risk = (
+            send(),
+            dcos_etcd.Problem(id="stop-hook", severity="risk", message="a hook may remove the member"),
+        )
         return replace(greeting, hosted=replace(greeting.hosted, risks=(risk,)))
 
     with intercept("hello", add_risk):

@@ -35,6 +35,7 @@ from dcos_etcd.models import (
     MemberList,
     NearbyChanges,
     PrefixStats,
+    Problem,
     PruneDecision,
     PruneReport,
     PutBackConflict,
@@ -43,7 +44,6 @@ from dcos_etcd.models import (
     RecordedRevisionRange,
     RecoveryReport,
     ReplacementReport,
-    RepositoryAlarm,
     RepositoryCheck,
     RepositoryVerification,
     RestoreReport,
@@ -58,6 +58,7 @@ from dcos_etcd.models import (
     VerifyReport,
 )
 from dcos_etcd.models._convert import build_model
+from dcos_etcd.models._problems import make_problem
 from support import sample_reports
 from support.sample_reports import copy_with_fields
 
@@ -141,7 +142,7 @@ PUT_BACK = PutBackReport(
     transactions=1,
     conflicts=(PutBackConflict(key=HOSTILE[0], action="update", planned=7, found=91),),
     unanswered=(UnansweredWrites(endpoint="http://127.0.0.1:2379", creates=1),),
-    warnings=("6 keys had a lease in the snapshot",),
+    problems=(make_problem("leases-changed", "6 keys had a lease in the snapshot"),),
 )
 
 INSPECTION = build_model(
@@ -240,15 +241,13 @@ REPORTS: dict[str, Any] = {
         step=10,
         counts=(ChangeCounts(start=38, created=0, changed=0, deleted=8),),
         compact_revision=0,
-        gaps=(),
-        damaged=(),
-        warnings=(),
+        problems=(),
     ),
     "revert": RevertReport(
         complete=False,
         done=(),
         left=(RevertStep(key=b"/<b>\x1b", action="conflict", detail="changed <again>"),),
-        warnings=(),
+        problems=(),
         revisions=(5, 7),
         nearby=(NearbyChanges(first_revision=4, last_revision=4, summary="/<b> changed", keys=(b"/<b>",)),),
     ),
@@ -269,7 +268,7 @@ REPORTS: dict[str, Any] = {
         changes=("keep only the keys below <b>",),
         salvage=None,
         dry_run=False,
-        warnings=(),
+        problems=(),
     ),
     "defrag": DefragReport(
         members=(
@@ -290,7 +289,7 @@ REPORTS: dict[str, Any] = {
         largest_prefixes=(("/<b>\x1b/", 7000),),
         advice="delete keys",
         dry_run=False,
-        warnings=(),
+        problems=(),
     ),
     "copy": CopyReport(
         original="s3://backups/<b>/",
@@ -308,7 +307,7 @@ REPORTS: dict[str, Any] = {
     "drill": FAILED_DRILL,
     "check": RepositoryCheck(
         healthy=False,
-        alarms=(RepositoryAlarm(id="no-backup", message="there is no <i>good</i> backup"),),
+        problems=(Problem(id="no-backup", severity="alert", message="there is no <i>good</i> backup"),),
         backups=1,
         total_size=7000,
         newest=None,
@@ -318,7 +317,7 @@ REPORTS: dict[str, Any] = {
     "verify --all": RepositoryVerification(
         backups=(VerifiedBackup(backup=STORED_BACKUP, checked="hash", failure="a <i>bit</i> differs", corrupt=True),),
         failures=(),
-        warnings=(),
+        problems=(),
     ),
     "prune": PruneReport(
         decisions=(PruneDecision(backup=STORED_BACKUP, keep=("newest", "daily")),),

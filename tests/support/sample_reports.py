@@ -55,9 +55,10 @@ BACKUP: dict[str, Any] = {
     "skipped": [{"endpoint": "http://127.0.0.1:1", "reason": "connection refused"}],
     "manifest": MANIFEST,
     "duration_seconds": 1.25,
-    "_problems": [{"id": "store", "severity": "note", "message": "a learner sent it", "fails": False}],
+    "problems": [{"id": "store", "severity": "note", "message": "a learner sent it", "fails": False}],
     "kind": "tar.gz",
     "without_quorum": False,
+    "corrupt_member": False,
     "archive_blake3": "ab" * 32,
     "encrypted": False,
 }
@@ -73,7 +74,7 @@ VERIFY: dict[str, Any] = {
     "manifest": MANIFEST,
     "pages": 5,
     "pages_free": 1,
-    "warnings": [],
+    "problems": [],
 }
 
 RESTORE: dict[str, Any] = {
@@ -106,7 +107,7 @@ RESTORE: dict[str, Any] = {
         "write m1.etcd",
     ],
     "changes": ["go back to revision 40", "disable authentication"],
-    "warnings": [],
+    "problems": [],
 }
 
 # This report contains the largest possible id.
@@ -206,7 +207,7 @@ RECOVERY: dict[str, Any] = {
             "kept": "/var/lib/etcd/recovery-20261122T210405Z-2d5a",
         }
     ],
-    "warnings": [],
+    "problems": [],
 }
 
 
@@ -220,5 +221,5 @@ REPLACEMENT = {
     "host": "10.0.0.3",
     "member_id": "7",
     "kept": "/var/lib/etcd/recovery-20261123T015900Z-7",
-    **{name: RECOVERY[name] for name in ("cluster_id", "revision", "hash", "members", "warnings")},
+    **{name: RECOVERY[name] for name in ("cluster_id", "revision", "hash", "members", "problems")},
 }

@@ -1,7 +1,7 @@
 """Converts the arguments `at` and `revision`, which choose the data of one point in time."""
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, date, datetime, time, timedelta
 from typing import Literal, TypeAlias
 
@@ -84,19 +84,23 @@ def choose_moment(
     if at is None or is_newest(at):
         is_latest = number is None and (at is not None or revision is not None)
         return Moment(_core.LATEST if is_latest else None, number)
+    return replace(_place(name + suffix, at, only_reads=only_reads), revision=number)
+
+
+def _place(name: str, at: object, *, only_reads: bool) -> Moment:
     # If the class was defined under freezegun, `isinstance` is true for every `datetime`.
     if type(at) is TypedTime:
-        seconds, doubt = max(0, int(at.timestamp())), at.doubt
+        seconds, doubt, is_relative = max(0, int(at.timestamp())), at.doubt, at.is_relative
     elif isinstance(at, date):
-        seconds, doubt = _to_seconds(f"{name}{suffix}", at)
+        (seconds, doubt), is_relative = _to_seconds(name, at), False
     else:
-        raise _refuse_type(f"{name}{suffix}", at)
+        raise _refuse_type(name, at)
     if doubt and not only_reads:
-        raise InvalidArgumentError(f"{option(name + suffix)}: {doubt}")
+        raise InvalidArgumentError(f"{option(name)}: {doubt}")
     if doubt:
         local = datetime.fromtimestamp(seconds, UTC).astimezone()
         log.notice("call", f"a time without a zone counts as local time ({local.tzname()}): {local.isoformat()}")
-    return Moment(seconds, number, type(at) is TypedTime and at.is_relative)
+    return Moment(seconds, is_relative=is_relative)
 
 
 def _to_seconds(name: str, at: date) -> tuple[int, str | None]:

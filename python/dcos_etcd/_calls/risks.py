@@ -25,6 +25,10 @@ def read_accepted(accept: str | Iterable[str]) -> list[str]:
     return codes
 
 
+def list_risk_codes() -> list[str]:
+    return [code for code, (kind, _) in _core.problem_table().items() if kind == "risk"]
+
+
 def accept_option(*codes: str) -> str:
     """Return the flags or the argument that accept these risks."""
     unique = list(dict.fromkeys(codes))

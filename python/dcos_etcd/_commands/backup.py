@@ -464,7 +464,7 @@ def _judge_file(report: BackupReport, accepted: Sequence[str]) -> BackupReport:
         ("data-doubtful", "has the alarm CORRUPT") if report.corrupt_member else ("no-quorum", "had no quorum")
     )
     if report.without_quorum and code not in accepted:
-        doubt = f"its member {cause}, so the data may be old or wrong. If this is intended, add {accept_option(code)}"
+        doubt = f"its member {cause}, so it may be old or wrong. A script that expects this needs {accept_option(code)}"
         failures.append(FailedStep(step="backup", message=doubt))
     if error := report.include_error:
         failures.append(FailedStep(step="include", message=error))

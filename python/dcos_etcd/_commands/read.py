@@ -57,7 +57,7 @@ def open(  # noqa: A001 - like `gzip.open`
             newest data, with the recorded changes.
         at: If `path` is a repository, read the keys as they were at this time. Without recorded changes
             (`Repository.record`), open the newest backup that started at this time or earlier. The name of a
-            backup chooses it alone. `help(dcos_etcd)` lists the other forms. Outside UTC, a time needs a zone. A
+            backup chooses it alone. `help(dcos_etcd)` lists the other forms. A
             `StoredHistory.name` chooses that history, alone or with `revision`.
         revision: Read the keys at this revision. In a repository, this can be any revision that
             `Repository.record` has recorded, also between two backups.

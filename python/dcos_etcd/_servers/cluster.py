@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Self
 from dcos_etcd._base import clock
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import Duration, to_seconds
+from dcos_etcd._calls.risks import list_risk_codes
 from dcos_etcd._calls.signatures import check_arguments
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._commands.put_back import put_back
@@ -529,7 +530,11 @@ class Cluster:
         self._revoke_leases()
         with snapshot_path(snapshot) as path:
             for _ in range(RESET_ATTEMPTS):
-                if not put_back(path, prefix="", delete_extra=True, force=True, **self.access).conflicts:
+                # The keys of a test cluster are there to be replaced.
+                report = put_back(
+                    path, prefix="", delete_extra=True, force=True, accept=list_risk_codes(), **self.access
+                )
+                if not report.conflicts:
                     return
         raise RuntimeError("another client writes to the cluster while it is reset")
 

@@ -149,7 +149,7 @@ mod tests {
             ..RewriteOptions::default()
         };
 
-        assert_eq!(token(rewrite), "-abc-e6945f2fe4542d08");
+        assert_eq!(token(&rewrite), "-abc-e6945f2fe4542d08");
     }
 
     #[test]
@@ -167,6 +167,6 @@ mod tests {
             ..one.clone()
         };
 
-        assert_eq!(token(one), token(other));
+        assert_eq!(token(&one), token(&other));
     }
 }

@@ -15,6 +15,7 @@ use super::search::Search;
 use super::*;
 use crate::base::clock::now_seconds;
 use crate::base::progress::NoProgress;
+use crate::base::risk::Accepted;
 use crate::commands::list::{ListOptions, Listing};
 use crate::commands::restore::{NoMoveHooks, OldDirPolicy, RestoreOptions, RestoreReport, RewriteOptions};
 use crate::repository::changes::ChangeFileName;
@@ -155,6 +156,7 @@ fn restore(repository: &Path, seconds: Option<u64>, revision: Option<i64>) -> Re
     let options = RestoreOptions {
         rewrite: RewriteOptions { revision, ..RewriteOptions::default() },
         dry_run: true,
+        accepted: Accepted::parse(["other-data".to_owned()]).unwrap(),
         ..RestoreOptions::new(dir.path().join("data"), create_single_member_config())
     };
     let options = RestoreOptions { at: seconds.map(|seconds| START + seconds), ..options };
@@ -165,8 +167,10 @@ fn restore(repository: &Path, seconds: Option<u64>, revision: Option<i64>) -> Re
 /// older.
 fn restore_time(repository: &Path, seconds: u64) -> (i64, Option<String>) {
     let report = restore(repository, Some(seconds), None).unwrap();
-    let warning =
-        report.warnings.iter().find_map(|warning| warning.message.strip_prefix("the data is that of 2020-12-14T"));
+    let warning = report
+        .warnings
+        .iter()
+        .find_map(|warning| Some(warning.message.split_once("the data is that of 2020-12-14T")?.1));
     (report.revision, warning.map(|warning| warning.split_once('Z').unwrap().0.to_owned()))
 }
 

@@ -49,9 +49,13 @@ impl Health<'_> {
         }
         // Two clusters can also use the same names.
         let stored = self.stored(backup);
-        let previous = (0..backup).rfind(|other| self.stored(*other).series == stored.series);
-        let previous = previous.filter(|other| stored.size.max(self.stored(*other).size) <= MAX_SMALL_LEN);
-        found.strangers.extend(previous.filter(|other| self.members_differ(backup, *other) == Some(true)));
+        let earlier = (0..backup).rev().filter(|other| self.stored(*other).series == stored.series);
+        let mut small = earlier.take_while(|other| stored.size.max(self.stored(*other).size) <= MAX_SMALL_LEN);
+        if let Some(previous) = small.next().filter(|other| self.members_differ(backup, *other) == Some(true)) {
+            // A cluster that was replaced does not come back.
+            let take_turns = small.next().is_some_and(|other| self.members_differ(backup, other) == Some(false));
+            if take_turns { &mut found.rivals } else { &mut found.strangers }.push(previous);
+        }
         found
     }
 

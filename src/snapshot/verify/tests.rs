@@ -313,7 +313,7 @@ fn warns_about_alarms_auth_leases_and_downgrades() {
 
     for word in [
         "alarm NOSPACE of member 5",
-        "The members had different data",
+        "with the alarm CORRUPT, so its data may be wrong",
         "authentication",
         "1 live keys",
         "1 key versions",

@@ -149,7 +149,8 @@ def test_a_risk_is_raised_until_it_is_accepted(archive, tmp_path):
     assert isinstance(raised.value, ValueError)
     assert (type(risk), risk.code, (tmp_path / "data").exists()) == (dcos_etcd.Risk, "prefix-unmatched", False)
     report = dcos_etcd.restore(archive, accept=[risk.code], **options)
-    assert report.bumped_revision == report.revision + 1000000000
+    assert report.bumped_revision > report.revision + 1000000000
+    assert [problem.id for problem in report.problems] == [risk.code]
 
 
 def test_errors_have_their_classes_and_attributes(access, archive):
@@ -222,7 +223,7 @@ def test_the_time_zone_is_followed(access, tmp_path, monkeypatch):
     monkeypatch.setenv("TZ", "EAST-5")
 
     with pytest.raises(dcos_etcd.InvalidArgumentError, match=r"has no time zone.*\+05:00 for the local time"):
-        dcos_etcd.open(tmp_path, at=soon)
+        dcos_etcd.export(tmp_path, tmp_path / "a.db", at=soon)
 
 
 def test_a_dropped_result_is_freed(tmp_path):

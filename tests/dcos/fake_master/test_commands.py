@@ -59,14 +59,22 @@ def test_restore_and_diagnostic_need_only_the_root_flag(machine: FakeMaster, arc
     assert "using --masters" in result.stderr
 
     result = call_main(
-        "restore", archive, "--root", machine.root, "--masters", "127.93.0.1", "--prefix=key", "--disable-auth=true"
+        "restore",
+        archive,
+        "--root",
+        machine.root,
+        "--masters",
+        "127.93.0.1",
+        "--prefix=key",
+        "--disable-auth=true",
+        "--bump-revision=100000000000000",
     )
     assert result.returncode == 0, result.stderr
     changed = [line.split(maxsplit=1)[1] for line in result.stdout.splitlines() if line.startswith("changed:")]
     assert changed == [
         'keep keys that begin with "key" (dropped versions: 0)',
         "disable authentication (it was not enabled)",
-        "raise the revision to 1000000002, and mark everything up to it as compacted",
+        "raise the revision to 100000000000002, and mark everything up to it as compacted",
     ]
     report = json.loads(
         call_main("restore", archive, "--root", machine.root, "--masters", "127.93.0.1", "-w", "json").stdout

@@ -127,7 +127,7 @@ def test_no_warning_if_the_leader_is_used(
     monkeypatch.setattr(_local_master, "LEADER", "localhost")
     connect(cluster).raise_alarm("CORRUPT")
 
-    report = dcos.backup(tmp_path / "etcd.tar.gz", root=machine.root, **LONG_TIMEOUTS)
+    report = dcos.backup(tmp_path / "etcd.tar.gz", root=machine.root, accept="data-doubtful", **LONG_TIMEOUTS)
 
     assert report.endpoint.startswith("http://localhost:")
     assert [skipped.endpoint for skipped in report.skipped] == [cluster.endpoints[0]]

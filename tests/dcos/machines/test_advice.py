@@ -283,6 +283,7 @@ SAME_AS_ON_OTHER_CLUSTERS = {
     "facts-incomplete",
     "key-space-denied",
     "key-space-not-compared",
+    "learner-not-compared",
     "linearizable-read-failed",
     "member-is-learner",
     "member-list-mismatch",

@@ -1,7 +1,7 @@
 """Fails a diagnosis that can't show that the members have the right keys.
 
-The repairs share the rules of the diagnosis, and must go on despite these findings. So only the last step of a diagnosis
-makes them critical.
+The repairs share the rules of the diagnosis, and must go on despite these findings. So only the last step of a
+diagnosis makes them critical.
 """
 
 from collections.abc import Collection, Iterable

@@ -26,7 +26,7 @@ def add_data_flags(parser: argparse.ArgumentParser) -> None:
         "--bump-revision",
         metavar="N",
         type=shared.parse_uint,
-        help="raise the revision by N, so that clients notice the restore (default 1000000000; 0 for an exact copy)",
+        help="raise the revision by N, so that clients notice the restore (default: a billion or more; 0: exact copy)",
     )
     accept_always_on(parser, "--mark-compacted")
     add_change_flags(parser)
