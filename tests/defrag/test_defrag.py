@@ -10,6 +10,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
+from datetime import timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -231,6 +232,20 @@ def test_a_compaction_waits_for_the_recorder(start, tmp_path):
     # A long pause of the recorder leaves a gap in the times, but none in the revisions.
     lost = [gap.revisions for gap in dcos_etcd.Repository(repository).list().gaps if gap.revisions]
     assert (done.returncode, lost) == (0, [])
+
+
+def test_a_compaction_leaves_no_gap_for_a_recorder_that_has_stopped(start, tmp_path, monkeypatch):
+    cluster, repository = start(), tmp_path / "repo"
+    with record(repository, cluster.endpoints) as recorder:
+        recorder.wait_for(write_versions(cluster, 1))
+        wait_until(lambda: dcos_etcd.Repository(repository).list().changes_saved_until)
+    revision = write_versions(cluster, 2)
+    monkeypatch.setattr("dcos_etcd._cluster.defrag.recorder._MAX_SILENCE", timedelta(0))
+
+    with pytest.raises(dcos_etcd.DefragError, match="has stopped, and has saved only revision 2 of 4"):
+        dcos_etcd.defrag(compact=True, repository=repository, **cluster.access | PATIENT)
+
+    assert connect(cluster).read_keys(revision - 1)
 
 
 def test_revisions_from_before_a_restore_do_not_count_as_saved(start, tmp_path):

@@ -126,6 +126,7 @@ def test_a_user_who_may_not_compare_the_keys_fails(etcd_cluster: ClusterFactory,
     assert verdict in (tmp_path / "report.html").read_text()
     assert (document["healthy"], document["keys_compared"]) == (False, False)
     assert call_main("diagnostic", *flags, "--user=root:password").returncode == 0
+    assert call_main("diagnostic", *flags, "--accept=key-space-denied").returncode == 0
     for more in ([], ["--compact"]):
         refusal = call_main("defrag", "--dry-run", *more, *flags).stderr
         assert "a defragmentation needs a user with the role root" in refusal

@@ -196,7 +196,8 @@ def test_the_only_member_that_has_started_empty_says_so(new_site):
     member.machine.run("systemctl", "reset-failed", member.unit)
     member.systemctl("start", member.unit)
 
-    assert [one["id"] for one in diagnose(member)] == ["started-empty"]
+    assert [(one["id"], one["severity"]) for one in diagnose(member)] == [("started-empty", "critical")]
+    assert member.machine.run("dcos-etcdctl", "diagnostic", "--accept=started-empty").returncode == 0
 
 
 @pytest.mark.slow

@@ -46,7 +46,7 @@ def owners(directory):
 def test_etcd_runs_with_the_new_and_the_kept_data_of_a_volume(archive, etcd_cluster):
     cluster = etcd_cluster(1, extra_args=QUICK_START)
     [member] = cluster.members
-    options = {**member.restore_arguments, "initial_cluster_token": None}
+    options = {**member.restore_arguments, "initial_cluster_token": None, "accept": "other-cluster"}
     with mount_volume(member.data_dir) as volume:
         try:
             cluster.start()
@@ -254,7 +254,7 @@ def test_data_of_a_recovery_is_kept_and_counts_for_the_bump(archive, volume, ser
     data_dir = volume if is_volume else volume / "plain"
     shutil.copytree(served, data_dir / "member")
     side = data_dir / "recovery-1"
-    dcos_etcd.restore(archive, data_dir=side)
+    dcos_etcd.restore(archive, data_dir=side, bump_revision=0)
     _core.place_member(str(data_dir), side.name, _core.member_inode(str(side)))
     before = read_tree(side)
 

@@ -15,9 +15,9 @@ SKIP = re.compile(r"^skipped \S+: (.*)", re.MULTILINE)
 """A line of `src/base/skip.rs`. Rust's harness counts such a test as passed."""
 
 
-def run_cargo(*arguments):
+def run_cargo(*arguments, **more):
     # The build needs the protoc of this Python's environment.
-    variables = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
+    variables = os.environ | more | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
     command = ["cargo", "test", "--workspace", "--quiet", *arguments]
     return subprocess.check_output(command, cwd=ROOT, env=variables, text=True)
 
@@ -46,6 +46,15 @@ def test_rust(program, package, name):
     assert (done.returncode, "1 passed" in done.stdout) == (0, True), done.stdout + done.stderr
     if skipped := SKIP.search(done.stdout):
         pytest.skip(skipped[1])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("first", range(0, 20, 5))
+def test_more_simulated_repositories(first):
+    seeds = f"{first}..{first + 5}"
+    arguments = ["--test=repository", "--", "--include-ignored", "--skip=prune_of_a_copy", "--test-threads=1"]
+
+    assert "test result: ok" in run_cargo(*arguments, DCOS_ETCD_TEST_SEEDS=seeds)
 
 
 @pytest.mark.slow

@@ -92,8 +92,9 @@ def test_a_restore_stops_before_it_gives_the_original_the_data_of_a_clone(site, 
     assert site.seed in done.stderr
     assert restore(site.seed, site.cluster, "--dry-run").returncode == 0
     assert restore(site.path, site.cluster, "--dry-run", "--accept=second-cluster").returncode == 0
-    # The clone may be the same cluster after a move.
-    assert restore(site.path, clone).returncode == 0
+    # The clone may be the same cluster after a move. Only the user knows.
+    assert "[second-cluster]" in restore(site.path, clone).stderr
+    assert restore(site.path, clone, "--accept=second-cluster").returncode == 0
 
 
 def test_the_recorder_of_the_old_cluster_stops_after_a_handover(site, clone):

@@ -83,7 +83,10 @@ def test_a_wrong_key_fails_the_drill_but_does_not_condemn_the_backup(single, tmp
     assert (wrong.returncode, "has another secret" in wrong.stdout) == (1, True)
     assert repository.list().drills == ()
     without = call_main("drill", path, "--members=1")
-    assert (without.returncode, "but it is unproven that 1 value" in without.stdout) == (0, True)
+    assert (without.returncode, "--accept unproven" in without.stdout) == (1, True), without.stdout
+    assert repository.list().drills == ()
+    accepted = call_main("drill", path, "--members=1", "--accept=unproven")
+    assert (accepted.returncode, "but it is unproven that 1 value" in accepted.stdout) == (0, True)
 
 
 def test_list_and_check_show_an_unproven_drill_until_one_has_the_key(single, tmp_path):
@@ -96,7 +99,7 @@ def test_list_and_check_show_an_unproven_drill_until_one_has_the_key(single, tmp
         check = repository.check(max_age=3600, max_drill_age=3600)
         return check.ok, check.last_drill.unproven, check.not_checked, "unproven" in str(repository.list())
 
-    assert drill() == (True, "that 1 value encrypted at rest can be read", ("decryption",), True)
+    assert drill(accept="unproven") == (True, "that 1 value encrypted at rest can be read", ("decryption",), True)
     assert "values encrypted at rest" in str(repository.check())
     wait_for_next_second()
     assert drill(encryption_config=write_config(tmp_path / "config", key=OLD)) == (True, None, (), False)
@@ -121,7 +124,7 @@ def test_only_a_kms_that_cannot_be_asked_leaves_values_unproven(tmp_path, state,
             plugin.kill()
         config = write_config(tmp_path / "config", key=OLD) if state == "absent" else plugin.config()
 
-        result = dcos_etcd.drill(path, members=1, encryption_config=config)
+        result = dcos_etcd.drill(path, members=1, encryption_config=config, accept="unproven")
 
     assert (result.ok, result.decrypted, bool(result.unproven)) == outcome
 

@@ -10,6 +10,8 @@ from safeguards.sites import fails, find_side, outvote
 from support.etcd.gateway import connect
 from support.faults.agent_calls import before, failing, intercept, kill_at
 
+NOT_RAISED = "revision-not-raised"
+
 
 def write(site):
     """Returns the revision of a new write."""
@@ -100,10 +102,9 @@ def test_a_recovery_that_first_serves_during_its_undo_gets_the_raise(single):
 def test_the_old_data_serves_as_it_was_if_the_raise_fails(single, call):
     recovery = single.plan().apply()
 
-    with failing(call):
-        [warning] = single.plan_undo().apply().warnings
+    with failing(call), fails(f"could not be raised: a: {call} has failed.*revision-not-raised", "undone"):
+        single.plan_undo().apply()
 
-    assert f"could not be raised: a: {call} has failed" in warning
     assert single.read() == ["live"]
     assert write(single) < recovery.new_revision
     single.plan_undo().apply()
@@ -121,7 +122,7 @@ def test_the_old_data_serves_as_it_was_if_the_raised_data_does_not_start(single)
         return send()
 
     with intercept("start", fail_once):
-        [warning] = single.plan_undo().apply().warnings
+        [warning] = single.plan_undo().apply(accept=NOT_RAISED).warnings
 
     assert "could not be raised: the new cluster did not start" in warning
     assert single.read() == ["live"]
@@ -156,7 +157,7 @@ def test_unusable_old_data_is_put_back_as_it_was(single, damage):
         shutil.rmtree(member.data_dir / "member")
     single.plan().apply()
 
-    assert f"could not be raised: {damage}" in " ".join(single.plan_undo().apply().warnings)
+    assert f"could not be raised: {damage}" in " ".join(single.plan_undo().apply(accept=NOT_RAISED).warnings)
 
     assert not member.running
 
@@ -167,7 +168,7 @@ def test_no_side_of_a_fork_is_chosen(site):
     site.plan().apply()
     old = [find_side(member).stat().st_ino for member in site.members]
 
-    assert "has writes that" in " ".join(site.plan_undo().apply().warnings)
+    assert "has writes that" in " ".join(site.plan_undo().apply(accept=NOT_RAISED).warnings)
 
     assert [(member.data_dir / "member").stat().st_ino for member in site.members] == old
 
@@ -176,7 +177,7 @@ def test_no_raise_without_a_quorum_of_the_old_cluster(site):
     site.cluster.stop()
     site.plan(containers=["a"], without=[member.name for member in site.members[1:]]).apply()
 
-    report = dcos_etcd.plan_undo(containers=["a"]).apply()
+    report = dcos_etcd.plan_undo(containers=["a"]).apply(accept=NOT_RAISED)
 
     assert "are a quorum of the old cluster, and may have later writes" in " ".join(report.warnings)
     site.start(*site.members)

@@ -179,7 +179,7 @@ def test_each_field_of_a_survey_is_compared_or_has_a_reason(single):
 
 def test_each_risk_needs_its_own_code(single):
     plan = single.plan(prefix=["key", "other"])
-    assert list_risks(plan) == ["prefix-unmatched", "keys-dropped"]
+    assert list_risks(plan) == ["keys-dropped", "prefix-unmatched"]
 
     for accepted in ([], ["keys-dropped"]):
         with single.refuses("prefix-unmatched", dcos_etcd.RiskError):

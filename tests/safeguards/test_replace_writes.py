@@ -11,6 +11,7 @@ import pytest
 
 import dcos_etcd
 from dcos_etcd._cluster.replace.run import _MAX_MISMATCHES
+from dcos_etcd.models._problems import join_problems
 from safeguards.sites import fails, fork, put_at
 from support.command_line import call_main
 from support.etcd.gateway import GatewayError, connect, encode_base64, open_connection
@@ -105,7 +106,7 @@ def test_a_loss_that_grows_is_described_once(site):
     plan = site.plan_replacement(host="c", drop_writes=True)
     put_at(site, site.members[2], "after the plan")
 
-    warnings = {*plan.warnings, *plan.apply().warnings}
+    warnings = [problem.message for problem in join_problems(plan.problems, plan.apply().problems)]
 
     assert sum("writes that only m3 has" in warning for warning in warnings) == 1
     assert any("between the plan and its stop" in warning for warning in warnings)

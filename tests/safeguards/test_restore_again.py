@@ -58,6 +58,25 @@ def test_a_second_restore_onto_an_empty_disk_repeats_no_revision(scene):
     assert BILLION < revisions[0] < revisions[1] < revisions[2] < 10**14
 
 
+@pytest.mark.parametrize(
+    ("key", "risks"),
+    [
+        ("/calico/resources/v3/projectcalico.org/ippools/calico", []),
+        ("/calico/resources/v3/projectcalico.org/workloadendpoints/default/app", ["other-cluster"]),
+    ],
+    ids=["new", "in use"],
+)
+def test_only_a_new_master_gets_the_data_of_other_masters_without_a_flag(etcd_cluster, production, key, risks):
+    master = Scene(etcd_cluster, production.directory.parent)
+    master.cluster.etcdctl("del", "--from-key", "")
+    master.cluster.etcdctl("compact", str(master.put(key, "{}")), "--physical")
+    master.cluster.stop()
+
+    done = master.restore(path=production.save())
+
+    assert (list_risks(done), done.returncode) == (risks, len(risks)), done.stderr
+
+
 def test_corrected_flags_after_etcd_has_started_alone(scene):
     scene.save()
     scene.restore_all()

@@ -57,7 +57,8 @@ def test_with_documented_flags(scene, flags):
 
     scene.restore_all(*flags.split())
 
-    assert (scene.read_owner(), connect(scene.cluster).read_revision()) == ("alice", BILLION + 2)
+    assert scene.read_owner() == "alice"
+    assert connect(scene.cluster).read_revision() > BILLION
 
 
 def test_again_before_the_start_even_from_an_older_backup(scene, tmp_path):
@@ -81,13 +82,12 @@ def test_again_after_a_start_without_writes(scene):
 
 def test_a_repository_after_an_earlier_restore(scene):
     for owner in ("alice", "bob"):
-        scene.put("/app/owner", owner)
+        seen = scene.put("/app/owner", owner)
         wait_for_next_second()
         scene.save(f"{scene.repository}/")
         scene.restore_all(path=scene.repository)
         assert scene.read_owner() == owner
-
-    assert connect(scene.cluster).read_revision() == 2 * BILLION + 4
+        assert connect(scene.cluster).read_revision() >= seen + BILLION
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,6 @@
 """A restore repeats no revision that clients have seen, and members with different data form no cluster."""
 
+import json
 import re
 import subprocess
 from pathlib import Path
@@ -15,6 +16,14 @@ from support.etcd.gateway import connect
 from support.etcd.releases import each_line
 from support.paths import ROOT
 from support.waiting import wait_for_next_second, wait_until
+
+ABOVE_CLOCK = 90_000 * BILLION
+"""A bump that the floor from the clock does not hide."""
+
+
+def read_new_revision(done):
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout)["bumped_revision"]
 
 
 def find_bump(done):
@@ -41,7 +50,7 @@ def test_a_connected_watcher_notices_a_plain_restore(etcd_cluster, tmp_path):
             scene.restore_all()
             assert scene.read_owner() == "alice"
 
-            assert scene.put("/app/owner", "first-write") == BILLION + 3
+            assert scene.put("/app/owner", "first-write") > BILLION
             wait_until(lambda: re.search("first-write|compacted", log.read_text()))
         finally:
             watcher.kill()
@@ -54,15 +63,16 @@ def test_python_and_export_raise_the_revision_too(tmp_path):
     exported = dcos_etcd.export(tmp_path / "made.db", tmp_path / "new.db")
     exact = dcos_etcd.export(tmp_path / "made.db", tmp_path / "exact.db", bump_revision=0)
 
-    assert (restored.bumped_revision, exact.bumped_revision) == (BILLION + 3, None)
+    assert BILLION < restored.bumped_revision < 10**14
+    assert exact.bumped_revision is None
     with dcos_etcd.open(exported) as raised, dcos_etcd.open(exact) as copy:
         assert (raised.revision, raised.compact_revision) == (BILLION + 3, BILLION + 3)
         assert (copy.revision, copy.at_revision(2)["/a"].value) == (3, b"1")
 
 
 @pytest.mark.parametrize("flags", [(), ("--dry-run",), ("--discard-old",)])
-def test_a_second_restore_needs_the_value_that_it_names(etcd_cluster, tmp_path, flags):
-    scene = Scene(etcd_cluster, tmp_path)
+def test_a_second_restore_of_several_members_needs_the_value_that_it_names(etcd_cluster, tmp_path, flags):
+    scene = Scene(etcd_cluster, tmp_path, 2)
     scene.save()
     scene.restore_all()
     scene.cluster.start()
@@ -100,25 +110,25 @@ def test_the_guide_goes_back_to_the_old_data_with_a_higher_revision(etcd_cluster
 def test_data_beside_the_directory_counts(etcd_cluster, tmp_path, name):
     scene = Scene(etcd_cluster, tmp_path)
     scene.save()
-    scene.restore_all()
+    scene.restore_all(f"--bump-revision={ABOVE_CLOCK}")
     scene.cluster.start()
-    scene.put("/app/owner", "bob")
+    seen = scene.put("/app/owner", "bob")
     scene.cluster.stop()
     data_dir = scene.members[0].data_dir
     data_dir.rename(Path(name.format(data_dir)).resolve())
 
-    assert find_bump(scene.restore()) == 2 * BILLION
+    assert read_new_revision(scene.restore("--json")) > seen
 
 
 def test_the_kept_data_of_an_earlier_restore_counts(etcd_cluster, tmp_path):
     scene = Scene(etcd_cluster, tmp_path)
     scene.save()
-    scene.restore_all(f"--bump-revision={3 * BILLION}")
+    scene.restore_all(f"--bump-revision={ABOVE_CLOCK}")
     scene.cluster.start()
-    scene.put("/app/owner", "bob")
-    scene.restore_all(f"--bump-revision={4 * BILLION}")
+    seen = scene.put("/app/owner", "bob")
+    scene.restore_all("--bump-revision=0")
 
-    assert find_bump(scene.restore()) == 4 * BILLION
+    assert read_new_revision(scene.restore("--json")) > seen
 
 
 @each_line
@@ -136,24 +146,27 @@ def test_writes_that_are_only_in_the_wal_count(etcd_cluster, tmp_path):
     assert scene.restore("--bump-revision=6").returncode == 0
 
 
-@pytest.mark.parametrize("command", ["restore", "export"])
-def test_the_repository_shows_an_earlier_restore_to_an_empty_disk(etcd_cluster, tmp_path, command):
+def test_the_repository_shows_an_earlier_restore_to_an_empty_disk(etcd_cluster, tmp_path):
     scene = Scene(etcd_cluster, tmp_path)
     first = scene.save(f"{scene.repository}/")
     for number in range(5):
         scene.put("/app/count", str(number))
     wait_for_next_second()
     second = scene.save(f"{scene.repository}/")
-    scene.restore_all(path=first)
+    scene.restore_all(f"--bump-revision={ABOVE_CLOCK}", path=first)
     scene.cluster.start()
     wait_for_next_second()
     scene.save(f"{scene.repository}/")
-    target = ["--data-dir", tmp_path / "new"] if command == "restore" else [tmp_path / "new"]
 
-    # The second backup would reach a higher revision than the repository has, but the cluster may have gone on.
-    assert [find_bump(call_main(command, path, *target)) for path in (first, second)] == [2 * BILLION] * 2
-    assert not (tmp_path / "new").exists()
-    assert call_main(command, first, *target, "--bump-revision=0").returncode == 0
+    # The cluster may have gone on after its last backup.
+    for path in (first, second):
+        restore = ["restore", path, "--data-dir", tmp_path / "new", "--json"]
+        export = ["export", path, tmp_path / "new", "--json"]
+        assert find_bump(call_main(*restore, "--name=m1", f"--initial-cluster={THREE}")) == ABOVE_CLOCK + BILLION
+        assert not (tmp_path / "new").exists()
+        for command in (restore, export):
+            assert read_new_revision(call_main(*command, "--dry-run")) > ABOVE_CLOCK + BILLION
+            assert read_new_revision(call_main(*command, "--dry-run", "--bump-revision=0")) is None
 
 
 @pytest.mark.parametrize("token", [None, "etcd-cluster-1"])
@@ -168,18 +181,3 @@ def test_only_the_same_data_gives_the_same_cluster_id(tmp_path, token):
     others = [plan("tuesday"), plan("monday", prefix="/owner"), plan("monday", bump_revision=0)]
     assert plan("monday") == plan("monday", "m2") == plan("monday", bump_revision=BILLION, mark_compacted=True)
     assert len({plan("monday"), *others}) == 4
-
-
-def test_an_exact_copy_does_not_get_the_id_of_a_cluster_with_later_writes(etcd_cluster, tmp_path):
-    scene = Scene(etcd_cluster, tmp_path, 2)
-    scene.save()
-    scene.restore_all("--bump-revision=0")
-    scene.cluster.start()
-    scene.put("/app/owner", "bob")
-    scene.cluster.stop()
-
-    done = scene.restore("--bump-revision=0")
-
-    assert (done.returncode, "would join with its other data" in done.stderr) == (2, True)
-    scene.restore_all("--bump-revision=0", "--initial-cluster-token=second")
-    assert scene.read_owner() == "alice"

@@ -42,11 +42,12 @@ def test_a_member_does_not_leave_its_peers(snapshot, m2, flags):
     assert inspect(m2).name == "m2"
 
 
-def test_data_that_was_moved_aside_shows_the_peers(snapshot, m2):
+def test_data_that_was_moved_aside_shows_the_peers(archive, tmp_path):
+    m2 = dcos_etcd.restore(archive, data_dir=tmp_path / "lib/m2", name="m2", initial_cluster=THREE).data_dir
     m2.rename(f"{m2}.bak")
 
-    assert list_risks(call_main("restore", snapshot, "--data-dir", m2)) == ["leaves-peers"]
-    assert list_risks(call_main("restore", snapshot, "--data-dir", m2.with_name("scratch"))) == []
+    assert list_risks(call_main("restore", archive, "--data-dir", m2)) == ["leaves-peers"]
+    assert list_risks(call_main("restore", archive, "--data-dir", m2.with_name("scratch"))) == []
 
 
 def test_the_parent_of_a_member_is_not_replaced(snapshot, m2):

@@ -206,6 +206,12 @@ def test_no_risk_stops_a_recovery_after_its_plan_was_accepted(single, tmp_path):
     assert single.read() == ["live"]
 
 
+def test_a_reader_warns_of_the_backup_of_a_corrupt_member(single, tmp_path):
+    done = call_main("get", corrupt_member(single, tmp_path).path, "key")
+
+    assert (done.returncode, "[data-doubtful]" in done.stderr) == (0, True), done.stderr
+
+
 @pytest.mark.parametrize("command", ["verify", "drill"])
 def test_the_backup_of_a_corrupt_member_passes_no_test(single, tmp_path, command):
     done = call_main(command, corrupt_member(single, tmp_path).path, *["--members=1"] * (command == "drill"))

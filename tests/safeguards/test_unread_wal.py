@@ -67,7 +67,7 @@ def test_a_wal_that_is_corrupt_before_its_last_write_is_a_risk(crashed, data_dir
 
     done = write(command, data_dir, tmp_path / "new.db")
 
-    assert (list_risks(done), (tmp_path / "new.db").exists()) == (["wal-unread"], False)
+    assert (list_risks(done), (tmp_path / "new.db").exists()) == (["data-doubtful"], False)
     assert follow_hint(done).returncode == 0
 
 

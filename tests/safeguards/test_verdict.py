@@ -92,12 +92,14 @@ def test_a_plain_recorder_reports_a_wipe(cluster, wiped, caplog):
         wait_until(lambda: "[cluster-reset]" in caplog.text)
 
 
-def test_without_a_quorum_a_repository_fails_but_a_safety_copy_does_not(tmp_path):
+def test_without_a_quorum_a_backup_is_saved_but_fails(tmp_path):
     with Cluster(2) as cluster:
         cluster.members[1].stop()
         access = {"endpoints": cluster.endpoints[0], "command_timeout": 1}
 
-        assert dcos_etcd.backup(tmp_path / "copy.tar.zst", **access).without_quorum
+        with pytest.raises(dcos_etcd.JobError, match="the data is saved, but its member had no quorum"):
+            dcos_etcd.backup(tmp_path / "copy.tar.zst", **access)
+        assert dcos_etcd.backup(tmp_path / "accepted.tar.zst", accept="no-quorum", **access).without_quorum
         with pytest.raises(dcos_etcd.JobError, match="it is saved, but its member had no quorum"):
             dcos_etcd.backup(f"{tmp_path}/backups/", **access)
 

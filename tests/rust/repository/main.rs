@@ -35,7 +35,8 @@ use crate::product::{KeepRules, Product, Query};
 use crate::trial::Trial;
 use crate::world::{World, Writers, random_rewrite};
 
-const DEFAULT_SEEDS: Range<u64> = 0..20;
+/// `test_cargo.py` has a slow test with more.
+const DEFAULT_SEEDS: Range<u64> = 1..6;
 
 /// Worlds with rare coincidences: a first change without a time, a second cluster whose files need a key, a
 /// recording that begins right after a backup of another history, a damaged merged file whose parts are left, an
@@ -132,6 +133,7 @@ fn released_files_give_no_wrong_data() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn files_of_both_kinds_give_no_wrong_data() {
     for_each_world(Writers::Upgraded, ask);
 }

@@ -210,7 +210,9 @@ def test_a_failed_step_prunes_nothing(site, copy, tmp_path):
     assert [copy.run(original=tmp_path / name) for name in ("absent", "empty")] == [["copy-failed"]] * 2
     assert copy.names() == [old.name, newest.name]
 
-    assert (copy.run("--drill"), copy.names()) == ([], [newest.name])
+    assert (copy.run("--drill"), copy.names()) == (["drill-failed"], [old.name, newest.name])
+    assert "--accept drill-skipped" in copy.log
+    assert (copy.run("--drill", "--accept=drill-skipped"), copy.names()) == ([], [newest.name])
     assert "--drill has tested nothing" in copy.log
     assert copy.run("--max-age=1s") == ["backup-too-old"]
 
