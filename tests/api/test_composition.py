@@ -18,6 +18,7 @@ def location(request, tmp_path):
     return f"s3://backups/{tmp_path.name}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("recipients", [(), [KEYS[0].public]], ids=["plain", "encrypted"])
 def test_each_result_about_a_backup_stands_for_that_backup(etcd, location, recipients, tmp_path):
     repository, identity = dcos_etcd.Repository(location), KEYS[0].write(tmp_path / "key.txt")

@@ -18,6 +18,7 @@ from support.paths import TESTS
 pytestmark = needs("root")
 
 
+@pytest.mark.slow
 def test_every_call_works_inside_every_other_call(etcd_state: Cluster, tmp_path: Path) -> None:
     command = [
         sys.executable,

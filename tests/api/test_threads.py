@@ -59,6 +59,7 @@ def run_with_limit(directory: Path, limit: int, *arguments: str) -> subprocess.C
     return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False, cwd=directory)
 
 
+@pytest.mark.slow
 @needs("root")
 def test_backup_needs_four_threads(member: Cluster, tmp_path: Path) -> None:
     """The main thread, and one thread each for the network, the writer and the compression."""

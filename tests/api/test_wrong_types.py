@@ -93,6 +93,7 @@ def usual(tmp_path, monkeypatch):
     port.release_port()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [*FUNCTIONS, *(name for name in METHODS if name.startswith(READERS)), "Repository"])
 def test_a_type_error_names_its_argument(name, usual):
     with dcos_etcd.open("a.db") as snapshot:

@@ -42,6 +42,7 @@ def generate(directory, kind):
     return private, public
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind", ["age-keygen", "age-keygen -pq", "ssh-keygen -t ed25519", "ssh-keygen -t rsa", "ssh-keygen -t rsa -m PEM"]
 )

@@ -26,7 +26,7 @@ def run_old(bundle, python, runner, *words):
 
 @pytest.mark.parametrize(
     ("python", "header"),
-    [(PYTHON_36, r"Python 3\.6\..*pytest-4\.4\."), (PYTHON_314, r"Python 3\.14\.")],
+    [(PYTHON_36, r"Python 3\.6\..*pytest-4\.4\."), pytest.param(PYTHON_314, r"Python 3\.14\.", marks=pytest.mark.slow)],
     ids=["dcos", "3.14"],
 )
 def test_with_pytest(bundle, tmp_path, python, header):

@@ -30,6 +30,7 @@ def run(*words, status=0):
     return done.stdout
 
 
+@pytest.mark.slow
 def test_compares_puts_back_and_reverts(cluster, tmp_path):
     before, after = tmp_path / "before.db", tmp_path / "after.db"
     dcos_etcd.backup(before, **cluster.access)
@@ -43,6 +44,7 @@ def test_compares_puts_back_and_reverts(cluster, tmp_path):
     assert cluster.get("key") == "wrong"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cluster", [False, True], indirect=True)
 def test_defragments_each_member_through_its_own_socket(cluster):
     report = dcos_etcd.defrag(**ALL)

@@ -71,6 +71,7 @@ def write_versions(cluster, count=6):
     return [gateway.put(b"/app/large", LARGE) for _ in range(count)][-1]
 
 
+@pytest.mark.slow_with_older_etcd
 @pytest.mark.parametrize("version", LINES)
 def test_all_members_shrink_while_a_client_writes(version, start):
     cluster, events = start(3, version), []
@@ -305,6 +306,7 @@ def open_snapshot(cluster):
     return closing(connection)
 
 
+@pytest.mark.slow_with_older_etcd
 @pytest.mark.parametrize("version", LINES)
 def test_it_waits_for_a_running_snapshot(version, start):
     cluster, steps = start(1, version), []

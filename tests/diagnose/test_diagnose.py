@@ -30,6 +30,7 @@ from support.processes import pause_process
 from support.waiting import wait_until
 
 
+@pytest.mark.slow
 @oldest_and_newest
 def test_json_output_has_the_status_of_each_member(etcd_cluster: ClusterFactory) -> None:
     cluster = etcd_cluster(3, extra_args=STABLE_LEADER)

@@ -44,6 +44,7 @@ def restore_with_bump(cluster: Cluster, directory: Path, *keys_of_members: dict[
         restore_with_old_ids(cluster, bumped, [member])
 
 
+@pytest.mark.slow_with_older_etcd
 @pytest.mark.damages
 @each_line
 @pytest.mark.parametrize(

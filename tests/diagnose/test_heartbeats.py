@@ -98,6 +98,7 @@ def count_streams(member, peer_id):
     return len(re.findall(rf"established .*streaming connection.*{peer_id:x}", member.log_tail(100_000)))
 
 
+@pytest.mark.slow_with_older_etcd
 @pytest.mark.parametrize(("size", "version"), [*((3, line) for line in LINES), (5, NEWEST)])
 def test_a_stale_gauge_is_a_warning_until_the_advised_restart(start, size, version):
     cluster, port = start(size, version)
@@ -115,6 +116,7 @@ def test_a_stale_gauge_is_a_warning_until_the_advised_restart(start, size, versi
     diagnose_until(cluster, lambda it: finding_ids(it) == [])
 
 
+@pytest.mark.slow_with_older_etcd
 @pytest.mark.parametrize(("size", "version"), [*((3, line) for line in LINES), (5, NEWEST)])
 def test_a_link_between_followers_that_is_cut_in_one_direction_is_critical(start, size, version):
     cluster, port = start(size, version)
@@ -125,6 +127,7 @@ def test_a_link_between_followers_that_is_cut_in_one_direction_is_critical(start
     assert get_finding(found, "peer-link-broken").message == f"member m2 can't connect to m{size}"
 
 
+@pytest.mark.slow_with_older_etcd
 @pytest.mark.parametrize(("version", "auth"), [(LINES[0], None), (NEWEST, None), (NEWEST, ("root", "password"))])
 def test_a_learner_that_cannot_be_reached_is_not_promoted(start, version, auth):
     cluster, port = start(2, version, learner=True, auth=auth)

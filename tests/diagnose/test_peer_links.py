@@ -61,6 +61,7 @@ def test_finds_a_follower_that_can_open_no_new_connection(deployment):
     report.check_keeps_data()
 
 
+@pytest.mark.slow
 def test_finds_followers_without_a_link_until_it_is_repaired(deployment):
     """Each follower reaches the leader, so the lease requests show nothing."""
     leader, second, third = deployment.members

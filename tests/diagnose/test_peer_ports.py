@@ -1,5 +1,6 @@
 """What `diagnostic` concludes about members that it reaches only at their peer ports."""
 
+import pytest
 import trustme
 
 from support.etcd.deployment import Deployment, diagnose
@@ -29,6 +30,7 @@ def test_a_private_member_that_hangs_is_not_healthy(tmp_path):
             assert f"{hanging.address}:2380: no answer" in report.text
 
 
+@pytest.mark.slow
 def test_a_new_address_does_not_hide_a_new_ca(tmp_path):
     setup = Setup(runs_as="service", size=3, volume="/var/lib/etcd", pki="/etc/pki", flags=KUBERNETES)
     with Network(tmp_path) as network:

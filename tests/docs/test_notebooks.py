@@ -57,6 +57,7 @@ def run_notebook(notebook: Any, place: Path, sockets: Path) -> list[Any]:
     return [output for cell in notebook.cells for output in cell.get("outputs", [])]
 
 
+@pytest.mark.slow_with_older_etcd
 @each_notebook
 @pytest.mark.parametrize("release_line", [NEWEST, "3.5.1"])
 def test_notebooks_run_and_show_tables_and_plots(path, release_line, tmp_path_factory, monkeypatch):

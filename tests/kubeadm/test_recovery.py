@@ -25,6 +25,7 @@ def test_a_lost_quorum_after_a_reboot(cluster):
     assert is_kept()
 
 
+@pytest.mark.slow
 def test_a_backup_and_its_undo(cluster):
     first = cluster.planes[0]
     is_kept = cluster.watch_workload(cluster.add_workload())

@@ -164,6 +164,7 @@ def test_the_history_ends_at_a_restore(recorded: Path, tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.slow
 def test_older_backups_in_an_object_store_are_decrypted(object_store, tmp_path: Path) -> None:
     repository = dcos_etcd.Repository(f"{object_store.url}/history")
     with Cluster(members=1) as cluster:

@@ -63,6 +63,7 @@ def add_database(day):
     return definition, day.create(make.manifest(f"{group}/v1", "Database", f"{day.space}/db", spec={"instances": 2}))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(int(os.environ.get("DCOS_ETCD_TEST_DAYS", "1"))))
 def test_a_random_day_keeps_its_disks_and_its_finished_jobs(day, seed):
     dice, names = random.Random(seed), (f"n{number}" for number in itertools.count())
@@ -391,6 +392,7 @@ def test_the_dying_successor_of_a_claim_is_not_rescued_and_its_pod_is_named(day)
     assert day.read(claim)["spec"]["volumeName"] == f"{day.space}-old"
 
 
+@pytest.mark.slow
 def test_a_replaced_node_gets_its_labels_and_taints_and_keeps_its_identity(day):
     def register(number, metadata=None, **spec):
         identity = {"podCIDR": f"10.9.{number}.0/24", "providerID": f"example://{number}"}
@@ -432,6 +434,7 @@ def test_no_advice_deletes_a_node_whose_update_is_refused(day, monkeypatch):
     day.delete(node)
 
 
+@pytest.mark.slow
 def test_after_a_reinstall_the_advice_leads_to_the_old_data(day):
     claim = day.add_claim("data", day.add_volume("old", "Retain"))
     day.begin()
@@ -466,6 +469,7 @@ def test_jobs_and_owned_pods_are_written_only_if_they_are_named(day):
     assert not day.plan(exact_key=worker.key).ok
 
 
+@pytest.mark.slow
 def test_a_definition_comes_with_the_command_that_lists_its_other_objects(day):
     definition, database = add_database(day)
     day.create(make.manifest(database["apiVersion"], "Database", "default/theirs"))

@@ -94,6 +94,7 @@ def test_a_definition_that_is_chosen_by_its_kind_brings_its_resources(scene, tmp
     assert "east" in plane.kubectl("get", name, "--namespace=default")
 
 
+@pytest.mark.slow
 def test_says_what_the_choice_does_not_cover(scene, tmp_path):
     plane = scene.plane
     plane.create_namespace("chart")

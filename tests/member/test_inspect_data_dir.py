@@ -70,6 +70,7 @@ def test_data_directory_agrees_with_the_diagnosis_of_the_running_member(etcd_clu
         assert found.commit <= found.last_index
 
 
+@pytest.mark.slow_with_older_etcd
 @each_line
 @pytest.mark.damages
 @pytest.mark.parametrize("snapshot_count", [5, 1000])

@@ -320,6 +320,7 @@ def test_a_string_of_flags_is_split_into_words(etcd_cluster):
     assert member.command()[-4:] == ["--a=1", "--b", "two words", "--c"]
 
 
+@pytest.mark.slow
 def test_a_single_member_gets_the_timeout_of_a_cluster_before_it_grows(etcd_cluster: ClusterFactory) -> None:
     cluster = etcd_cluster(1, extra_args=["--strict-reconfig-check=false"])
     cluster.start()

@@ -88,6 +88,7 @@ def read_summary(done):
     return re.findall(r"^(?:passed|failed|not run): +(\d+)", done.stdout, re.MULTILINE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [[], ["-p", "xdist", "-n", "1"]], ids=["alone", "xdist"])
 def test_an_interrupted_run_goes_on_until_a_file_changes(run_pytest, tmp_path, workers):
     (tmp_path / "test_a.py").write_text(INTERRUPTED)
@@ -149,6 +150,7 @@ def test_fixtures_give_a_test_its_markers(run_pytest, tmp_path):
     assert "lacks the fixture needs_stores" in run("not extra").stdout
 
 
+@pytest.mark.slow
 def test_all_tests_of_a_group_run_in_one_worker(run_pytest, tmp_path):
     for name in "abc":
         (tmp_path / f"test_{name}.py").write_text(f"def test_{name}(needs_kubernetes): pass")

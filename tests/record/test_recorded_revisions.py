@@ -35,6 +35,7 @@ from support.needs import needs
 from support.waiting import TIMEOUT, wait_for_next_second, wait_until
 
 
+@pytest.mark.slow_with_older_etcd
 @pytest.mark.parametrize("release_line", LINES)
 def test_restores_every_recorded_revision(release_line: str, scratch: Path) -> None:
     dice = random.Random(release_line)

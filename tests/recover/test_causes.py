@@ -440,6 +440,7 @@ def wait_for_clock(seconds):
     wait_until(lambda: time.time() > end)
 
 
+@pytest.mark.slow
 def test_an_added_member_only_needs_its_first_start(new_site):
     first, second = make_single(new_site), new_site.members[1]
     second.run(f"rm -r {second.data_dir}/member")

@@ -175,6 +175,7 @@ def test_keeps_the_member_whose_entry_has_the_name_of_its_clone(own_site, port):
     check_whole(own_site)
 
 
+@pytest.mark.slow
 def test_a_repeated_replacement_keeps_the_source_of_the_clone(own_site):
     first, source, clone = own_site.members
     ids = {entry["name"]: entry["ID"] for entry in list_members(first)}

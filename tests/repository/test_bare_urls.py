@@ -50,6 +50,7 @@ def read(url, **options):
         return snapshot["/key"].value.decode(), BOTH in str(snapshot.warnings)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_file", [False, True])
 def test_each_command_takes_the_url_and_warns_if_both_exist(small_cluster, url, has_file):
     if has_file:

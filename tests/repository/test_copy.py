@@ -50,6 +50,7 @@ def write_settings(path, variables):
     return path
 
 
+@pytest.mark.slow
 @each_store(in_ci=["minio"])
 def test_a_repository_passes_through_two_buckets_unchanged(object_store, tmp_path):
     first, second = (f"{object_store.url}/{uuid4()}/" for _ in range(2))
@@ -182,6 +183,7 @@ def test_the_run_after_a_failure_at_any_write_completes_the_copy(member, origina
         assert read_files(tmp_path / str(limit)) == read_files(original)
 
 
+@pytest.mark.slow
 def test_a_run_that_finds_nothing_new_reads_few_files(original, object_store):
     files = [*original.glob("snapshots/*")]
     for number in range(60):

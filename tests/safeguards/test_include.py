@@ -199,6 +199,7 @@ def test_a_problem_never_costs_the_backup(back_up, problem, tmp_path):
     assert (done.returncode, f"{tmp_path}/bad" in done.stderr) == (1, True)
 
 
+@pytest.mark.slow
 def test_an_archive_at_all_limits_can_be_read(back_up, tmp_path):
     rng, folder = random.Random(1), tmp_path.joinpath("many", *['"' * 200] * 3)
     folder.mkdir(parents=True)

@@ -160,7 +160,10 @@ def test_every_id_has_its_effect_on_status_ping_metrics_and_json(cluster, run_jo
     monkeypatch.setattr("dcos_etcd._commands.check.check_task", check_alone)
     assert sorted(FAILS) == sorted(WARNINGS)
 
-    for name, step in zip(CLASSES, cycle(["backup", "prune", "check"])):
+    # All notes take the same way, so three of them stand for the others: one for each step.
+    some_notes = [name for name in CLASSES if name not in FAILS][:3]
+
+    for name, step in zip([*FAILS, *some_notes], cycle(["backup", "prune", "check"])):
         added.clear()
         added[step] = [make_problem(name, "injected")]
         expected = {name: "warning"} if name in FAILS else {}

@@ -5,6 +5,8 @@ import re
 import shlex
 import shutil
 
+import pytest
+
 from safeguards.sites import fails, outvote
 from support.command_line import call_main
 from support.etcd.gateway import connect
@@ -29,6 +31,7 @@ def test_the_only_copy_of_a_write_needs_drop_writes(site):
     assert "stay in its old data" in " ".join(site.plan_replacement(drop_writes=True).warnings)
 
 
+@pytest.mark.slow
 def test_keys_that_only_the_database_of_a_follower_has_can_be_put_back(site, tmp_path):
     *rolled_back, follower = site.members
     site.cluster.stop()

@@ -49,6 +49,7 @@ def test_writes_on_the_old_host_after_the_plan_are_not_given_up(site):
         plan.apply()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("state", ["serving", "lagging"])
 def test_an_old_host_without_writes_of_its_own_needs_no_flag(site, state):
     if state == "lagging":

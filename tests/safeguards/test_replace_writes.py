@@ -50,6 +50,7 @@ def plan_return(**options):
     return dcos_etcd.plan_replacement("m3", host="c", containers=["a", "c"], **options)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("recoveries", [1, 2])
 def test_a_member_with_only_the_writes_from_before_a_recovery_needs_no_flag(site, recoveries):
     site.stop(site.members[2])

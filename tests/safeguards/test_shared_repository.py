@@ -74,6 +74,7 @@ def test_only_a_job_waits_for_the_manifest_of_a_running_backup(tmp_path, minutes
     assert (len(reports[0].warnings), len(repository.check().warnings)) == (warnings, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("in_bucket", [False, True])
 def test_three_hosts_get_no_failure_and_no_warning(single, object_store, tmp_path, monkeypatch, in_bucket):
     for name, value in object_store.environment.items():

@@ -48,6 +48,7 @@ RANGES: tuple[tuple[bytes, bytes, dict[str, Any]], ...] = (
 )
 
 
+@pytest.mark.slow_with_older_etcd
 def test_ranges_and_hashes_equal_those_of_etcd(etcd: Cluster, scratch: Path) -> None:
     gateway = connect(etcd)
     rng = random.Random(etcd.binaries.version)

@@ -31,6 +31,7 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "slow: runs only in `make test-all`")
+    config.addinivalue_line("markers", "slow_with_older_etcd: only the cases with the newest etcd are not slow")
     config.addinivalue_line("markers", "extra: has one of the following needs, so `make test` leaves it out")
     for name, need in NEEDS.items():
         config.addinivalue_line("markers", f"{name}: needs {need.description}")
@@ -66,10 +67,14 @@ def list_releases(item):
     return chosen + [value for value in values if isinstance(value, str) and VERSION.fullmatch(value)]
 
 
+def has_older_etcd(item):
+    return not all(map(NEWEST_ETCD.fits, list_releases(item)))
+
+
 def find_needs(item):
     """A single case of a test can't ask for a fixture, so its parameter has the marker itself."""
     found = {name for name in NEEDS if f"needs_{name}" in item.fixturenames or item.get_closest_marker(name)}
-    if not all(map(NEWEST_ETCD.fits, list_releases(item))):
+    if has_older_etcd(item):
         found.add("releases")
     return needs.expand(found)
 
@@ -78,6 +83,8 @@ def pytest_itemcollected(item):
     found = find_needs(item)
     for name in (*sorted(found), *(["extra"] if found else [])):
         item.add_marker(name)
+    if item.get_closest_marker("slow_with_older_etcd") and has_older_etcd(item):
+        item.add_marker("slow")
     if not found.isdisjoint(("kubeadm", "docker")):
         item.add_marker(pytest.mark.timeout(1800))
     group = next((name for name in GROUPS if name in found), None)
