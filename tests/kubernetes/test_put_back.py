@@ -221,7 +221,7 @@ def test_a_retained_volume_does_not_get_the_policy_delete_back(scene: Scene) -> 
     assert " --object persistentvolumes/shop-uploads\n" in done.stderr
     assert scene.run(*command, "--missing").returncode == 0
     assert (scene.read(VOLUME), scene.read(SETTINGS)) == (retained, scene.values[SETTINGS])
-    assert scene.run(*command, "--accept=volume-deleted").returncode == 0
+    assert scene.run(*command, "--accept=live-field").returncode == 0
     assert scene.read(VOLUME) == scene.values[VOLUME]
 
 

@@ -88,7 +88,7 @@ def lose_data(cluster, repository, new_keys=2):
 def test_every_command_names_the_last_backup_before_the_loss(cluster, repository, scratch):
     before, after = lose_data(cluster, repository)
 
-    restored = repository.restore(revision=3, data_dir=scratch / "restored", accept="emptied-cluster")
+    restored = repository.restore(revision=3, data_dir=scratch / "restored", accept="emptied-cluster,other-data")
     with repository.open(revision=3) as snapshot:
         read = snapshot.warnings
     reports = [after, restored, repository.list(), repository.log(), repository.prune(keep_last=1, keep_within=0)]

@@ -159,7 +159,7 @@ def test_warns_about_missing_leases_and_can_remove_them(
     cluster.close()
 
     cluster, report = restore_cluster("3.7", database, skip_hash_check=True, bump_revision=None)
-    assert any("missing lease" in change for change in report.changes), report.changes
+    assert any("whose lease is missing" in change for change in report.changes), report.changes
     cluster.etcdctl(*put)
     assert connect(cluster).read_keys()[b"/app/leased"].value == b"new"
 

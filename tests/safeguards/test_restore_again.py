@@ -84,9 +84,12 @@ def test_corrected_flags_after_etcd_has_started_alone(scene):
     scene.put("/app/owner", "bob")
     scene.cluster.stop()
     [member] = scene.members
-    peers = f"{member.name}={member.peer_url},m2=http://127.0.0.1:2,m3=http://127.0.0.1:3"
+    command = ["restore", scene.file, "--data-dir", member.data_dir, "--replace", "--name=m1"]
+    peers = f"--initial-cluster=m1={member.peer_url},m2=http://127.0.0.1:2"
 
-    passes("restore", scene.file, "--data-dir", member.data_dir, "--replace", "--name=m1", f"--initial-cluster={peers}")
+    # The second member can't see which revisions the first has served.
+    assert "Restore every member with --bump-revision" in call_main(*command, peers).stderr
+    passes(*command, "--initial-cluster=m1=http://127.0.0.1:2")
 
 
 def test_an_older_backup_after_a_real_restore(scene, tmp_path):

@@ -117,7 +117,7 @@ def test_data_beside_the_directory_counts(etcd_cluster, tmp_path, name):
     data_dir = scene.members[0].data_dir
     data_dir.rename(Path(name.format(data_dir)).resolve())
 
-    assert read_new_revision(scene.restore("--json")) > seen
+    assert read_new_revision(scene.restore("--json", "--accept=data-elsewhere")) > seen
 
 
 def test_the_kept_data_of_an_earlier_restore_counts(etcd_cluster, tmp_path):

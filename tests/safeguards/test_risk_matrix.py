@@ -61,7 +61,7 @@ def corrupt_member(site, directory):
 
 def wiped(site, directory):
     gateway = connect(site.cluster)
-    for number in range(20):
+    for number in range(60):
         gateway.put(b"/app/%d" % number, b"value")
     save(site, f"{directory}/repo/")
     save(site, f"{directory}/repo/")
@@ -146,7 +146,8 @@ MATRIX = {
     wiped: {"emptied-cluster": WRITERS},
     shared_repository: {"second-cluster": WRITERS},
     lost_wal: {"wal-unread": WRITERS},
-    mistyped_prefix: {"prefix-unmatched": WRITERS, "keys-dropped": CLUSTERS},
+    # `revert` fails by itself, because it finds nothing to undo.
+    mistyped_prefix: {"prefix-unmatched": (*CLUSTERS, "export", "put-back"), "keys-dropped": CLUSTERS},
     one_prefix: {"keys-dropped": CLUSTERS},
     other_cluster: {"other-cluster": CLUSTERS},
     deleted_user: {"auth-changed": CLUSTERS},
@@ -209,7 +210,7 @@ def test_no_risk_stops_a_recovery_after_its_plan_was_accepted(single, tmp_path):
 def test_a_reader_warns_of_the_backup_of_a_corrupt_member(single, tmp_path):
     done = call_main("get", corrupt_member(single, tmp_path).path, "key")
 
-    assert (done.returncode, "[data-doubtful]" in done.stderr) == (0, True), done.stderr
+    assert (done.returncode, "its data may be wrong" in done.stderr) == (0, True), done.stderr
 
 
 @pytest.mark.parametrize("command", ["verify", "drill"])

@@ -27,13 +27,14 @@ needs_tzdata = pytest.mark.skipif(not Path("/usr/share/zoneinfo/Europe/Berlin").
 
 def read(text, now=NOW):
     time = parse_time(text, now)
+    assert time == "now" or time.doubt is None
     return time if time == "now" else f"{time:%Y-%m-%dT%H:%M:%SZ}"
 
 
 def list_advised(text):
-    with pytest.raises(ValueError, match="has no time zone") as refused:
-        read(text)
-    return re.findall(r"2026-\S+(?:Z|\+\d\d:00)", str(refused.value))
+    doubt = parse_time(text, NOW).doubt
+    assert "has no time zone" in doubt
+    return re.findall(r"2026-\S+(?:Z|\+\d\d:00)", doubt)
 
 
 @needs_tzdata

@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import (
     core_path,
+    is_repository,
     read_identities,
 )
 from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.steps import Runner, Steps
-from dcos_etcd._calls.tasks import BlockingTask, StartableTask, Task, make_blocking, model_task
+from dcos_etcd._calls.tasks import BlockingTask, StartableTask, Task, make_blocking
 from dcos_etcd.exceptions import SnapshotError
 from dcos_etcd.models import SnapshotStatus, VerifyReport
 from dcos_etcd.models._convert import build_model
@@ -52,13 +53,23 @@ def verify(
     Raises:
         CorruptSnapshotError: The snapshot is corrupt. The attribute `defects` lists all defects.
         MissingHashError: The snapshot has no SHA-256.
-        SnapshotError: The newest data of a repository is cut short, or follows a reset that nobody has accepted.
+        SnapshotError: The data is from a member that had the alarm `CORRUPT`, or has lost writes. Or the newest data of
+            a repository is cut short, or follows a reset that nobody has accepted.
     """
     core_task = _core.verify_snapshot(
         core_path(path), identities=read_identities(identity), skip_hash_check=skip_hash_check
     )
-    task = model_task(VerifyReport, core_task, progress)
+    task = StartableTask(core_task, partial(_build_report, path), progress)
     return Steps(partial(_mark_after, task)) if mark_bad else task
+
+
+def _build_report(path: StrPath, core_result: Data[VerifyReport]) -> VerifyReport:
+    """Fail an intact file whose data is known to be wrong. For a repository, the core does that with its marks."""
+    report = build_model(VerifyReport, core_result)
+    doubt = next((problem for problem in report.problems if problem.id == "data-doubtful"), None)
+    if doubt and not is_repository(path):
+        raise SnapshotError(doubt.message, path=str(report.path))
+    return report
 
 
 async def _mark_after(check: Task[VerifyReport], run: Runner) -> VerifyReport:

@@ -11,11 +11,10 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd import _core
-from dcos_etcd._calls.arguments import ClusterAccess, encode_prefixes
+from dcos_etcd._calls.arguments import ClusterAccess, core_path, encode_prefixes, read_identities
 from dcos_etcd._calls.tasks import StartableTask, run_quietly, run_raw
 from dcos_etcd._cluster.judge.evidence import NOT_ASKED, Unknown
 from dcos_etcd._commands import read
-from dcos_etcd._commands.verify import verify
 from dcos_etcd.exceptions import EtcdError, SnapshotError, SnapshotWarning, UnsupportedStorageVersionError
 from dcos_etcd.models import Entry, HashKv, KeyDifference
 from dcos_etcd.models._convert import build_model
@@ -62,7 +61,9 @@ def read_keys(
             with warnings.catch_warnings():
                 warnings.simplefilter("ignore", SnapshotWarning)
                 if data.in_use:
-                    verify(data.data_dir, skip_hash_check=True)
+                    # Only damage counts here. `verify` would also fail at a doubt, such as an alarm.
+                    path, no_keys = core_path(data.data_dir), read_identities(None)
+                    run_raw(_core.verify_snapshot(path, identities=no_keys, skip_hash_check=True))
                 with read.open(data.data_dir) as snapshot:
                     return summarize(snapshot)
         except UnsupportedStorageVersionError:
