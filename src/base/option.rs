@@ -132,7 +132,6 @@ options! {
     IDENTITY = "--identity", "identity";
     INITIAL_ADVERTISE_PEER_URLS = "--initial-advertise-peer-urls", "initial_advertise_peer_urls";
     INITIAL_CLUSTER = "--initial-cluster", "initial_cluster";
-    INITIAL_CLUSTER_TOKEN = "--initial-cluster-token", "initial_cluster_token";
     KEEP_DAILY = "--keep-daily", "keep_daily";
     KEEP_HOURLY = "--keep-hourly", "keep_hourly";
     KEEP_LAST = "--keep-last", "keep_last";

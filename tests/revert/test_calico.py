@@ -36,7 +36,7 @@ def block(*holders, affinity="host:agent-1"):
 
 
 def count_warnings(result):
-    return sum("can be given out again" in warning for warning in result.warnings)
+    return sum("can be given out again" in problem.message for problem in result.problems)
 
 
 def back_up(cluster, path):

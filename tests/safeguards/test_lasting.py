@@ -101,6 +101,8 @@ def test_lost_writes_last_until_they_are_accepted(tmp_path):
         site = Site(cluster, tmp_path / "repo")
 
         site.assert_lasts("writes-lost")
+        verified = call_main("verify", site.repository.list().snapshots[-1].path)
+        assert (verified.returncode, "has lost writes" in verified.stderr) == (1, True)
         site.accept()
         site.assert_quiet("--keep-last=1", "--keep-within=0")
 

@@ -79,7 +79,7 @@ def test_the_stream_shows_the_same_as_the_unpacked_database(single, tmp_path):
 
     assert (len(streamed.holders), streamed.key_count) == (58, 120)
     assert [(one.prefix, one.count) for one in streamed.leased_keys] == [("/locks/", 58), ("/registry/events/", 60)]
-    for field in ("holders", "leased_keys", "key_count", "needs", "revision", "database_size", "warnings"):
+    for field in ("holders", "leased_keys", "key_count", "needs", "revision", "database_size", "problems"):
         assert getattr(streamed, field) == getattr(unpacked, field)
 
 

@@ -32,7 +32,10 @@ def read(text, now=NOW):
 
 
 def list_advised(text):
-    doubt = parse_time(text, NOW).doubt
+    try:
+        doubt = parse_time(text, NOW).doubt
+    except ValueError as error:  # not even a reader can take a local time that occurs twice
+        doubt = str(error)
     assert "has no time zone" in doubt
     return re.findall(r"2026-\S+(?:Z|\+\d\d:00)", doubt)
 

@@ -160,6 +160,8 @@ def _read_calendar(words: str, now: datetime) -> TypedTime | None:
     wall = _wall(words, fields, zones.today(zone or "UTC", now))
     local = wall if zone else _wall(words, fields, zones.today(zones.LOCAL, now))
     doubt = None if zone else zones.doubt_zone(repr(words), wall, local)
+    if doubt and len(zones.readings(local, None)) != 1:  # the clocks were changed in that hour
+        raise ValueError(doubt)
     moment = zones.place(local, zones.LOCAL) if doubt else zones.place(wall, zone or "UTC")
     typed = _typed(moment, is_relative="year" not in fields)
     typed.doubt = doubt
