@@ -200,7 +200,7 @@ pub fn restore_and_compare(path: &Path, report: &VerifyReport, options_seed: u32
                 .map(Arc::new);
         let after = after.expect("a restored database opens");
         let at = rewrite.revision.unwrap_or(current);
-        if rewrite.prefixes.is_empty() && rewrite.exclude_prefixes.is_empty() && current > 0 && bump.is_none() {
+        if rewrite.prefixes.is_empty() && rewrite.exclude_prefixes.is_empty() && current > 0 && bump == Bump::Off {
             let strip = |rows: Vec<KeyVersion>| -> Vec<KeyVersion> {
                 let lease = |row: &KeyVersion| if rewrite.removals.drop_leases { 0 } else { row.lease };
                 rows.into_iter().map(|row| KeyVersion { lease: lease(&row), ..row }).collect()

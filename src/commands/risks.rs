@@ -5,7 +5,7 @@
 //!
 //! | risk | member | cluster | file | keys |
 //! |---|---|---|---|---|
-//! | the [`DOUBTS`] about the data | stops | stops | stops | stops |
+//! | the `DOUBTS` about the data | stops | stops | stops | stops |
 //! | `other-cluster`, `keys-dropped`, `auth-off`, `auth-changed` | stops | stops | | |
 //! | `lock-moved` | stops | stops | | stops |
 //! | `leaves-peers` | stops | | | |

@@ -105,7 +105,7 @@ pub struct Chosen<T> {
     pub value: T,
     /// For a member with peers, the time that selects its history. For a cluster, the time of its data.
     pub time: Option<u64>,
-    /// See [`Timeline::data_time`]. Only a member that is restored from a repository gets it.
+    /// See [`super::timeline::Timeline::data_time`]. Only a member that is restored from a repository gets it.
     pub data_time: Option<u64>,
 }
 

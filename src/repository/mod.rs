@@ -23,8 +23,8 @@
 //! A [`Survey`] lists a [`Repository`] once. Its [`Timeline`](timeline::Timeline) decides what can be restored.
 //! [`choose()`] turns the choice of the timeline into a [`Source`], which a command reads or restores.
 
-#[cfg(feature = "client")]
 mod around;
+#[cfg(feature = "client")]
 mod bare_url;
 mod catalog;
 pub mod changes;
