@@ -108,9 +108,9 @@ def _to_seconds(name: str, at: date) -> tuple[int, str | None]:
     try:
         plain = _to_plain(at)
         seconds = max(0, int(plain.timestamp()))
+        doubt = doubt_zone(str(at), plain, plain) if plain.utcoffset() is None else None
     except OverflowError, ValueError, TypeError, OSError:
         raise InvalidArgumentError(f"{name}: {at} is out of range") from None
-    doubt = doubt_zone(str(at), plain, plain) if plain.utcoffset() is None else None
     return seconds, doubt and f"{doubt}. Pass that as text, or a datetime with tzinfo"
 
 
