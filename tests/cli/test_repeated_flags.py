@@ -36,7 +36,7 @@ def build_arguments(command):
 @pytest.mark.parametrize("command", COMMANDS)
 def test_each_flag_is_added_up_or_overridden(command):
     for action in list_flags_with_value(command):
-        if (command, action.dest) == ("get", "endpoints"):  # refused
+        if command == "get" and "--endpoints" in action.option_strings:  # refused
             continue
         first, second = TWO_VALUES.get(action.metavar, ("1", "2"))
         flag, last_spelling = action.option_strings[0], action.option_strings[-1]

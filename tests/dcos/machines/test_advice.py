@@ -257,7 +257,8 @@ def test_advice_repairs_the_masters(healthy_bed: DcosTestBed, scenario: Callable
     healthy_bed.wait()
     wait_until_healthy(healthy_bed.leader)
     for found in healthy_bed.run_on_each(lambda master: master.read_state()):
-        assert replace(found, revision=found.revision % BUMP) == replace(state, revision=state.revision % BUMP)
+        assert replace(found, revision=state.revision) == state
+        assert found.revision == state.revision or found.revision >= state.revision + BUMP
 
 
 FOLLOWED_BY_OTHER_TESTS = {"certificate-unreadable", "data-dir-unreadable", "master-not-restored", "unexpected-member"}
