@@ -534,4 +534,5 @@ def test_each_finding_has_a_scenario() -> None:
     # So do the links in `test_peer_links.py`. `test_grpc_proxy.py` has links that can't be checked.
     # `test_diagnose_keys.py` has the user without rights.
     elsewhere = {"member-private", "peer-link-broken", "peer-gauge-stale", "peer-links-not-checked", "key-space-denied"}
+    elsewhere.add("learner-not-compared")  # in `test_diagnose_access.py`
     assert SCENARIOS.finding_ids | elsewhere == list_core_finding_ids()

@@ -1,5 +1,7 @@
 """Restores that are repeated, or made beside other data, need no flag, and repeat no revision."""
 
+import re
+import shlex
 import shutil
 from datetime import UTC, datetime
 
@@ -10,7 +12,7 @@ from safeguards.restores import BILLION, THREE, Scene, follow_hint, list_risks
 from support.command_line import call_main
 from support.etcd.gateway import connect
 from support.etcd.recording import record
-from support.waiting import wait_for_next_second
+from support.waiting import wait_for_next_second, wait_until
 
 
 @pytest.fixture
@@ -185,6 +187,19 @@ def test_a_backup_without_a_quorum_is_saved_and_restored(etcd_cluster, tmp_path)
     assert "--accept no-quorum" in failed.stderr
     passes("backup", tmp_path / "accepted.db", *flags, "--accept=no-quorum")
     scene.restore_all()
+
+
+def test_the_backup_that_a_diagnosis_advises_needs_no_further_flag(etcd_cluster, tmp_path, monkeypatch):
+    scene = Scene(etcd_cluster, tmp_path, 2)
+    scene.members[1].kill()
+    shutil.rmtree(scene.members[1].data_dir)
+    monkeypatch.chdir(tmp_path)
+
+    def find_step():
+        diagnosis = dcos_etcd.diagnose(scene.members[0].client_url, command_timeout=1)
+        return re.search(r"dcos-etcdctl (backup .*)", "\n".join(finding.advice for finding in diagnosis.findings))
+
+    passes(*shlex.split(wait_until(find_step)[1]), "--command-timeout=1s")
 
 
 def test_the_directory_of_a_killed_member(scene, tmp_path):

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
-from dcos_etcd._base.output.commands import PROGRAM, USER_FLAGS, Command, Need, etcdctl, using
+from dcos_etcd._base.output.commands import USER_FLAGS, Command, Need, etcdctl, using
 from dcos_etcd._cluster.advice.causes import describe_causes, describe_checks, describe_newer_files
 from dcos_etcd._cluster.advice.gathering import NEVER_START, WITHOUT_SSH, advise_gathering
 from dcos_etcd._cluster.advice.intent import ask_about_strangers, ask_about_units
@@ -16,6 +16,7 @@ from dcos_etcd._cluster.findings import traits_of
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.copies import Gap
 from dcos_etcd._cluster.judge.evidence import Ids
+from dcos_etcd._machine.platforms.wording import back_up
 from dcos_etcd.models.advice import (
     Advice,
     AdviceStep,
@@ -331,7 +332,7 @@ class Adviser(Situation):
         controls = self.controls_of(member)
         file, note = self.wording.place_only_copy(f"etcd-rescue-{_core.now_stamp()}.tar.zst")
         with using(USER_FLAGS.get()._replace(endpoints=member.endpoint, login=_login(controls))):
-            save = join(on_etcd(Command(PROGRAM, "backup", file, Need.CLUSTER)))
+            save = join(back_up(file, Need.CLUSTER))
         if isinstance(member.version, tuple) and member.version < (3, 5) and controls.descriptor is not None:
             # This release opens the database by its name to send it.
             database = controls.data_dir / "member/snap/db"

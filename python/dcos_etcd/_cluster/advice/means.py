@@ -146,7 +146,10 @@ class ByHand:
         endpoints = [member.endpoint for member in self._verdict.members if member.answers_clients]
         return join(
             "Stop all clients that write to etcd, and save the keys of each server:",
-            [back_up(f"{name}-{number}.tar.gz", url) for number, url in enumerate(endpoints, 1)],
+            [
+                back_up(f"{name}-{number}.tar.gz", "--endpoints", url, Need.LOGIN)
+                for number, url in enumerate(endpoints, 1)
+            ],
             "Compare the files two by two to find the one with the correct keys:",
             in_shell(Command(PROGRAM, "diff", f"{name}-1.tar.gz", f"{name}-2.tar.gz")),
             f"Rename this file to {name}.tar.gz.",

@@ -146,7 +146,7 @@ class Wording:
             save = join(
                 f"Stop the clients, and take a backup. Do not stop or restart {survivor.label} before, because it "
                 "may not answer again:",
-                back_up(file, survivor.endpoint),
+                back_up(file, "--endpoints", survivor.endpoint, Need.LOGIN),
             )
         else:
             file = f"{self.name_file('rescue')}.db"
@@ -191,8 +191,9 @@ def relist(member: Newcomer) -> Advice:
     return join(on_etcd(etcdctl("member", "remove", member.listed_id, endpoint=member.endpoint)), on_etcd(add))
 
 
-def back_up(file: str, endpoint: str) -> AdviceStep:
-    return on_etcd(Command(PROGRAM, "backup", file, "--endpoints", endpoint, Need.LOGIN))
+def back_up(file: str, *access: str | Need) -> AdviceStep:
+    """Save the keys of a member that may be in any state. A restore of the file still stops if they are doubtful."""
+    return on_etcd(Command(PROGRAM, "backup", file, *access, "--accept", "no-quorum,data-doubtful"))
 
 
 def restore_member(file: str, data_dir: str, cluster: str) -> AdviceStep:
