@@ -193,7 +193,7 @@ def test_a_certificate_needs_the_role_root_only_in_the_backup(own_site: Site) ->
     first.run(f"{etcdctl} user revoke-role node root")
 
     check_error(site.recover(f"{TEMPORARY}/other.tar.zst", "--yes"), "is not for a user with the role root")
-    site.succeed(backup, "--yes")
+    site.succeed(backup, "--yes", "--accept=auth-changed")
 
 
 def test_authentication_needs_a_user_before_anything_stops(own_site: Site) -> None:
@@ -212,7 +212,7 @@ def test_authentication_needs_a_user_before_anything_stops(own_site: Site) -> No
         check_error(site.recover(backup, "--yes"), "--user")
         check_error(site.recover(backup, "--yes", "--user=root:changed"), "has another password", "--user")
         check_error(site.recover(backup, "--yes", "--user=admin:secret"), "has no such user")
-    done = site.recover(backup, "--yes", "--user=root:secret")
+    done = site.recover(backup, "--yes", "--user=root:secret", "--accept=auth-changed")
 
     assert done.returncode == 0, done.stderr
     for member in site.members:
@@ -237,7 +237,7 @@ def test_a_lock_with_another_holder_is_a_risk(site: Site) -> None:
     plan = site.plan(backup)["plan"]
 
     assert plan["leased_keys"] == [{"prefix": "/demo/", "count": 2}, {"prefix": "/jobs/", "count": 1}]
-    assert [(one["code"], f": /demo/leader, /jobs/{old:x}. " in one["message"]) for one in plan["risks"]] == [
+    assert [(one["code"], f': "/demo/leader", "/jobs/{old:x}". ' in one["message"]) for one in plan["risks"]] == [
         ("lock-moved", True)
     ]
     assert site.plan(backup, "--exclude-prefix=/demo/", "--exclude-prefix=/jobs/")["plan"]["risks"] == []
