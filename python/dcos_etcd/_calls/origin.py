@@ -36,6 +36,5 @@ class Origin(NamedTuple):
         """Return the times of the revisions that were recorded without delay, and warnings about unreadable files."""
         task = _core.find_times(reader, list(revisions), path=self.path, at=at, identities=self.identities)
         times, warnings = run_raw(task)
-        return {revision: datetime.fromtimestamp(one / 1000, UTC) for revision, one in times.items()}, read_problems(
-            warnings
-        )
+        by_revision = {revision: datetime.fromtimestamp(one / 1000, UTC) for revision, one in times.items()}
+        return by_revision, read_problems(warnings)

@@ -18,9 +18,14 @@ REVIEWED: Final[list[str]] = []
 """The value of `accept` for a restore that is a step of another command, which has already judged its risks."""
 
 
+def split_codes(accept: str | Iterable[str]) -> list[str]:
+    """Return the codes, which can also be joined by commas."""
+    return [code for item in to_list(accept) for code in to_list(item)]
+
+
 def read_accepted(accept: str | Iterable[str]) -> list[str]:
-    """Return the codes, which can also be joined by commas. An unknown code is an error."""
-    codes = [code for item in to_list(accept) for code in to_list(item)]
+    """Return the codes of the accepted risks. An unknown code is an error."""
+    codes = split_codes(accept)
     check_risks((), codes)
     return codes
 

@@ -26,7 +26,7 @@ class WithProblems:
     @property
     def warnings(self) -> tuple[str, ...]:
         """The messages of `problems`, without the alerts."""
-        return tuple(problem.message for problem in self.problems if problem.severity != "alert")
+        return tuple(problem.message for problem in list_problems(self))
 
     def _list_risks(self) -> tuple[Problem, ...]:
         return tuple(problem for problem in self.problems if problem.severity == "risk")

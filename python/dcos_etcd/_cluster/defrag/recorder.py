@@ -39,9 +39,10 @@ def wait_for_recorder(cluster: Cluster, member: DefragMember, repository: StrPat
         progress = f"only revision {saved} of {revision}" if saved else "nothing of this cluster's timeline"
         has_stopped = datetime.now(UTC) - until > _MAX_SILENCE
         if has_stopped or clock.monotonic() > deadline:
+            state = f"has stopped, and has saved {progress}" if has_stopped else f"has saved {progress}"
             raise DefragError(
-                f"the recorder of {repository} has {'stopped, and has ' * has_stopped}saved {progress}, and a "
-                f"compaction would leave a gap; repair the recorder, or accept the gap with {option('repository', '')}"
+                f"the recorder of {repository} {state}, and a compaction would "
+                f"leave a gap; repair the recorder, or accept the gap with {option('repository', '')}"
             )
         cluster.caller.report(DefragProgress(member=None, step="waiting for the recorder"))
         pause(_PAUSE)

@@ -8,8 +8,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from dcos_etcd._base.output.options import option
-from dcos_etcd._calls.arguments import to_list
-from dcos_etcd._calls.risks import accept_option
+from dcos_etcd._calls.risks import accept_option, split_codes
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Diagnosis, Finding
 from dcos_etcd.models.advice import join
@@ -19,7 +18,7 @@ _DOUBTS = ("started-empty", "key-space-denied", "key-space-not-compared")
 
 def read_doubts(accept: str | Iterable[str]) -> list[str]:
     """Check the argument `accept` of a diagnosis."""
-    codes = [code for item in to_list(accept) for code in to_list(item)]
+    codes = split_codes(accept)
     if unknown := [code for code in codes if code not in _DOUBTS]:
         raise InvalidArgumentError(
             f"{option('accept')}: a diagnosis can't accept {unknown[0]!r}, but only {', '.join(_DOUBTS)}"
