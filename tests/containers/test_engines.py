@@ -20,7 +20,7 @@ def docker(tmp_path):
 def test_podman_is_a_risk_unless_it_would_relabel_the_volume(docker):
     docker.overrides = {"OCIRuntime": "crun", "HostConfig": {"NetworkMode": "host", "Binds": ["/srv:/data:rw,Z"]}}
     plan = dcos_etcd.plan_recovery(from_member="a", containers="a,b")
-    assert [risk.id for risk in plan.risks] == ["untested-engine"]
+    assert [risk.code for risk in plan.risks] == ["untested-engine"]
 
     docker.overrides["ProcessLabel"] = "system_u:system_r:container_t:s0:c1,c2"
     with pytest.raises(dcos_etcd.RecoveryError, match="SELinux"):

@@ -156,7 +156,7 @@ def test_advised_commands_have_their_flags():
     for command, rest in re.findall(r'(?:Command\(PROGRAM, |Command::own\(&\[)["\']([a-z-]+)(.*)', text):
         advised |= {(command, flag) for flag in re.findall(r"""["'](--[a-z-]+)""", rest)}
 
-    assert {("get", "--history"), ("log", "--deleted"), ("backup", "--endpoints")} <= advised
+    assert {("get", "--history"), ("log", "--deleted"), ("backup", "--accept")} <= advised
     assert [one for one in advised if one[1] not in build_command_parser(one[0])._option_string_actions] == []
 
 
