@@ -189,7 +189,7 @@ class Identities: ...
 
 @final
 class Store:
-    def __new__(cls, path: str) -> Store: ...
+    def __new__(cls, path: str, variables: dict[str, str] | None = None) -> Store: ...
 
 @final
 class StartableTask[Result]:
@@ -478,6 +478,16 @@ def check_repository(
     max_drill_age: int | None,
     running_age: int = 0,
 ) -> StartableTask[Data[models.RepositoryCheck]]: ...
+def check_repositories(
+    paths: list[str],
+    *,
+    identities: Identities,
+    read_all: bool,
+    max_age: int | None,
+    max_drill_age: int | None,
+    timeout: float | None,
+) -> StartableTask[tuple[list[dict[str, Any]], list[str], bool]]: ...
+def probe_repository(path: str | Store, archive: str | None) -> StartableTask[tuple[()]]: ...
 def accept_dangers(
     path: str, names: list[str], *, identities: Identities, read_all: bool, dry_run: bool
 ) -> StartableTask[list[str]]: ...
@@ -531,11 +541,10 @@ def prune_backups(
     accept: list[str] = ...,
 ) -> StartableTask[Data[models.PruneReport]]: ...
 def copy_repository(
-    original: str,
+    original: str | Store,
     target: str | Store,
     rules: dict[str, int],
     *,
-    variables: dict[str, str],
     dry_run: bool,
     allow_other_cluster: bool,
 ) -> StartableTask[dict[str, object]]: ...

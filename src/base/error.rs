@@ -224,6 +224,17 @@ pub enum Error {
         cause: Box<Error>,
     },
 
+    /// A directory has no backups itself, but holds repositories.
+    #[error("{message}")]
+    Folder {
+        /// The directory.
+        path: PathBuf,
+        /// The paths of the repositories in it, relative to it.
+        names: Vec<String>,
+        /// The error message. It names the repositories.
+        message: String,
+    },
+
     /// The newest data of a repository is cut short, or follows a reset, so the user must choose the data.
     #[error("{message}")]
     NeedsChoice {
@@ -403,6 +414,11 @@ impl Error {
     /// Returns whether a write has failed because a disk or a quota is full.
     pub fn is_disk_full(&self) -> bool {
         matches!(self, Self::Io { source, .. } if matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))
+    }
+
+    /// Returns whether etcd was not reached, or went away during a transfer, as it does while it restarts.
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::Unavailable { .. } | Self::SnapshotTransfer { .. })
     }
 
     /// Returns whether the error proves that a file is damaged, or does not fit to another one.

@@ -2,6 +2,8 @@
 //! formats of times, sizes and ids.
 
 pub mod advice;
+#[cfg(feature = "client")]
+pub(crate) mod apart;
 pub(crate) mod budget;
 pub mod clock;
 pub mod error;

@@ -163,6 +163,7 @@ options! {
     SINCE = "--since", "since";
     SKIP_HASH_CHECK = "--skip-hash-check", "skip_hash_check=True";
     STALL_TIMEOUT = "--stall-timeout", "stall_timeout";
+    TIMEOUT = "--timeout", "timeout";
     UNTIL = "--until", "until";
     USER = "--user", "user";
     WAL_DIR = "--wal-dir", "wal_dir";

@@ -64,6 +64,17 @@ impl Progress for NoProgress {
     }
 }
 
+/// A progress callback for a thread that nobody watches. It only passes on the cancellation of that thread.
+#[cfg(feature = "client")]
+pub(crate) struct UntilCancelled;
+
+#[cfg(feature = "client")]
+impl Progress for UntilCancelled {
+    fn proceed(&self, _stage: ProgressStage, _done_bytes: u64, _total_bytes: Option<u64>) -> bool {
+        !super::threads::is_cancelled()
+    }
+}
+
 /// A progress callback that cancels at its first report.
 #[cfg(test)]
 pub(crate) struct CancelAtOnce;

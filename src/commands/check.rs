@@ -1,5 +1,7 @@
 //! Checks that a repository has a recent good backup, and that its changes are recorded and can be restored.
 
+use std::path::PathBuf;
+
 use super::list::{ListOptions, survey};
 use crate::base::clock::{format_age, format_rfc3339};
 use crate::base::error::{Error, Result};
@@ -8,7 +10,7 @@ use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
 use crate::repository::changes::GapReason;
 use crate::repository::foreign::TimeSource;
-use crate::repository::timeline::{Among, BackupProblem, Rivals, Timeline};
+use crate::repository::timeline::{Among, BackupProblem, Coverage, Rivals, Timeline};
 use crate::repository::{DrillResult, Repository, Sighting, StoredBackup, Survey};
 use crate::snapshot::file::{SnapshotFile, Verdict};
 use crate::storage::encryption::Identities;
@@ -78,6 +80,8 @@ fn add_commands(alarms: &mut [Alarm], timeline: &Timeline) {
 /// The result of [`check`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct Check {
+    /// The repository.
+    pub repository: PathBuf,
     /// All problems. The repository is healthy if there are none.
     pub alarms: Vec<Alarm>,
     /// Number of backups, including bad ones.
@@ -86,8 +90,12 @@ pub struct Check {
     pub total_size: u64,
     /// The newest good backup. One without a quorum counts only if there is no other.
     pub newest: Option<StoredBackup>,
-    /// The last successful drill.
+    /// See [`Timeline::restorable_until`].
+    pub restorable_until: Option<u64>,
+    /// See [`Timeline::last_passed_drill`].
     pub last_drill: Option<DrillResult>,
+    /// See [`Timeline::coverage`].
+    pub coverage: Coverage,
     /// See [`Timeline::saved_until`].
     pub changes_saved_until: Option<u64>,
     /// Names of the properties that were not checked.
@@ -121,7 +129,7 @@ pub fn check(
 fn judge(timeline: &Timeline, max_ages: MaxAges) -> Check {
     let newest = timeline.newest_reliable();
     let (backups, drills) = (timeline.all_backups(), timeline.drills());
-    let last_drill = drills.iter().rfind(|drill| drill.failure.is_none());
+    let last_drill = timeline.last_passed_drill();
     let mut alarms: Vec<_> = timeline.positions().filter_map(|backup| backup_alarm(timeline, backup)).collect();
     let lost = timeline.lost_backup().into_iter().chain(timeline.lost_pins());
     alarms.extend(lost.map(|message| Alarm::new(ProblemId::BackupIncomplete, message)));
@@ -173,6 +181,9 @@ fn judge(timeline: &Timeline, max_ages: MaxAges) -> Check {
         acceptable.push(state.sighting);
     }
     Check {
+        repository: timeline.location().to_path(),
+        restorable_until: timeline.restorable_until(),
+        coverage: timeline.coverage(),
         acceptable,
         alarms,
         backups: backups.len(),

@@ -85,6 +85,9 @@ pub fn copy(
     for round in 0..MAX_ROUNDS {
         let (theirs, mut own) = (Stock::list(original)?, Stock::list(target)?);
         check_sides(original, &theirs, &own)?;
+        if round == 0 && !own.has_backup() {
+            target.refuse_folder()?;
+        }
         if round == 0 && !options.allow_other_cluster {
             refuse_other_cluster(&theirs, &own)?;
         }
@@ -130,6 +133,7 @@ fn check_sides(original: &Repository, theirs: &Stock, own: &Stock) -> Result<()>
         return Err(Error::io("opening", &original.location().to_path())(Errno::NOENT.into()));
     }
     if !theirs.has_backup() {
+        original.refuse_folder()?;
         let reason = "it has no backup of dcos-etcdctl, so nothing was copied. Check the order of the two paths, and \
                       whether its files were deleted";
         return Err(Error::NotASnapshot { path: original.location().to_path(), reason: reason.to_owned() });

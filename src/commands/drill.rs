@@ -5,7 +5,7 @@ use crate::base::error::{Error, Result};
 use crate::base::hex::random_u64;
 use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
-use crate::repository::timeline::{BackupProblem, Plan, Range, Timeline, is_future};
+use crate::repository::timeline::{Among, BackupProblem, Plan, Range, Timeline, is_future};
 use crate::repository::{Expected, Policy, Repository, Request, Selection, StoredBackup, Survey, means_data_dir, read};
 use crate::snapshot::file::SnapshotFile;
 use crate::storage::Location;
@@ -22,6 +22,8 @@ pub struct DrillPlan {
     pub at: Option<u64>,
     /// Revision of this moment.
     pub revision: Option<i64>,
+    /// Unix time up to which the data has all changes, if that is known.
+    pub data_time: Option<u64>,
     /// The revision that is named if the data of `at` can't be restored.
     pub likely_revision: Option<i64>,
     /// True if the revision was recorded. Then the drill fails if the restore does not find it.
@@ -42,6 +44,7 @@ impl DrillPlan {
             backup: None,
             at: None,
             revision: None,
+            data_time: None,
             likely_revision: None,
             is_recorded: false,
             is_foreign: false,
@@ -81,7 +84,25 @@ pub fn plan(
     if is_newest && plan.is_recorded && !is_foreign {
         require_restorable(repository.location(), selection, identities, progress)?;
     }
-    Ok(DrillPlan { is_foreign, ..plan })
+    let is_latest = is_newest && selection.history().is_none();
+    // The drill itself meets a file that can't be read, and has the advice for it.
+    let data_time = survey.ask(|timeline| find_time(timeline, &plan, is_latest)).unwrap_or_default();
+    Ok(DrillPlan { data_time, is_foreign, ..plan })
+}
+
+/// Returns the time of the planned data. For the newest data, that is the time which `check` reports as restorable.
+fn find_time(timeline: &Timeline, plan: &DrillPlan, is_latest: bool) -> Option<u64> {
+    if plan.failure.is_some() {
+        None
+    } else if is_latest && timeline.newest(Among::All) == timeline.newest(Among::GoodWithQuorum) {
+        timeline.restorable_until()
+    } else if let Some(name) = &plan.backup {
+        timeline.data_time(&Plan::whole(timeline.find_backup(name)?))
+    } else if let Some(revision) = plan.revision {
+        timeline.data_time(&timeline.plan_revision(revision, plan.at, None).ok()?)
+    } else {
+        plan.at
+    }
 }
 
 /// Fails if a restore refuses the data once it has added the changes. The restores of a drill name their revision, so

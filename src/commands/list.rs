@@ -1,5 +1,7 @@
 //! Lists the backups of a repository, and what can be restored from its recorded changes.
 
+use std::path::PathBuf;
+
 use crate::base::error::Result;
 use crate::base::problem::{ProblemId, Problems};
 use crate::base::progress::Progress;
@@ -22,6 +24,12 @@ pub struct ListOptions {
 /// The contents of a repository. All lists are sorted oldest first.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Listing {
+    /// The repository.
+    pub repository: PathBuf,
+    /// See [`Timeline::restorable_until`].
+    pub restorable_until: Option<u64>,
+    /// See [`Timeline::last_passed_drill`].
+    pub last_drill: Option<DrillResult>,
     /// All backups that have an archive and a manifest.
     pub snapshots: Vec<StoredBackup>,
     /// The results of all drills.
@@ -94,6 +102,9 @@ fn describe(timeline: &Timeline) -> Listing {
     warnings.push_each(ProblemId::OtherBackups, hint);
     warnings.extend(timeline.health().open_states().map(|state| state.warning));
     Listing {
+        repository: timeline.location().to_path(),
+        restorable_until: timeline.restorable_until(),
+        last_drill: timeline.last_passed_drill().cloned(),
         snapshots,
         drills: timeline.drills().to_vec(),
         failed_drills: timeline.failed_drills(),

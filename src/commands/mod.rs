@@ -23,6 +23,8 @@ pub mod log;
 #[cfg(feature = "client")]
 pub mod open;
 #[cfg(feature = "client")]
+pub mod overview;
+#[cfg(feature = "client")]
 pub mod ping;
 pub mod prune;
 #[cfg(feature = "client")]

@@ -71,7 +71,7 @@ fn to_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
         Error::Changed { path, before, now } => {
             ("DatabaseChangedError", dict!(py, path: path.as_os_str(), before: before, now: now))
         }
-        Error::MemberData { path, message: _ } | Error::NeedsChoice { path, message: _ } => {
+        Error::MemberData { path, .. } | Error::NeedsChoice { path, .. } | Error::Folder { path, .. } => {
             ("SnapshotError", dict!(py, path: path.as_os_str()))
         }
         Error::Unavailable { tried } => ("NoEndpointAvailableError", dict!(py, tried: PyTuple::new(py, tried)?)),
@@ -104,6 +104,9 @@ fn to_exception(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
     let exception = PyErr::from_value(class.call((error.to_string(),), Some(&attributes))?);
     if error.is_damage() {
         exception.value(py).setattr("_is_damage", true)?;
+    }
+    if error.is_outage() {
+        exception.value(py).setattr("_is_outage", true)?;
     }
     if let Error::NoKey { .. } = error {
         exception.value(py).setattr("_needs_key", true)?;

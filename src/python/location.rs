@@ -2,6 +2,7 @@
 //!
 //! They return `str`, because `pathlib.Path` would remove slashes.
 
+use std::collections::HashMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -14,7 +15,7 @@ use crate::base::error::{Error, Result};
 use crate::base::progress::Progress;
 use crate::member::SalvageOptions;
 use crate::repository::{self, Purpose, Repository, resolve_name, resolve_url};
-use crate::storage::cloud::ObjectUrl;
+use crate::storage::cloud::{ObjectUrl, Variables};
 use crate::storage::encryption::Identities;
 use crate::storage::{Location, spelling};
 
@@ -24,14 +25,17 @@ use crate::storage::{Location, spelling};
 #[derive(Clone)]
 pub(super) struct PyStore {
     path: PathBuf,
+    /// The whole environment of its client. `None` means that of the process.
+    variables: Option<Variables>,
     location: Arc<OnceLock<Location>>,
 }
 
 #[pymethods]
 impl PyStore {
     #[new]
-    fn new(path: PathBuf) -> Self {
-        Self { path, location: Arc::default() }
+    #[pyo3(signature = (path, variables = None))]
+    fn new(path: PathBuf, variables: Option<HashMap<OsString, OsString>>) -> Self {
+        Self { path, variables: variables.map(Variables::from_iter), location: Arc::default() }
     }
 }
 
@@ -46,11 +50,12 @@ impl PyLocation {
     fn parse(&self) -> Result<Location> {
         match self {
             Self::Path(path) => Location::parse(path),
-            Self::Store(PyStore { path, location }) => {
+            Self::Store(PyStore { path, variables, location }) => {
                 if let Some(location) = location.get() {
                     return Ok(location.clone());
                 }
-                let parsed = Location::parse(path)?.outlasting_outages();
+                let parse = || Location::parse(path);
+                let parsed = variables.as_ref().map_or_else(parse, |own| own.scope(parse))?.outlasting_outages();
                 Ok(location.get_or_init(|| parsed).clone())
             }
         }

@@ -114,8 +114,8 @@ mod _core {
     use super::replace::{add_learner, promote_member, remove_member, stage_join};
     #[pymodule_export]
     use super::repository::{
-        accept_dangers, add_receipts, check_repository, confirm_backup, list_backup_times, list_repository,
-        parse_history, prune_backups, read_events, set_pin,
+        accept_dangers, add_receipts, check_repositories, check_repository, confirm_backup, list_backup_times,
+        list_repository, parse_history, probe_repository, prune_backups, read_events, set_pin,
     };
     #[pymodule_export]
     use super::restore::{export_file, restore_snapshot};

@@ -62,10 +62,10 @@ pub(super) fn record_changes(
         let on_event: JobFunction = Arc::new(move |event| match event {
             JobEvent::Status => job_reporter.emit_nowait("status", ()),
             JobEvent::BackingUp => job_reporter.emit_nowait("backing-up", ()),
-            JobEvent::Connected(is_connected) => job_reporter.emit_nowait("connected", (is_connected,)),
+            JobEvent::Saved { until, has_backup } => job_reporter.emit_nowait("saved", (until, has_backup)),
             JobEvent::BackedUp(report) => job_reporter.emit_nowait("backup", (report.clone(),)),
             JobEvent::BackupFailed(error) => {
-                job_reporter.emit_nowait("backup-failed", (error.to_string(), error.is_disk_full()));
+                job_reporter.emit_nowait("backup-failed", (error.to_string(), error.is_disk_full(), error.is_outage()));
             }
         });
         crate::commands::record::record_changes(

@@ -4,16 +4,18 @@ use std::path::{Path, PathBuf};
 
 use pyo3::prelude::*;
 
-use super::access::PyIdentities;
+use super::access::{PyIdentities, to_duration};
 use super::location::PyLocation;
 use super::work::PyStartableTask;
 use crate::base::clock::now_seconds;
 use crate::base::error::Result;
+use crate::base::option::TIMEOUT;
 use crate::base::problem::ProblemId;
 use crate::base::risk::Accepted;
 use crate::commands::accept::{Acceptances, accept};
 use crate::commands::check::{MaxAges, check};
 use crate::commands::list::{ListOptions, list};
+use crate::commands::overview::{OverviewOptions, check_all};
 use crate::commands::prune::{KeepRules, PruneOptions, prune};
 use crate::repository::history::HistoryId;
 use crate::repository::{Audience, Events, Pin, Repository};
@@ -57,6 +59,31 @@ pub(super) fn check_repository(
     let options = ListOptions { identities: identities.0, read_all };
     let max_ages = MaxAges { data: max_age, drill: max_drill_age, running: running_age };
     PyStartableTask::blocking(move |progress| check(&path.open()?, &options, max_ages, now_seconds(), progress))
+}
+
+/// Creates a task that checks the repositories at these paths and in them. The ages and the timeout are in seconds.
+#[pyfunction]
+#[pyo3(signature = (paths, *, identities, read_all, max_age, max_drill_age, timeout))]
+pub(super) fn check_repositories(
+    paths: Vec<PathBuf>,
+    identities: PyIdentities,
+    read_all: bool,
+    max_age: Option<u64>,
+    max_drill_age: Option<u64>,
+    timeout: Option<f64>,
+) -> Result<PyStartableTask> {
+    let options = OverviewOptions {
+        list: ListOptions { identities: identities.0, read_all },
+        max_ages: MaxAges { data: max_age, drill: max_drill_age, running: 0 },
+        timeout: timeout.map(|seconds| to_duration(TIMEOUT, seconds)).transpose()?,
+    };
+    Ok(PyStartableTask::blocking(move |_| check_all(&paths, &options, now_seconds())))
+}
+
+/// Creates a task that fails if the store does not answer, or has lost the backups of which `archive` is one.
+#[pyfunction]
+pub(super) fn probe_repository(path: PyLocation, archive: Option<String>) -> PyStartableTask {
+    PyStartableTask::blocking(move |_| path.open()?.probe(archive.as_deref()))
 }
 
 /// Creates a task that accepts alerts and states, and returns the names that were not accepted before.

@@ -3,6 +3,8 @@
 //! Each result implements [`IntoPyObject`], so tasks and functions return it unchanged. Most results become a `dict`
 //! with the fields of a class in `dcos_etcd.models`.
 
+use std::path::PathBuf;
+
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
@@ -22,13 +24,14 @@ use crate::commands::drill::DrillPlan;
 use crate::commands::export::ExportReport;
 use crate::commands::files::BackupFiles;
 use crate::commands::list::Listing;
+use crate::commands::overview::Overview;
 use crate::commands::prune::{PruneDecision, PruneReport};
 use crate::commands::put_back::{KeyConflict, PlannedChange, PutBackPlanCounts, PutBackReport};
 use crate::commands::record::RecordingReport;
 use crate::commands::restore::RestoreReport;
 use crate::commands::verify::{Verification, VerifiedBackup};
 use crate::member::{MemberInspection, MemberLockHolder};
-use crate::repository::timeline::{DamagedFile, Gap, HistorySpan, Range, Span};
+use crate::repository::timeline::{Coverage, DamagedFile, Gap, HistorySpan, Range, Span};
 use crate::repository::{DrillResult, Logins, StoredBackup};
 use crate::snapshot::read::{KeySpaceHash, KeySpaceStats, LeaseWithKeys, RevisionSpanStats, TopKey, VersionDigest};
 use crate::snapshot::schema::{KeyVersion, Lease, StoredPermission, StoredRole, StoredUser};
@@ -109,6 +112,9 @@ into_python!(Problems, |py, problems| pythonize(py, &problems)?);
 into_python!(Listing, |py, listing| {
     dict!(
         py,
+        repository: listing.repository.into_os_string(),
+        restorable_until: listing.restorable_until.map(format_rfc3339),
+        last_drill: listing.last_drill,
         snapshots: listing.snapshots,
         drills: listing.drills,
         histories: listing.histories,
@@ -128,6 +134,8 @@ into_python!(Check, |py, check| {
     let alerts = check.alarms.iter().map(|alarm| Problem::alert(alarm.id, &alarm.message));
     dict!(
         py,
+        repository: check.repository.into_os_string(),
+        restorable_until: check.restorable_until.map(format_rfc3339),
         healthy: check.alarms.is_empty(),
         problems: alerts.chain(check.warnings).collect::<Problems>(),
         backups: check.backups,
@@ -139,21 +147,32 @@ into_python!(Check, |py, check| {
         acceptable: check.acceptable.iter().map(ToString::to_string).collect::<Vec<_>>(),
     )
 });
+into_python!(Overview, |py, overview| {
+    let to_row = |(path, result): (PathBuf, crate::Result<Check>)| match result {
+        Err(error) => Ok(dict!(py, path: path.into_os_string(), error: PyErr::from(error).into_value(py))),
+        Ok(mut check) => {
+            let Coverage { backup_times, restorable, gaps, drills } = std::mem::take(&mut check.coverage);
+            let times: Vec<_> = backup_times.into_iter().map(format_rfc3339).collect();
+            let row = dict!(py, path: path.into_os_string(), check: check, restorable: restorable, gaps: gaps);
+            row.update(dict!(py, _backup_times: times, _drills: drills).as_mapping()).map(|()| row)
+        }
+    };
+    let rows = overview.checks.into_iter().map(to_row).collect::<PyResult<Vec<_>>>()?;
+    (rows, overview.skipped.into_iter().map(PathBuf::into_os_string).collect::<Vec<_>>(), overview.is_single)
+});
 into_python!(DrillPlan, |py, plan| {
-    let DrillPlan { location, backup, at, revision, likely_revision, is_recorded, is_foreign, failure, warnings } =
-        plan;
-    let (path, at) = (location.to_path().into_os_string(), at.map(format_rfc3339));
     dict!(
         py,
-        path: path,
-        backup: backup,
-        at: at,
-        revision: revision,
-        likely_revision: likely_revision,
-        is_recorded: is_recorded,
-        is_foreign: is_foreign,
-        failure: failure,
-        problems: warnings,
+        path: plan.location.to_path().into_os_string(),
+        backup: plan.backup,
+        at: plan.at.map(format_rfc3339),
+        revision: plan.revision,
+        data_time: plan.data_time.map(format_rfc3339),
+        likely_revision: plan.likely_revision,
+        is_recorded: plan.is_recorded,
+        is_foreign: plan.is_foreign,
+        failure: plan.failure,
+        problems: plan.warnings,
     )
 });
 into_python!(StoredBackup, |py, backup| fill_dict(

@@ -66,6 +66,9 @@ pub fn resolve_url(location: Location, purpose: Purpose) -> Result<Location> {
             Ok(survey) if survey.timeline().positions().is_empty() => return Ok(location),
             // One backup of ours would hide all those of the other tool.
             Ok(survey) => is_usable &= !(purpose == Purpose::Backup && survey.timeline().is_foreign()),
+            // The command then names the repositories in it.
+            Err(Error::Folder { .. }) if matches!(purpose, Purpose::Read | Purpose::ReadAt) => {}
+            Err(Error::Folder { .. }) => return Ok(location),
             Err(Error::Interrupted) => return Err(Error::Interrupted),
             Err(error) => {
                 if is_bare_url(&location) && (prefers_repository || !is_refusal(&error)) {

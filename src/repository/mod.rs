@@ -38,6 +38,7 @@ mod drill;
 mod earlier;
 mod events;
 mod expected;
+mod folder;
 pub mod foreign;
 pub mod history;
 mod integrity;
@@ -79,6 +80,7 @@ pub use self::drill::DrillResult;
 pub use self::earlier::{Earlier, open_earlier};
 pub use self::events::{Audience, Events};
 pub use self::expected::Expected;
+pub use self::folder::{Folder, Kind as FolderKind};
 pub use self::integrity::Checked;
 pub use self::leftovers::Leftovers;
 pub use self::logins::Logins;
@@ -148,6 +150,23 @@ impl Repository {
     pub fn backup_times(&self) -> Result<Vec<(String, u64)>> {
         let backups = if self.is_missing() { Vec::new() } else { self.catalog()?.backups };
         Ok(backups.into_iter().map(|backup| (backup.name, backup.created_at)).collect())
+    }
+
+    /// Checks with one small request that the store answers, and still has the backups of which `archive` is one.
+    pub fn probe(&self, archive: Option<&str>) -> Result<()> {
+        if archive.is_some_and(|name| self.snapshots.check_readable(name).is_ok()) {
+            return Ok(());
+        }
+        // Another job may have pruned that archive.
+        match self.backup_times() {
+            Ok(times) if times.is_empty() && archive.is_some() => {
+                let message = "all backups have vanished; check the mount or the bucket";
+                Err(Error::io("listing", &self.location.to_path())(std::io::Error::other(message)))
+            }
+            // The key may only write.
+            Err(error) if archive.is_none() && is_refusal(&error) => Ok(()),
+            listed => listed.map(drop),
+        }
     }
 
     /// Returns the recorded changes.

@@ -72,6 +72,9 @@ impl Repository {
         };
         let (name, identities) = (&backup_name(Path::new(name)), Identities::default());
         let mut survey = Survey::of_catalog(self, &identities, now_seconds(), &NoProgress)?;
+        if survey.timeline().positions().is_empty() {
+            self.refuse_folder()?;
+        }
         let listed = survey.ask(|timeline| describe(timeline, name))?;
         let has_files = listed.as_ref().is_some_and(|backup| backup.holds.iter().any(|reason| reason.is_for_files()));
         let replaced =

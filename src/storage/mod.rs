@@ -27,4 +27,4 @@ pub use dir::{Dir, FileSink, ListedFile};
 pub use location::Location;
 #[cfg(feature = "client")]
 pub use pending::PendingFile;
-pub use tree::Tree;
+pub use tree::{Level, Tree};

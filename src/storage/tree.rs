@@ -22,7 +22,28 @@ pub struct Tree {
     pub is_whole: bool,
 }
 
+/// The result of [`Dir::list_level`].
+#[derive(Debug)]
+pub struct Level {
+    /// True if the directory has a file that is not hidden.
+    pub has_files: bool,
+    /// The names of its subdirectories and symbolic links.
+    pub dirs: Vec<String>,
+}
+
 impl Dir {
+    /// Lists the first level of the directory. It does not look into a local entry, which can be a disk that hangs.
+    pub fn list_level(&self) -> Result<Level> {
+        match self.location().place() {
+            Place::Local(path) => list_local_level(path).map_err(Error::io("listing", path)),
+            #[cfg(feature = "client")]
+            Place::Remote(dir) => {
+                let (files, dirs) = dir.list_level()?;
+                Ok(Level { has_files: files.iter().any(|file| !file.name.starts_with('.')), dirs })
+            }
+        }
+    }
+
     /// Lists the files in the directory, and at least those in the subdirectories for whose paths `enters` is true. In an
     /// object store, one listing has all subdirectories as soon as one is entered.
     ///
@@ -42,6 +63,20 @@ impl Dir {
         tree.files.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(tree)
     }
+}
+
+fn list_local_level(path: &Path) -> io::Result<Level> {
+    let (pinned, mut level) = (PinnedDir::open(path)?, Level { has_files: false, dirs: Vec::new() });
+    for entry in fs::read_dir(pinned.proc_fd_path())? {
+        let entry = entry?;
+        let (name, kind) = (entry.file_name().to_string_lossy().into_owned(), entry.file_type()?);
+        if kind.is_dir() || kind.is_symlink() {
+            level.dirs.push(name);
+        } else {
+            level.has_files |= !name.starts_with('.');
+        }
+    }
+    Ok(level)
 }
 
 fn walk_local(root: &Path, enters: &dyn Fn(&str) -> bool) -> Result<Tree> {

@@ -26,6 +26,8 @@ class EtcdError(Exception):
     _reason: str | None = None
     # True if the core has found that a file is damaged.
     _is_damage: bool = False
+    # True if etcd was not reached, or went away during a transfer.
+    _is_outage: bool = False
     # True if a file is encrypted, and no private key fits.
     _needs_key: bool = False
     # Hints that say what to do after this error. `_hint` is for Python code, which gets the hint as a note of the

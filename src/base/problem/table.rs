@@ -102,6 +102,7 @@ problem_ids! {
         JobFailed = "job-failed",
         MetricsFailed = "metrics-failed",
         PruneFailed = "prune-failed",
+        RecordFailed = "record-failed",
         RepositoryFailed = "repository-failed",
     }
     Alert, fails: true, takes_accept: false {

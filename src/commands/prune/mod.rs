@@ -89,6 +89,9 @@ pub fn prune(
     let list = || Survey::of_own(repository, &options.identities, now, progress);
     let (survey, Plan { mut report, files, histories, knows_policy }) =
         Survey::settle(list, |survey| plan(survey, options, now), |_| false)?;
+    if survey.timeline().positions().is_empty() {
+        repository.refuse_folder()?;
+    }
     if !options.dry_run {
         let marks = survey.timeline().marks();
         let store = if options.adopts { Repository::adopt_policy } else { Repository::add_policy };

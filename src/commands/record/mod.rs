@@ -5,8 +5,8 @@
 //! with the cluster. If they are equal, it continues after them. Otherwise it begins a new recording with a new backup:
 //! the cluster was restored, or changes were compacted before they could be recorded.
 //!
-//! `recorder` is the connection loop. `builder` fills the files and `backup_schedule` plans the backups, both without
-//! I/O. `lookup` has all questions to the repository. `writer` and `backups` run on other threads.
+//! `recorder` is the connection loop. `builder` fills the files, `saved_time` follows the recovery point, and
+//! `backup_schedule` plans the backups, all without I/O. `lookup` has all questions to the repository. `writer` and `backups` run on other threads.
 //!
 //! The memory use is limited. If the repository is slower than the cluster, the recorder ends the watch, and starts it
 //! again later. So the servers never keep changes for the recorder.
@@ -26,6 +26,7 @@ mod member_hash;
 mod new_keys;
 mod position;
 mod recorder;
+mod saved_time;
 mod superseded_files;
 mod writer;
 
@@ -63,8 +64,13 @@ pub enum JobEvent<'a> {
     BackedUp(&'a BackupReport),
     /// A backup has failed.
     BackupFailed(&'a Error),
-    /// False if every endpoint has failed, and true once one of them works again.
-    Connected(bool),
+    /// All changes up to this Unix time in milliseconds are written. It comes every second, even if the cluster is idle.
+    Saved {
+        /// The time.
+        until: u64,
+        /// False while the first backup of a new recording is missing, without which the changes can't be restored.
+        has_backup: bool,
+    },
 }
 
 /// Function that receives each [`JobEvent`]. It must not block.

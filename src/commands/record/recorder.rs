@@ -17,6 +17,7 @@ use super::delayed_cancellation::{Cancelled, DelayedCancellation, TICK};
 use super::lookup;
 use super::member_hash::HashSchedule;
 use super::position::{Gap, Position};
+use super::saved_time::SavedTime;
 use super::writer::Writer;
 use super::{JobEvent, JobFunction, Notice, NoticeFunction, RecordingOptions, now};
 use crate::base::error::{Error, Result};
@@ -62,6 +63,7 @@ pub(super) struct Recorder {
     writer: Writer,
     backups: Backups,
     hashes: HashSchedule,
+    saved_time: SavedTime,
     failures: ConnectionFailures,
     /// Reason why the next connection must begin a new recording.
     gap: Option<Gap>,
@@ -121,6 +123,7 @@ impl Recorder {
             builder: FileBuilder::new(position, 0, is_encrypted),
             backups,
             hashes: HashSchedule::new(),
+            saved_time: SavedTime::default(),
             failures: ConnectionFailures::default(),
             gap,
             next_status: Instant::now(),
@@ -173,9 +176,6 @@ impl Recorder {
                 ConnectionEnd::Reconnect(reason) => {
                     (self.notify)(Notice::Warning(ProblemId::RecordingInterrupted), reason);
                 }
-            }
-            if self.failures.count > endpoints.len() {
-                (self.on_event)(JobEvent::Connected(false));
             }
             if attempts_after_stop >= endpoints.len() || self.failures.is_locked_out() {
                 break;
@@ -379,13 +379,11 @@ impl Recorder {
         let Moment { instant, unix_millis } = now();
         let newest = connection.pin_cluster(READ_KEY).await?;
         self.last_read = (newest, unix_millis);
-        if self.failures.count > 0 {
-            (self.on_event)(JobEvent::Connected(true));
-        }
         if self.failures.clear() {
             (self.notify)(Notice::Info, format!("{}: connected; recording continues", connection.endpoint()));
         }
         self.builder.position.await_revision(newest, unix_millis);
+        self.report_saved_time();
         if instant >= self.next_status && self.builder.position.has_status() && self.writer.has_room() {
             self.seal(connection).await?;
             self.builder.add_status();
@@ -404,6 +402,16 @@ impl Recorder {
                 Err(ConnectionEnd::Reconnect(format!("{}: {problem}; reconnecting", connection.endpoint())))
             }
             None => Ok(()),
+        }
+    }
+
+    /// Reports how far the writer has got, so that a monitor notices a store that hangs, or is too slow.
+    fn report_saved_time(&mut self) {
+        let (number, position) = (self.builder.number, &self.builder.position);
+        self.saved_time.add(number, position.covered(), position.recorded_until);
+        let written = self.writer.written().last_revision(number).max(position.base);
+        if let Some(until) = self.saved_time.advance(written) {
+            (self.on_event)(JobEvent::Saved { until, has_backup: position.has_backup });
         }
     }
 

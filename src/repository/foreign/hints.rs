@@ -8,7 +8,7 @@ use super::names::{Name, Tool};
 use super::times::{self, Stamp};
 use super::{MAX_DEPTH, extension, modified_at, split};
 use crate::base::advice::shell_word;
-use crate::base::error::Result;
+use crate::base::error::{Error, Result};
 use crate::base::option::SKIP_HASH_CHECK;
 use crate::repository::catalog::parse_file_name;
 use crate::repository::{SNAPSHOT_DIR, StoredBackup};
@@ -36,7 +36,16 @@ fn is_manifest(file_name: &str) -> bool {
     extension(file_name) == "json" && parse_file_name(file_name).is_some()
 }
 
+/// Returns the directories of the archives of our repositories further down.
+pub(super) fn find_archive_dirs(files: &[ListedFile]) -> BTreeSet<&str> {
+    let manifests = files.iter().map(|file| split(&file.name)).filter(|(_, name)| is_manifest(name));
+    manifests.map(|(dir, _)| dir).filter(|dir| dir.contains('/') && split(dir).1 == SNAPSHOT_DIR).collect()
+}
+
 /// Names the subdirectories with backups. `tree` has the first level of `root`.
+///
+/// # Errors
+/// [`Error::Folder`] if they are repositories, and `root` does not stand for a data directory in it.
 pub(super) fn name_subdirs(root: &Location, tree: &Tree) -> Result<Option<String>> {
     if root.as_local().and_then(member_dir).is_some() {
         let hint = format!(
@@ -50,7 +59,16 @@ pub(super) fn name_subdirs(root: &Location, tree: &Tree) -> Result<Option<String
     }
     let deeper = if tree.is_whole { None } else { Some(search(root, |_| true)?) };
     let files = &deeper.as_ref().unwrap_or(tree).files;
-    let dirs = files.iter().filter_map(|file| find_repository(root, file)).filter(|dir| !dir.is_empty()).collect();
+    let dirs = files.iter().filter_map(|file| find_repository(root, file)).filter(|dir| !dir.is_empty());
+    let dirs: BTreeSet<_> = dirs.collect();
+    let names: Vec<_> = dirs.iter().filter(|dir| !dir.ends_with(DATABASE)).map(ToString::to_string).collect();
+    if !names.is_empty() && root.as_local().is_none_or(|root| data_dirs_in(root).is_empty()) {
+        let message = format!(
+            "{root} is a folder whose backups are further down: pass {}",
+            describe(root, &dirs).unwrap_or_default()
+        );
+        return Err(Error::Folder { path: root.to_path(), names, message });
+    }
     let refused = tree.refused.iter().rfind(|(dir, _)| dir != "lost+found");
     let refused = refused.map(|(dir, _)| format!("Run the command as a user that may read {}", root.join(dir)));
     let broken = || {
@@ -151,7 +169,7 @@ fn describe(root: &Location, dirs: &BTreeSet<&str>) -> Option<String> {
     };
     let mut named: Vec<_> = dirs.iter().take(MAX_NAMED).map(|dir| locate(dir).quoted()).collect();
     if dirs.len() > MAX_NAMED {
-        named.push(format!("one of {} more", dirs.len() - MAX_NAMED));
+        named.push(format!("one of {} more, which 'dcos-etcdctl check' lists", dirs.len() - MAX_NAMED));
     }
     (!named.is_empty()).then(|| named.join(" or "))
 }

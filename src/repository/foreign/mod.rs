@@ -32,7 +32,8 @@ use self::content::Guess;
 pub(super) use self::content::check;
 pub(super) use self::gardener::warn_about_full;
 pub use self::names::Tool;
-use self::names::{KOPS_FILES, Name, is_backup_dir, is_gardener_file};
+pub(crate) use self::names::is_backup_dir;
+use self::names::{KOPS_FILES, Name, is_gardener_file};
 use self::times::Stamp;
 use super::catalog::parse_file_name;
 use super::changes::ChangeFileName;
@@ -94,6 +95,9 @@ struct Candidate {
 }
 
 /// Lists the backups of other tools in `root`. `own` is the listing of `snapshots/` if we have backups there.
+///
+/// # Errors
+/// [`Error::Folder`](crate::Error::Folder) if `root` has no backups itself, but holds repositories.
 pub(super) fn find(root: &Location, own: Option<&[ListedFile]>, identities: &Identities, now: u64) -> Result<Found> {
     let enters = |dir: &str| match dir.matches('/').count() {
         0 => !dir.starts_with('.') && (own.is_none() || is_backup_dir(dir)),
@@ -106,7 +110,10 @@ pub(super) fn find(root: &Location, own: Option<&[ListedFile]>, identities: &Ide
         return Ok(Found { hint: Some(hint), ..Found::default() });
     }
     let excluded = gardener::remove_excluded(root, &mut tree.files)?;
-    let (candidates, mut skipped) = candidates(root, &tree, now);
+    let (mut candidates, mut skipped) = candidates(root, &tree, now);
+    // The name of a cluster's directory can look like a date. Its archives must not mix with those of the next cluster.
+    let nested = hints::find_archive_dirs(&tree.files);
+    candidates.retain(|one| !nested.contains(split(&one.backup.name).0));
     let (mut candidates, unopened) = recognize(candidates, &mut skipped, identities)?;
     candidates.sort_by(|a, b| (a.order, &a.backup.name).cmp(&(b.order, &b.backup.name)));
     let mut warnings = warn_about_skipped(&skipped, candidates.last());

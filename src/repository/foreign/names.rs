@@ -207,7 +207,7 @@ pub(super) fn is_gardener_file(name: &str) -> bool {
 
 /// Returns whether a path is in a directory of one backup, day, month or year, or in a layout of Gardener. Below such a
 /// directory, only numbers and names such as `etcd` count, because it can be a copy of a whole machine.
-pub(super) fn is_backup_dir(path: &str) -> bool {
+pub(crate) fn is_backup_dir(path: &str) -> bool {
     let mut parts = path.split('/');
     let first = parts.next().unwrap_or_default();
     let is_inner = |part: &str| {

@@ -16,6 +16,7 @@
 //! | `bases` | To which backups can these changes be added? |
 //! | `revision`, `time`, `latest` | Which files give the data of a revision, of a time, or the newest data? |
 //! | `ranges` | Which revisions and times can be restored? |
+//! | `protection` | Up to which time can the cluster be restored, and when was that last proven? |
 //! | `ancestry` | Which older data has led to that of a backup? |
 //! | `foreign` | Which revisions and times do the backups of other tools have? |
 //! | `gardener` | Which `Full` file has the newest data, and why has a later one a lower revision? |
@@ -64,6 +65,7 @@ mod holds;
 mod incrs;
 mod latest;
 mod needed;
+mod protection;
 mod quorum;
 mod ranges;
 mod recorder;
@@ -88,6 +90,7 @@ pub(super) use self::clusters::COMPARED_BACKUPS;
 pub use self::clusters::{Origin, Rivals};
 pub use self::histories::{HistorySpan, NewestHistory};
 pub(crate) use self::latest::RESTORE_VERB;
+pub use self::protection::Coverage;
 pub use self::ranges::{DamagedFile, Gap, Range, Span};
 pub use self::recorder::{Base, OpenRecording, Presence};
 pub use self::recording::FileFacts;
@@ -345,6 +348,11 @@ impl Timeline {
             self.add_changes(files, self.status);
         }
         has_missed
+    }
+
+    /// Returns the location of the repository.
+    pub fn location(&self) -> &Location {
+        &self.repository
     }
 
     /// Returns the view that judges the repository.
