@@ -1,6 +1,7 @@
 """The result of one run of the scheduled job."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from typing import Self
 
 from dcos_etcd._base.output.formats import format_count, format_size
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
@@ -9,7 +10,7 @@ from dcos_etcd.models._problems import list_problems
 from dcos_etcd.models.copy import CopyReport
 from dcos_etcd.models.needs import needs_fields
 from dcos_etcd.models.problem import Problem
-from dcos_etcd.models.repository import DrillResult, PruneReport, RepositoryCheck
+from dcos_etcd.models.repository import DrillResult, PruneReport, RepositoryCheck, list_facts
 from dcos_etcd.models.snapshot import BackupReport
 
 
@@ -19,7 +20,7 @@ class FailedStep:
 
     Attributes:
         step: `backup`, `include`, `repository`, `confirm`, `copy`, `drill`, `prune`, `check` or `metrics`, or `job`
-            after a crash in a recorder.
+            after a crash in a recorder. The monitors of a service also show `record`, if changes are not saved.
         message: The error.
     """
 
@@ -72,6 +73,9 @@ class JobReport(TabularReport):
         """The failed steps, the alerts, and all warnings but notes. The log, metrics and pings come from this list."""
         return (*self._list_failures(), *(one for one in self._list_warnings() if one.severity != "note"))
 
+    def _add_failure(self, failure: FailedStep) -> Self:
+        return replace(self, failed_steps=(*self.failed_steps, failure))
+
     def _list_failures(self) -> tuple[Problem, ...]:
         """Return the failed steps and the alerts."""
         alarms = () if self.check is None else self.check.alarms
@@ -120,9 +124,12 @@ class JobReport(TabularReport):
     def _describe_saving(self) -> list[tuple[str, str]]:
         """Describe the backup or the copy."""
         if self.copy is not None:
-            return [*self.copy._describe(), *([("drill", self.drill._summarize())] if self.drill is not None else [])]
+            drill = [] if self.drill is None else [("drill", f"{self.drill._summarize()} ({self.drill.seconds:.1f} s)")]
+            facts = [] if self.check is None else list_facts(self.check)[1:]  # the copy is named already
+            return [*self.copy._describe(), *drill, *((name, value or "-") for name, value in facts)]
         if self.backup is None:
-            return [("copy" if self._is_copy() else "backup", "failed")]
+            place = [] if self.check is None else [("repository", self.check.repository)]
+            return [("copy" if self._is_copy() else "backup", "failed"), *place]
         encryption = "encrypted" if self.backup.encrypted else "not encrypted"
         confirmation = "read back and unchanged" if self.confirmed else "not confirmed"
         if self.confirmed is None:

@@ -10,6 +10,7 @@ from dcos_etcd._base.output.formats import (
     format_age,
     format_count,
     format_size,
+    format_time,
     to_json_value,
 )
 from dcos_etcd._base.output.options import either, option, switch
@@ -164,6 +165,9 @@ class DrillResult(WithProblems, ReportDisplay):
         decrypted: The number of values that are encrypted at rest, and were decrypted and decoded.
         decrypted_with: The encryption configuration that has opened them, or several if no single one opens all.
         unproven: What was not tested for lack of an encryption configuration or a KMS, or `None`. It is a warning too.
+        repository: The repository of the tested data, or `None` for a single file.
+        data_time: The time up to which the tested data has all changes, if it is known. For the newest data, it is
+            `RepositoryCheck.restorable_until`.
     """
 
     backup: str | None
@@ -178,6 +182,8 @@ class DrillResult(WithProblems, ReportDisplay):
     decrypted: int = field(default=0, compare=False)
     decrypted_with: tuple[str, ...] = field(default=(), compare=False)
     unproven: str | None = field(default=None, compare=False)
+    repository: str | None = field(default=None, compare=False)
+    data_time: datetime | None = field(default=None, compare=False)
 
     @property
     def ok(self) -> bool:
@@ -199,12 +205,15 @@ class DrillResult(WithProblems, ReportDisplay):
         opened = f"{format_count(self.decrypted, 'value')} with {', '.join(self.decrypted_with)}"
         success = _describe_success(self)
         pairs = [
+            *([("repository", self.repository)] if self.repository else []),
             *([("backup", self.backup)] if self.backup else []),
             ("revision", self.revision),
+            *([("data as of", format_time(self.data_time))] if self.data_time else []),
             ("members", self.members),
             *([("etcd", self.etcd_version)] if self.etcd_version else []),
             *needs_fields(self.needs),
             *([("opened", opened)] if self.decrypted else []),
+            ("finished", format_time(self.finished_at)),
             ("duration", f"{self.seconds:.1f} s"),
             ("verdict", f"{self._name_failure()}: {self.failure}" if self.failure else success),
         ]
@@ -325,8 +334,8 @@ class BackupList(WithNamedWarnings, TabularReport):
         drills: The results of all test restores. The oldest result is the first.
         spans: The recorded ranges of revisions. The oldest range is the first. Between two ranges, changes can be
             missing. After each restore of the cluster, a new range begins.
-        changes_saved_until: The time until which all changes are recorded. `None` if changes were never recorded. While
-            `Repository.record` runs, the time is at most a few minutes old, even if the cluster does not change.
+        changes_saved_until: The time until which all changes are recorded. `None` if no recorder writes here, as in a
+            copy. While `Repository.record` runs, it is at most a few minutes old, even if the cluster does not change.
         restorable: What can be restored from the recorded changes. The oldest range is the first.
         gaps: The periods that can't be restored from the recorded changes.
         damaged: The change files that can't be used.
@@ -337,6 +346,9 @@ class BackupList(WithNamedWarnings, TabularReport):
         others: The backups of other tools, if the directory also has our own. Otherwise they are in `snapshots`.
         histories: The timelines that `backup` and `record` have stored, oldest first. Can be empty for old backups.
         problems: The warnings, each with its id.
+        repository: The path or URL of the repository.
+        restorable_until: As in `RepositoryCheck`.
+        last_drill: As in `RepositoryCheck`.
     """
 
     snapshots: tuple[StoredBackup, ...]
@@ -352,6 +364,9 @@ class BackupList(WithNamedWarnings, TabularReport):
     histories: tuple[StoredHistory, ...] = ()
     locked_files: int = 0
     problems: tuple[Problem, ...] = ()
+    repository: str = field(default="", compare=False)
+    restorable_until: datetime | None = None
+    last_drill: DrillResult | None = None
 
     @property
     def backups(self) -> tuple[StoredBackup, ...]:
@@ -370,7 +385,9 @@ class BackupList(WithNamedWarnings, TabularReport):
     def _printable(self) -> PrintableReport:
         """Show the backups and the recorded changes. The newest are last, so they stay visible on a terminal."""
         if not self.snapshots and not self.others:
-            return PrintableReport("Backups", (FieldList((), "no complete backup"),), self.warnings)
+            return PrintableReport(
+                "Backups", (FieldList((), f"no complete backup in {self.repository}"),), self.warnings
+            )
         now = datetime.now(UTC)
         last_drills = {drill.backup: drill for drill in self.drills}
         key_sets = {frozenset(backup.recipients) for backup in self.snapshots if backup.recipients}
@@ -410,6 +427,7 @@ class BackupList(WithNamedWarnings, TabularReport):
             ReportTable("failed test restores", ("NOT RESTORABLE", "REASON"), failed),
         )
         blocks: list[ReportBlock] = [table for table in tables if table.rows]
+        blocks.append(FieldList(list_facts(self)))
         if self.unchecked_files:
             files = format_count(self.unchecked_files, "old or encrypted change file")
             advice = _fill("pass {read_all}, and {identity} for encrypted ones")
@@ -461,6 +479,9 @@ class RepositoryCheck(WithNamedWarnings, TabularReport):
         acceptable: The names with which `accept` ends these lasting warnings and alerts, apart from `cluster-reset`.
         strict: True if each of `named_warnings` fails the check.
         problems: The alerts and the warnings, each with its id.
+        repository: The path or URL of the repository.
+        restorable_until: The newest time that can be restored: that of the newest good backup, or the end of the
+            changes that were recorded after it. `None` without a good backup that was taken with a quorum.
     """
 
     healthy: bool
@@ -473,6 +494,8 @@ class RepositoryCheck(WithNamedWarnings, TabularReport):
     acceptable: tuple[str, ...] = field(default=(), compare=False)
     strict: bool = False
     problems: tuple[Problem, ...] = ()
+    repository: str = field(default="", compare=False)
+    restorable_until: datetime | None = None
 
     _DERIVED = ("alarms", *WithNamedWarnings._DERIVED)
 
@@ -491,24 +514,25 @@ class RepositoryCheck(WithNamedWarnings, TabularReport):
         """True if the repository is `healthy`, and a strict check has none of `named_warnings`."""
         return self.healthy and not (self.strict and self.named_warnings)
 
+    def _has_doubts(self) -> bool:
+        """Return whether a report must not say "healthy", even without an alert."""
+        return bool(self.warnings or {"backup-file", "backup-time", "clusters"} & set(self.not_checked))
+
     def _printable(self) -> PrintableReport:
         alarms = [FieldList((), Prose(f"alert: {alarm.message} [{alarm.id}]"), "critical") for alarm in self.alarms]
-        newest, drill = self.newest, self.last_drill
+        newest = self.newest
         pairs = [
+            *list_facts(self),
             ("backups", f"{self.backups} ({format_size(self.total_size)})"),
             ("newest good backup", newest and newest.name),
             *([("its time", _describe_time(newest))] if newest and newest.tool else []),
-            (
-                "last good test restore",
-                None if drill is None else f"{to_json_value(drill.finished_at)} ({drill.tested_data})",
-            ),
-            ("changes recorded until", self.changes_saved_until and to_json_value(self.changes_saved_until)),
+            *([("changes recorded until", format_time(until))] if (until := self.changes_saved_until) else []),
             *(("not checked", _fill(_UNCHECKED_DESCRIPTIONS[name])) for name in self.not_checked),
         ]
         verdict = FieldList((), "healthy", "good")
         if self.warnings and newest and not newest.tool:
             verdict = FieldList((), "no alert, but see the warnings", "warning")
-        elif self.warnings or {"backup-file", "backup-time", "clusters"} & set(self.not_checked):
+        elif self._has_doubts():
             verdict = FieldList((), "no alert, but not everything could be checked", "warning")
         if dangers := dict.fromkeys(warning.id for warning in self.named_warnings if warning.fails or self.strict):
             verdict = FieldList((), f"failed: {', '.join(dangers)}", "critical")
@@ -601,6 +625,19 @@ class PruneReport(WithNamedWarnings, TabularReport):
         ]
         table = ReportTable("backups", columns, rows, right_aligned=["SIZE"])
         return PrintableReport("Prune", (*([table] if table.rows else []), FieldList(summary)), self.warnings)
+
+
+def list_facts(report: BackupList | RepositoryCheck) -> list[tuple[str, str | None]]:
+    """Return the lines that each report of a repository has, so that they can be compared."""
+    until, drill = report.restorable_until, report.last_drill
+    drilled = (
+        None if drill is None else f"{format_time(drill.finished_at)}, in {drill.seconds:.1f} s ({drill.tested_data})"
+    )
+    return [
+        ("repository", report.repository),
+        ("restorable until", until and format_time(until)),
+        ("last passed drill", drilled),
+    ]
 
 
 def _describe_history(one: StoredHistory) -> tuple[str, ...]:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
+from dcos_etcd._base.paths import clean_repository_path
 from dcos_etcd._calls.arguments import check_integer, core_path, read_identities
 from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.steps import run_blocking
@@ -154,5 +155,7 @@ async def run_drill(drill: Drill) -> DrillResult:
         needs=drill.needs,
         decrypted=drill.decrypted,
         decrypted_with=drill.decrypted_with,
+        repository=None if repository is None else clean_repository_path(repository),
+        data_time=source.data_time,
         unproven=drill.unproven,
     )

@@ -35,6 +35,7 @@ class Source:
         backup: The name of the tested backup, or `None` if the data of one point in time is tested.
         at: The time of this moment.
         revision: The revision of this moment. `None` means the last revision before `at`.
+        data_time: As in `DrillResult`.
         is_recorded: True if the revision was recorded. Then the test fails if the restore does not find the revision.
         likely_revision: The revision that is named if the data of `at` can't be restored.
         is_foreign: True if another tool has written the data. Nothing is written into its directory.
@@ -46,6 +47,7 @@ class Source:
     backup: str | None = None
     at: datetime | None = None
     revision: int | None = None
+    data_time: datetime | None = None
     is_recorded: bool = False
     likely_revision: int | None = None
     is_foreign: bool = False
@@ -92,7 +94,7 @@ async def choose(drill: Drill) -> tuple[StrPath | None, Source]:
         if moment.revision is None and (found := await find_backup(drill)):
             repository, backup = found
             if not backup.read_error:
-                return repository, Source(path, backup.name, at)
+                return repository, Source(path, backup.name, at, data_time=None if at else backup.created_at)
             drill.warn("drill-incomplete", NOT_STORED.format(backup.read_error))
     except OSError as error:  # for example, the user may only read this archive
         drill.warn("drill-incomplete", NOT_STORED.format(error))
