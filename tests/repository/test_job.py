@@ -10,7 +10,7 @@ from queue import SimpleQueue
 import pytest
 
 import dcos_etcd
-from dcos_etcd._commands.job import schedule
+from dcos_etcd._commands.job import schedule, state
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags
 from support.etcd.flags import QUICK_START
@@ -139,7 +139,8 @@ def test_a_dry_run_of_a_service_ends_and_deletes_nothing(repository, small_clust
     assert (done.returncode, count(repository)) == (0, 2)
 
 
-def test_a_service_outlives_an_outage_and_shows_it(tmp_path, caplog):
+def test_a_service_outlives_an_outage_and_shows_it(tmp_path, caplog, monkeypatch):
+    monkeypatch.setattr(state, "GRACE_SECONDS", 0)
     caplog.set_level("INFO", "dcos_etcd.job")
     answers = []
 
@@ -181,20 +182,6 @@ def test_a_recorder_prunes_and_serves_its_health(repository, small_cluster, tmp_
         assert get(re.search(r"on port (\d+)", recorder.log.read_text())[1], "/healthz") == (200, "ok\n")
         recorder.stop()
     assert count(repository) == 1
-
-
-def test_a_recorder_is_unhealthy_while_etcd_is_down(tmp_path):
-    with (
-        Cluster(1, extra_args=QUICK_START) as cluster,
-        record(tmp_path / "backups", cluster.endpoints, "--metrics-address=127.0.0.1:0") as recorder,
-    ):
-        recorder.wait_for_message("ok: backup")
-        port = re.search(r"on port (\d+)", recorder.log.read_text())[1]
-
-        cluster.members[0].kill()
-        wait_until(lambda: get(port, "/healthz") == (503, "not-connected\n"))
-        cluster.start()
-        wait_until(lambda: get(port, "/healthz") == (200, "ok\n"))
 
 
 def test_a_failed_step_does_not_stop_the_recording(repository, small_cluster, monkeypatch):

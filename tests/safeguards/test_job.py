@@ -13,7 +13,7 @@ from types import SimpleNamespace
 import pytest
 
 import dcos_etcd
-from dcos_etcd._commands.job import schedule, upkeep
+from dcos_etcd._commands.job import schedule, state, upkeep
 from dcos_etcd.testing import Cluster
 from support.etcd.gateway import open_connection
 from support.etcd.recording import set_directory_available
@@ -100,6 +100,7 @@ def test_a_failed_backup_counts_until_the_next_one(repository, tmp_path, monkeyp
         raise StopError
 
     monkeypatch.setattr(schedule, "REFRESH_SECONDS", 0.01)
+    monkeypatch.setattr(state, "GRACE_SECONDS", 0)
     monkeypatch.setattr(upkeep.Upkeep, "refresh", refresh_once)
 
     with FixedAnswerServer() as service, pytest.raises(StopError):
@@ -129,7 +130,7 @@ def test_a_stuck_job_is_unhealthy(single, repository, caplog, monkeypatch):
     def ask_later(_report):
         port = re.search(r"on port (\d+)", caplog.text)[1]
         for hours in (1, 2):
-            monkeypatch.setattr(upkeep, "clock", SimpleNamespace(monotonic=lambda h=hours: time.monotonic() + h * 3600))
+            monkeypatch.setattr(state, "clock", SimpleNamespace(monotonic=lambda h=hours: time.monotonic() + h * 3600))
             with closing(open_connection(f"http://127.0.0.1:{port}")) as connection:
                 connection.request("GET", "/healthz")
                 with connection.getresponse() as answer:
@@ -139,7 +140,7 @@ def test_a_stuck_job_is_unhealthy(single, repository, caplog, monkeypatch):
     with pytest.raises(StopError):
         repository.backup(every="1h", metrics_address="127.0.0.1:0", on_report=ask_later, **single.cluster.access)
 
-    assert answers == [(200, b"ok\n"), (503, b"job-stuck\n")]
+    assert answers == [(200, b"ok\n"), (503, b"job-failed\n")]
 
 
 def test_the_job_checks_the_age_of_the_newest_backup(tmp_path):

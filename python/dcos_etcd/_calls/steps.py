@@ -6,12 +6,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 lazy import asyncio
 
+from dcos_etcd._base import clock
 from dcos_etcd._calls.callbacks import call_async
 from dcos_etcd._calls.tasks import Task
 from dcos_etcd._calls.waiting import pause
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
+    from collections.abc import Callable, Coroutine, Iterator
 
 
 class Runner(Protocol):
@@ -35,16 +36,24 @@ class Steps[R](Task[R]):
 
 
 class Pause(Task[None]):
-    """A wait that a signal or a cancellation ends."""
+    """A wait that a signal or a cancellation ends. It also ends soon after `is_over` returns true."""
 
-    def __init__(self, seconds: float) -> None:
-        self._seconds = seconds
+    def __init__(self, seconds: float, is_over: Callable[[], bool]) -> None:
+        self._seconds, self._is_over = seconds, is_over
 
     def run(self) -> None:
-        pause(self._seconds)
+        for seconds in self._divide():
+            pause(seconds)
 
     async def run_async(self) -> None:
-        await asyncio.sleep(self._seconds)
+        for seconds in self._divide():
+            await asyncio.sleep(seconds)
+
+    def _divide(self) -> Iterator[float]:
+        end = clock.monotonic() + self._seconds
+        yield min(self._seconds, 1)  # even no wait lets a cancellation through
+        while (left := end - clock.monotonic()) > 0 and not self._is_over():
+            yield min(left, 1)
 
 
 class Callback(Task[None]):

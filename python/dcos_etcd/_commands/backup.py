@@ -307,6 +307,9 @@ class BackupTask(Task[BackupReport]):
             error.add_note(f"the archive {report.path} is complete")
             raise
 
+    def open_source(self) -> None:
+        """A backup reads no repository."""
+
     def read_warnings(self) -> tuple[Problem, ...]:
         return self.read_options().warnings
 

@@ -17,10 +17,10 @@ from dcos_etcd._calls.risks import accept_option, read_accepted
 from dcos_etcd._calls.steps import Steps
 from dcos_etcd._calls.stores import replace_store
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking, task_factory
+from dcos_etcd._commands.job.failures import noting_failure
 from dcos_etcd._commands.job.plan import check_steps
 from dcos_etcd._commands.job.schedule import check_schedule, schedule
 from dcos_etcd._commands.job.settings import JobSettings
-from dcos_etcd._commands.job.upkeep import noting_failure
 from dcos_etcd._commands.retention import MAX_AGE, Retention
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import CopyReport, FailedStep, JobReport
@@ -167,6 +167,9 @@ class CopyJob:
     def read_warnings(self) -> tuple[Problem, ...]:
         return ()
 
+    def open_source(self) -> _core.Store:
+        return _core.Store(core_path(self.original), self.read_variables())
+
     def save(self, target: StrPath) -> Task[JobReport]:
         """Return the task that copies and drills, without the other steps of the job."""
         return Steps(partial(self._update, os.fspath(target)))
@@ -178,10 +181,9 @@ class CopyJob:
 
     async def _transfer(self, path: str, run: Runner, *, dry_run: bool) -> CopyReport:
         core_task = _core.copy_repository(
-            core_path(self.original),
+            self.open_source(),
             _core.Store(core_path(path)),
             self.job.retention.to_rules(),
-            variables=self.read_variables(),
             dry_run=dry_run,
             allow_other_cluster=self.allow_other_cluster,
         )

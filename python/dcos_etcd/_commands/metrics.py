@@ -1,26 +1,72 @@
-"""Writes the result of a job or a check as metrics for Prometheus."""
+"""Writes the state of jobs and the results of checks as metrics for Prometheus."""
 
-import time
+from collections.abc import Iterable, Iterator
 from datetime import datetime
+from typing import NamedTuple, Self
 
 from dcos_etcd import _core
+from dcos_etcd._base import clock
 from dcos_etcd._base.output.options import option
 from dcos_etcd.models import FailedStep, JobReport, RepositoryCheck
+
+_GAUGES = {
+    "check_timestamp_seconds": "Time of the last check.",
+    "alarms": "Number of problems that have failed the last run or check.",
+    "backups": "Number of backups, including bad ones.",
+    "size_bytes": "Size of all backups.",
+    "restorable_until_timestamp_seconds": "Newest time that can be restored.",
+    "newest_backup_timestamp_seconds": "Time of the newest good backup.",
+    "last_drill_timestamp_seconds": "Time of the last successful test restore.",
+    "last_drill_duration_seconds": "Duration of the last successful test restore.",
+    "changes_saved_until_timestamp_seconds": "Time until which all changes are recorded.",
+    "newest_backup_keys": "Number of live keys in the newest good backup.",
+    "newest_backup_keys_without_lease": "Number of its keys without a lease.",
+    "newest_backup_encrypted": "Whether the newest good backup is encrypted.",
+    "problem": "A failed step, an alert or a warning.",
+}
+
+
+class Reading(NamedTuple):
+    """What the metrics say about one repository.
+
+    Attributes:
+        role: A label that keeps these series apart from those of the backup job.
+        checked_at: The Unix time of the check. It must stand still when the checks stop, because a rule alerts on that.
+    """
+
+    path: str
+    role: str | None
+    report: JobReport
+    checked_at: float
+    restorable_until: datetime | None
+    changes_saved_until: datetime | None
+
+    @classmethod
+    def of_report(cls, path: str, report: JobReport, checked_at: float, role: str | None) -> Self:
+        if (check := report.check) is None:
+            return cls(path, role, report, checked_at, None, None)
+        return cls(path, role, report, checked_at, check.restorable_until, check.changes_saved_until)
+
+    @classmethod
+    def of_outcome(cls, path: str, outcome: RepositoryCheck | Exception, role: str | None, step: str = "check") -> Self:
+        """An error of `step` gives metrics too, or the old ones would still show no problem."""
+        if isinstance(outcome, Exception):
+            report = JobReport(failed_steps=(FailedStep(step=step, message=str(outcome)),))
+        else:
+            report = JobReport(check=outcome, strict=outcome.strict)
+        return cls.of_report(path, report, clock.unix_time(), role)
 
 
 def write_metrics(
     textfile: str, repository_path: str, outcome: RepositoryCheck | Exception, step: str = "check"
 ) -> str | None:
-    """Replace the file. An error of `step` gives metrics too, or the old ones would still show no problem.
+    """Replace the file with the metrics of one check, or of the error of `step`.
 
     If the file can't be written after such an error, the reason is returned, so that it does not hide the first error.
     """
-    if isinstance(outcome, Exception):
-        report = JobReport(failed_steps=(FailedStep(step=step, message=str(outcome)),))
-    else:
-        report = JobReport(check=outcome, strict=outcome.strict)
+    reading = Reading.of_outcome(repository_path, outcome, "copy" if step == "copy" else None, step)
     try:
-        write_textfile(textfile, format_metrics(repository_path, report))
+        write_textfile(textfile, format_metrics([reading]))
     except OSError as error:
         if not isinstance(outcome, Exception):
             raise
@@ -33,6 +79,39 @@ def write_textfile(textfile: str, metrics: str) -> None:
     _core.replace_file(textfile, metrics.encode(), mode=0o644, owner=None)
 
 
+def format_metrics(readings: Iterable[Reading]) -> str:
+    """Format readings as Prometheus text metrics, in which all series of a gauge must stand together."""
+    # An id can occur twice, but a series must not.
+    gauges: dict[str, dict[str, float]] = {name: {} for name in _GAUGES}
+    for reading in readings:
+        labels = f"repository={_quote_label(reading.path)}" + (f',role="{reading.role}"' if reading.role else "")
+        for name, value in _list_values(reading):
+            if value is not None:
+                gauges[name][labels] = int(value.timestamp()) if isinstance(value, datetime) else value
+        for problem in reading.report.all_problems:
+            gauges["problem"][f'{labels},id="{problem.id}",severity="{problem.severity}"'] = 1
+    return "".join(_format_gauge(name, series) for name, series in gauges.items() if series)
+
+
+def _list_values(reading: Reading) -> Iterator[tuple[str, float | datetime | None]]:
+    yield "check_timestamp_seconds", int(reading.checked_at)
+    yield "alarms", len(reading.report._errors())
+    yield "restorable_until_timestamp_seconds", reading.restorable_until
+    yield "changes_saved_until_timestamp_seconds", reading.changes_saved_until
+    if (check := reading.report.check) is None:
+        return
+    yield "backups", check.backups
+    yield "size_bytes", check.total_size
+    if (drill := check.last_drill) is not None:
+        yield "last_drill_timestamp_seconds", drill.finished_at
+        yield "last_drill_duration_seconds", drill.seconds
+    if (newest := check.newest) is not None:
+        yield "newest_backup_timestamp_seconds", newest.created_at
+        yield "newest_backup_keys", newest.check.key_count if newest.check else None
+        yield "newest_backup_keys_without_lease", newest.keys_without_lease
+        yield "newest_backup_encrypted", int(newest.encrypted)
+
+
 def _quote_label(text: str) -> str:
     """Quote text for Prometheus, which needs valid UTF-8 and knows only three escapes."""
     valid = text.encode(errors="backslashreplace").decode()
@@ -40,46 +119,8 @@ def _quote_label(text: str) -> str:
     return f'"{escaped}"'
 
 
-def format_metrics(repository_path: str, report: JobReport) -> str:
-    """Format a report as Prometheus text metrics."""
-    check, problems = report.check, report.all_problems
-    metrics: list[tuple[str, str, int | datetime | None]] = [
-        ("check_timestamp_seconds", "Time of the last check.", int(time.time())),
-        ("alarms", "Number of problems that have failed the last run or check.", len(report._errors())),
-    ]
-    if check is not None:
-        backup_time = check.newest.created_at if check.newest else None
-        drill_time = check.last_drill.finished_at if check.last_drill is not None else None
-        saved_until = check.changes_saved_until
-        metrics += [
-            ("backups", "Number of backups, including bad ones.", check.backups),
-            ("size_bytes", "Size of all backups.", check.total_size),
-            ("newest_backup_timestamp_seconds", "Time of the newest good backup.", backup_time),
-            ("last_drill_timestamp_seconds", "Time of the last successful test restore.", drill_time),
-            ("changes_saved_until_timestamp_seconds", "Time until which all changes are recorded.", saved_until),
-        ]
-        if newest := check.newest:
-            keys = newest.check.key_count if newest.check else None
-            metrics += [
-                ("newest_backup_keys", "Number of live keys in the newest good backup.", keys),
-                ("newest_backup_keys_without_lease", "Number of its keys without a lease.", newest.keys_without_lease),
-                ("newest_backup_encrypted", "Whether the newest good backup is encrypted.", int(newest.encrypted)),
-            ]
-    # The metrics of a copy must not hide that those of the backup job are missing.
-    label = f"repository={_quote_label(repository_path)}" + ',role="copy"' * report._is_copy()
-    gauges = [
-        _format_gauge(name, description, {label: int(value.timestamp()) if isinstance(value, datetime) else value})
-        for name, description, value in metrics
-        if value is not None
-    ]
-    # An id can occur twice, but a series must not.
-    if series := {f'{label},id="{problem.id}",severity="{problem.severity}"': 1 for problem in problems}:
-        gauges.append(_format_gauge("problem", "A failed step, an alert or a warning.", series))
-    return "".join(gauges)
-
-
-def _format_gauge(name: str, description: str, series: dict[str, int]) -> str:
+def _format_gauge(short_name: str, series: dict[str, float]) -> str:
     """`series` has the value for each set of labels."""
-    name = f"dcos_etcd_repository_{name}"
+    name = f"dcos_etcd_repository_{short_name}"
     samples = "".join(f"{name}{{{labels}}} {value}\n" for labels, value in series.items())
-    return f"# HELP {name} {description}\n# TYPE {name} gauge\n{samples}"
+    return f"# HELP {name} {_GAUGES[short_name]}\n# TYPE {name} gauge\n{samples}"

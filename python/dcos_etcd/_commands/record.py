@@ -142,7 +142,7 @@ def record_task(
     progress: ProgressArgument = None,
 ) -> StartableTask[None]:
     """Return the recorder of the function and of the command."""
-    interval = to_seconds("backup_every", backup_every)
+    interval, delay = to_seconds("backup_every", backup_every), to_seconds("max_delay", max_delay)
     core_task = _core.record_changes(
         core_path(path),
         access=access,
@@ -152,7 +152,7 @@ def record_task(
         no_encryption=options.core["no_encryption"],
         include=options.core["include"],
         allow_other_cluster=options.core["allow_other_cluster"],
-        max_delay=to_seconds("max_delay", max_delay),
+        max_delay=delay,
         backup_interval=interval,
         has_job=job.is_set,
     )
@@ -160,7 +160,7 @@ def record_task(
     task = StartableTask(
         core_task, lambda _: None, progress, handlers, completion_note=CHANGES_SAVED_NOTE, ends_by_cancellation=True
     )
-    return add_upkeep(task, path, job, interval, options.warnings)
+    return add_upkeep(task, path, job, options.warnings, interval=interval, max_delay=delay)
 
 
 def as_context[**P](

@@ -172,11 +172,11 @@ def run_moto_as_google_storage(directory: Path) -> Iterator[GoogleServer]:
 
 
 @contextmanager
-def run_minio(directory: Path) -> Iterator[S3Server]:
-    """Runs MinIO, which checks signatures."""
+def run_minio(directory: Path, port: ReservedPort | None = None) -> Iterator[S3Server]:
+    """Runs MinIO, which checks signatures. With the same directory and `port`, a later call brings it back."""
     check_declared("stores")
     ports = [ReservedPort(), ReservedPort()]
-    address, console = (f"127.0.0.1:{port.number}" for port in ports)
+    address, console = (f"127.0.0.1:{one.number}" for one in (port or ports[0], ports[1]))
     server = S3Server(f"http://{address}")
     user = [f"MINIO_ROOT_USER={server.access_key_id}", f"MINIO_ROOT_PASSWORD={server.secret_access_key}"]
     program = [str(PROGRAMS / "bin" / "minio"), "server", f"--address={address}", f"--console-address={console}"]
@@ -203,7 +203,8 @@ def _serving(server: S3Server, command: list[str], log: Path, ports: list[Reserv
 
     def create_bucket() -> bool:
         try:
-            return bool(server.connect().create_bucket(Bucket=BUCKET))
+            client = server.connect()
+            return bool(client.list_buckets()["Buckets"] or client.create_bucket(Bucket=BUCKET))
         except BotoCoreError, ClientError:  # the server is starting
             return False
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -16,7 +17,8 @@ from dcos_etcd._calls.arguments import core_path, to_seconds
 from dcos_etcd._calls.steps import Pause, Steps
 from dcos_etcd._calls.urls import locate_repository, may_be_repository
 from dcos_etcd._commands.job.advice import advising_prune
-from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep, describe_failure, report_failure
+from dcos_etcd._commands.job.failures import describe_failure, report_failure
+from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep
 from dcos_etcd._commands.ping import send_result
 from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, InvalidArgumentError
 from dcos_etcd.models import Problem
@@ -47,6 +49,9 @@ class FirstStep(Protocol):
 
     def read_warnings(self) -> tuple[Problem, ...]:
         """Return the warnings about the settings."""
+
+    def open_source(self) -> _core.Store | None:
+        """Return the repository that this step reads, if there is one."""
 
     def save(self, target: StrPath) -> Task[JobReport]:
         """Return the task of this step. Its report lacks the later steps."""
@@ -134,24 +139,27 @@ class _Service:
     ) -> None:
         self._backup, self._upkeep, self._interval, self._before_retry = backup, upkeep, interval, before_retry
         self._name, self._has_rejected_settings = name, False
-        upkeep.own_warnings = backup.read_warnings()
+        self._has_returned = threading.Event()
+        upkeep.own_warnings, upkeep.monitor.on_return = backup.read_warnings(), self._has_returned.set
 
     async def serve(self, run: Runner) -> NoReturn:
         retry, is_first = _FIRST_RETRY, True
-        with self._upkeep.serve_metrics(self._interval):
+        with self._upkeep.monitor.watching():
             while True:
                 due = clock.monotonic() + self._interval
                 try:
-                    saved = await _back_up(self._backup, run)
+                    saved = await self._save(run)
                 except (EtcdError, OSError) as error:
                     # Later, nobody watches the start, and the next change of the settings can repair the service.
                     if is_first and isinstance(error, InvalidArgumentError):
                         raise
+                    self._upkeep.note_outage(is_outage=isinstance(error, EtcdError) and error._is_outage)
                     await self._upkeep.finish(run, report_failure(self._name, error))
                     # Each early attempt would store the corrupt database once more.
                     if not isinstance(error, CorruptSnapshotError):
                         due, retry = min(due, clock.monotonic() + retry), min(2 * retry, _LAST_RETRY)
                 else:
+                    self._upkeep.note_outage(is_outage=False)
                     await self._upkeep.finish(run, saved)
                     retry = _FIRST_RETRY
                 is_first = False
@@ -160,15 +168,28 @@ class _Service:
                 if await self._wait(run, due):
                     retry = _FIRST_RETRY
 
+    async def _save(self, run: Runner) -> JobReport:
+        probe = self._upkeep.monitor.source_probe
+        self._has_returned.clear()
+        try:
+            probe.store = self._backup.open_source()
+            return await _back_up(self._backup, run)
+        finally:
+            probe.store = None
+
     async def _wait(self, run: Runner, due: float) -> bool:
         """Keep the check current until a backup is due. New settings end the wait at once, and return true."""
         while due - clock.monotonic() > REFRESH_SECONDS:
-            await run(Pause(REFRESH_SECONDS))
-            if self._reload():
+            await run(Pause(REFRESH_SECONDS, self._may_heal))
+            if self._reload() or self._may_heal():
                 return True
             await self._upkeep.refresh(run)
-        await run(Pause(max(0.0, due - clock.monotonic())))
+        await run(Pause(max(0.0, due - clock.monotonic()), self._may_heal))
         return self._reload()
+
+    def _may_heal(self) -> bool:
+        """Return whether the store is back after an outage that may have failed the last result."""
+        return self._has_returned.is_set() and not self._upkeep.is_ok
 
     def _reload(self) -> bool:
         """Read the settings again after a failure, and for as long as they are invalid. Return true for new ones."""

@@ -1,4 +1,4 @@
-"""Serves `/metrics` and `/healthz`. An answer only repeats the last result, so no request reaches etcd or the store."""
+"""Serves `/metrics` and `/healthz`. An answer only shows the job's state, and reaches neither etcd nor the store."""
 
 from __future__ import annotations
 

@@ -2,35 +2,32 @@
 
 from __future__ import annotations
 
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Literal
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
-from dcos_etcd._base.bugs import describe_bug
-from dcos_etcd._base.paths import clean_local_path, clean_repository_path
+from dcos_etcd._base.paths import clean_repository_path
 from dcos_etcd._calls import log
 from dcos_etcd._calls.results import log_problem
 from dcos_etcd._calls.steps import Callback, Steps
 from dcos_etcd._calls.tasks import BlockingTask, StartableTask
 from dcos_etcd._commands.check import check_task
+from dcos_etcd._commands.job import state
+from dcos_etcd._commands.job.failures import describe_failure, noting_failure
+from dcos_etcd._commands.job.monitor import Monitor
 from dcos_etcd._commands.job.presence import Presence
-from dcos_etcd._commands.job.settings import split_address
-from dcos_etcd._commands.metrics import format_metrics, write_textfile
-from dcos_etcd._commands.ping import send_result
 from dcos_etcd._commands.prune import prune_task
 from dcos_etcd._commands.retention import MAX_AGE
 from dcos_etcd.exceptions import EtcdError, JobError
 from dcos_etcd.models import BackupReport, FailedStep, JobReport, Problem, PruneReport
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import add_problems, list_problems, make_problem
-lazy from dcos_etcd._commands.job.server import listen
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Iterable
-    from contextlib import AbstractContextManager
+    from collections.abc import Iterable
 
     from dcos_etcd._calls.arguments import StrPath
     from dcos_etcd._calls.steps import Runner
@@ -42,6 +39,9 @@ REFRESH_SECONDS = 600.0
 
 # The time for which the backup of another host may be running.
 _PEER_SECONDS = 3600
+
+# The time for which a check may wait for a store that is down, before the job counts as stuck.
+_MAX_CHECK_SECONDS = 300.0
 
 # The lowest default of `max_age` for a service, whose backups can take longer than a short interval.
 _MIN_MAX_AGE = 3600.0
@@ -57,6 +57,8 @@ class Upkeep:
 
     Attributes:
         own_warnings: The warnings about the settings, which each result repeats.
+        state: What the monitors show.
+        monitor: The ways to them.
     """
 
     def __init__(
@@ -79,23 +81,37 @@ class Upkeep:
             self._max_age = MAX_AGE
         self._presence = Presence()
         self._last: JobReport | None = None
-        self._checked_at = clock.monotonic()
-        self._metrics = ""
-        self._is_connected = True
+        self._interval, self._runs = interval, 0
+        self._outage_began: float | None = None
+        self.state = state.JobState(self._path, is_copy=service == "copy")
+        self.monitor = Monitor(self.state, settings)
+        self._watch_store()
 
     @property
     def has_failed(self) -> bool:
         """True if the last result has a failed step."""
         return self._last is not None and bool(self._last.failed_steps)
 
+    @property
+    def is_ok(self) -> bool:
+        """True unless the last result fails, for a step or for an alert."""
+        return self._last is None or self._last.ok
+
     def move_to(self, path: StrPath) -> None:
         """Use another repository from the next backup on."""
         if (path := clean_repository_path(path)) != self._path:
             self._path, self._presence = path, Presence()
+            self.monitor.own_probe.archive = None
 
-    def note_connection(self, is_connected: bool) -> None:  # noqa: FBT001 - an event of the core
-        """Note whether a recorder reaches etcd. Only `/healthz` shows it at once, so that a restart pages nobody."""
-        self._is_connected = is_connected
+    def note_outage(self, *, is_outage: bool) -> None:
+        """Note whether the next result has failed only because etcd is away.
+
+        For the first minute of that, the monitors keep the result before, so that a restart of etcd pages nobody.
+        """
+        if not is_outage:
+            self._outage_began = None
+        elif self._outage_began is None:
+            self._outage_began = clock.monotonic()
 
     async def conclude(self, run: Runner, saved: JobReport) -> JobReport:
         """Finish a single run, and raise `JobError` if it has failed."""
@@ -112,10 +128,11 @@ class Upkeep:
             report = await self._confirm(run, report.backup)
         report = await self._prune(run, report)
         report, receipts = await self._add_events(run, report)
+        self._runs += 1
         report = await self._check(run, report)
         if self._service is not None:
             self._log(report)
-        await send_result(run, self._settings.ping_url, report._describe_failure())
+        await run(BlockingTask(self.monitor.ping))
         if self._settings.on_report is not None:
             await run(Callback(self._settings.on_report, report))
         if self._settings.after_report is None:
@@ -125,10 +142,7 @@ class Upkeep:
         return report
 
     async def refresh(self, run: Runner) -> None:
-        """Check again, if anything monitors the job.
-
-        A failed backup counts until the next one, and only a backup can send a ping of success.
-        """
+        """Check again, if anything monitors the job. A failed backup counts until the next one."""
         settings, last = self._settings, JobReport() if self._last is None else self._last
         if not settings.has_monitor:
             return
@@ -137,32 +151,17 @@ class Upkeep:
         report = await self._check(run, replace(_without_states(last), failed_steps=lasting))
         known = {problem.id for problem in last.all_problems}
         _log_problems(report, [problem for problem in report.all_problems if problem.id not in known])
-        if last.ok and not report.ok:
-            await send_result(run, self._settings.ping_url, report._describe_failure())
+        await run(BlockingTask(self.monitor.ping))
 
     async def report_crash(self, run: Runner, error: BaseException) -> None:
         """Report an unexpected error as a failed step. It repeats no step and no callback, which could crash again."""
         last = JobReport() if self._last is None else self._last
         crash = FailedStep(step="job", message=describe_failure("job", error).message)
         others = (failed for failed in last.failed_steps if failed.step not in ("job", "metrics"))
+        self._runs, self._outage_began = self._runs + 1, None
         report = await self._publish(run, replace(last, failed_steps=(crash, *others)))
         _log_problems(report, report.all_problems[:1])
-        await send_result(run, self._settings.ping_url, report._describe_failure())
-
-    def serve_metrics(self, interval: float) -> AbstractContextManager[None]:
-        """Answer at `metrics_address` during a `with` block. `interval` is the time between two backups."""
-        if self._settings.metrics_address is None:
-            return nullcontext()
-        address = split_address(self._settings.metrics_address)
-        return listen(address, lambda: self._metrics, partial(self._list_problems, interval + REFRESH_SECONDS))
-
-    def _list_problems(self, max_silence: float) -> list[str]:
-        """Return why the service is not healthy. They are fixed names, because a message can quote a key."""
-        if (last := self._last) is None:
-            return ["no-result-yet"]
-        is_stuck = clock.monotonic() - self._checked_at > max_silence
-        states = ["job-stuck"] * is_stuck + ["not-connected"] * (not self._is_connected)
-        return [*(problem.id for problem in last._errors()), *states]
+        await run(BlockingTask(self.monitor.ping))
 
     def _log(self, report: JobReport) -> None:
         logged = list_problems(report.backup) if self._service == "record" else ()
@@ -251,17 +250,25 @@ class Upkeep:
 
     async def _publish(self, run: Runner, report: JobReport) -> JobReport:
         """Make a report the last result, and renew the metrics."""
-        settings, failures = self._settings, list(report.failed_steps)
-        report = replace(report, strict=settings.strict, own_warnings=self.own_warnings)
-        if settings.textfile is not None:
-            with noting_failure("metrics", failures):
-                metrics = format_metrics(self._path, report)
-                await run(
-                    BlockingTask(partial(write_textfile, clean_local_path("textfile", settings.textfile), metrics))
-                )
-        self._last = replace(report, failed_steps=tuple(failures))
-        self._metrics, self._checked_at = format_metrics(self._path, self._last), clock.monotonic()
-        return self._last
+        report = replace(report, strict=self._settings.strict, own_warnings=self.own_warnings)
+        if self._outage_began is None or clock.monotonic() >= self._outage_began + state.GRACE_SECONDS:
+            result = state.Result(self._path, report, clock.unix_time(), self._runs)
+            report = (await run(BlockingTask(partial(self.monitor.publish, result)))).report
+        self._last = report
+        self._watch_store()
+        return report
+
+    def _watch_store(self) -> None:
+        """Tell the monitors of a service when its next result is due, and what its store must have until then."""
+        if self._service is None:
+            return
+        stuck = FailedStep(step="job", message="a step hangs, so the repository is no longer checked; see the log")
+        self.state.expect("check", self._interval + REFRESH_SECONDS + _MAX_CHECK_SECONDS, stuck)
+        last, probe = JobReport() if self._last is None else self._last, self.monitor.own_probe
+        # A new client has the current settings. Denied requests would fill the audit log of a write-only key.
+        probe.store = None if self._is_write_only(last.backup) else _core.Store(self._path)
+        if last.check is not None and last.check.newest is not None and last.check.newest.tool is None:
+            probe.archive = last.check.newest.path.name
 
 
 def _name_backup(backup: BackupReport) -> str:
@@ -294,24 +301,3 @@ def _judge_backup(backup: BackupReport) -> list[FailedStep]:
     if backup.manifest.check is None or backup.manifest.check.verdict == "unchecked":
         return [FailedStep(step="backup", message="it is saved, but its database could not be checked")]
     return []
-
-
-def report_failure(step: str, error: BaseException) -> JobReport:
-    """Return a run whose first step has failed."""
-    return JobReport(failed_steps=(describe_failure(step, error),))
-
-
-def describe_failure(step: str, error: BaseException) -> FailedStep:
-    if isinstance(error, OSError) and not isinstance(error, EtcdError) and error.filename:
-        return FailedStep(step=step, message=f"{error.filename}: {error.strerror}")
-    is_expected = isinstance(error, (EtcdError, OSError)) or hasattr(error, "error_id")
-    return FailedStep(step=step, message=str(error) if is_expected else describe_bug(error))
-
-
-@contextmanager
-def noting_failure(name: str, failures: list[FailedStep]) -> Generator[None]:
-    """Add an expected error of a step to `failures`, and go on."""
-    try:
-        yield
-    except (EtcdError, OSError) as error:
-        failures.append(describe_failure(name, error))
