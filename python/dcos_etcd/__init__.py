@@ -13,6 +13,7 @@
   of a snapshot to a live cluster.
 - `log` lists the changes of a span of time, and `revert` undoes a mistake.
 - `Repository` keeps all backups of a cluster in one directory or bucket. `drill` tests a restore.
+- `check` shows for several repositories at once whether their clusters are protected.
 - `install_etcd` downloads an etcd for drills and test servers.
 - `diagnose_all_members` examines all members, and names the next step for a broken cluster.
 - `plan_recovery` restores all members of a cluster. `resume_recovery` and `undo_recovery` continue it.
@@ -120,6 +121,7 @@ lazy from dcos_etcd._commands.export import export as export
 lazy from dcos_etcd._commands.files import files as files
 lazy from dcos_etcd._commands.install_etcd import install_etcd as install_etcd
 lazy from dcos_etcd._commands.log.api import log as log
+lazy from dcos_etcd._commands.overview import check as check
 lazy from dcos_etcd._commands.ping import ping as ping
 lazy from dcos_etcd._commands.put_back import PutBackPlan as PutBackPlan
 lazy from dcos_etcd._commands.put_back import plan_put_back as plan_put_back

@@ -55,6 +55,7 @@ __all__ = [
     "Repository",
     "apply",
     "backup",
+    "check",
     "compare",
     "copy",
     "defrag",
@@ -117,6 +118,7 @@ def _make_async[**P, R](blocking_function: Callable[P, R]) -> Callable[P, Corout
 
 backup: Final = _make_async(dcos_etcd.backup)
 plan_backup: Final = _make_async(dcos_etcd.plan_backup)
+check: Final = _make_async(dcos_etcd.check)
 copy: Final = _make_async(dcos_etcd.copy)
 verify: Final = _make_async(dcos_etcd.verify)
 status: Final = _make_async(dcos_etcd.status)

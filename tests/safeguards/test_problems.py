@@ -15,8 +15,8 @@ import pytest
 import dcos_etcd
 from dcos_etcd import FailedStep, Problem
 from dcos_etcd._calls.tasks import BlockingTask
-from dcos_etcd._commands.check import check_task
 from dcos_etcd._commands.job import schedule, upkeep
+from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import add_problems, make_problem
 from dcos_etcd.testing import Cluster
 from support.command_line import call_main, cluster_flags
@@ -94,7 +94,7 @@ def test_every_id_is_in_all_five_outputs(cluster, run_job, monkeypatch):
         raise KeyboardInterrupt
 
     monkeypatch.setattr(upkeep.Upkeep, "_check", check_with_problems)
-    monkeypatch.setattr(schedule, "Pause", lambda _: BlockingTask(interrupt))
+    monkeypatch.setattr(schedule, "Pause", lambda *_: BlockingTask(interrupt))
 
     once, service = run_job(cluster), run_job(cluster, "--every=1h", "--json")
 
@@ -152,12 +152,12 @@ def test_every_id_has_its_effect_on_status_ping_metrics_and_json(cluster, run_jo
         reports.append(await check(self, add_to_check, report))
         return reports[-1]
 
-    def check_alone(*arguments, **options):
-        task = check_task(*arguments, **options)
-        return BlockingTask(lambda: add_problems(task.run(), *added.values()))
+    def check_alone(model, found):
+        built = build_model(model, found)
+        return add_problems(built, *added.values()) if model is dcos_etcd.RepositoryCheck else built
 
     monkeypatch.setattr(upkeep.Upkeep, "_check", check_with_warning)
-    monkeypatch.setattr("dcos_etcd._commands.check.check_task", check_alone)
+    monkeypatch.setattr("dcos_etcd._commands.overview.build_model", check_alone)
     assert sorted(FAILS) == sorted(WARNINGS)
 
     # All notes take the same way, so three of them stand for the others: one for each step.

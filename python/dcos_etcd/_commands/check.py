@@ -106,16 +106,17 @@ def check_task(
     running_age: int = 0,
 ) -> StartableTask[RepositoryCheck]:
     """Return the check. For `running_age` seconds, an archive without a manifest counts as a running backup."""
-    data_age, drill_age = (
-        None if age is None else int(to_seconds(name, age))
-        for name, age in (("max_age", max_age), ("max_drill_age", max_drill_age))
-    )
     core_task = _core.check_repository(
         core_store(path),
         identities=read_identities(identity),
         read_all=read_all,
-        max_age=data_age,
-        max_drill_age=drill_age,
         running_age=running_age,
+        **to_max_ages(max_age, max_drill_age),
     )
     return model_task(RepositoryCheck, core_task)
+
+
+def to_max_ages(max_age: Duration | None, max_drill_age: Duration | None) -> dict[str, int | None]:
+    """Return both arguments for the core, in seconds."""
+    ages = {"max_age": max_age, "max_drill_age": max_drill_age}
+    return {name: None if age is None else int(to_seconds(name, age)) for name, age in ages.items()}

@@ -7,7 +7,7 @@ from dcos_etcd._base.output.commands import PROGRAM, quote
 from dcos_etcd._calls.arguments import as_local_path, is_repository
 from dcos_etcd.cli._output import print_warning
 from dcos_etcd.cli._parsing.help import COMMANDS
-from dcos_etcd.exceptions import EtcdError
+from dcos_etcd.exceptions import EtcdError, SnapshotError
 lazy from dcos_etcd._commands.repository import list_backups
 
 
@@ -29,7 +29,11 @@ def warn_about_folder(path: str) -> None:
             return
         if all(entry.name.startswith(".") or entry.name == "lost+found" for entry in folder.iterdir()):
             return
-        found = list_backups(path)
+        try:
+            found = list_backups(path)
+        except SnapshotError as error:
+            print_warning("file-name", f"the backup goes into the folder itself, and not into a repository: {error}")
+            return
         if not (found.snapshots or found.others):
             print_warning(
                 "file-name",

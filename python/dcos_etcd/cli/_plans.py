@@ -8,7 +8,6 @@ from dcos_etcd._base.output.formats import escape_line, format_count, format_siz
 from dcos_etcd._calls.arguments import check_integer, read_identities
 from dcos_etcd._calls.steps import run_blocking
 from dcos_etcd._calls.tasks import run_raw
-from dcos_etcd._commands.check import accept_task
 from dcos_etcd._commands.drill.choice import choose, find_backup
 from dcos_etcd._commands.drill.damage import shows_damage
 from dcos_etcd._commands.drill.runner import Drill
@@ -66,17 +65,6 @@ def print_mark(error: SnapshotError) -> None:
         print_stderr("warning", f"{path} would not be marked as bad: it may only be incomplete")
     else:
         would(f"mark {path} as bad")
-
-
-def skip_check_writes(flags: argparse.Namespace) -> None:
-    """Remove the flags with which `check` writes, and say what they would do."""
-    textfile, names = flags.textfile, flags.accept or ()
-    flags.textfile = flags.accept = None
-    if textfile is not None:
-        would(f"write the metrics to {textfile}")
-    flags.identity = read_identities(flags.identity)
-    for name in accept_task(flags.path, names, identity=flags.identity, read_all=flags.read_all, dry_run=True).run():
-        would(f"accept {name}")
 
 
 def _print_plan(flags: argparse.Namespace, plan: dict[str, Any], action: str) -> None:

@@ -34,6 +34,7 @@ lazy from dcos_etcd.models.files import FilesReport, IncludedFile
 lazy from dcos_etcd.models.install import InstallReport
 lazy from dcos_etcd.models.job import FailedStep, JobReport
 lazy from dcos_etcd.models.needs import RestoreNeeds
+lazy from dcos_etcd.models.overview import CheckedRepository, Overview
 lazy from dcos_etcd.models.problem import Problem
 lazy from dcos_etcd.models.put_back import (
     PlannedKeyChange,
@@ -88,6 +89,7 @@ __all__ = [
     "ChangeCounts",
     "ChangeGroup",
     "ChangeLog",
+    "CheckedRepository",
     "ClusterStateDifference",
     "ComparedKeyCounts",
     "Comparison",
@@ -127,6 +129,7 @@ __all__ = [
     "MemberSetup",
     "Mistake",
     "NearbyChanges",
+    "Overview",
     "PeerSetup",
     "Permission",
     "PlannedKeyChange",

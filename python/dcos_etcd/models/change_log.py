@@ -332,13 +332,9 @@ def plot_changes(log: ChangeLog, ax: Axes | None) -> Axes:
     axes = charts.ensure_axes(ax, 8, "log.plot()")
     starts, width = [float(one.start) for one in log.counts], float(log.step)
     if log.has_times:
-        from matplotlib import dates  # noqa: PLC0415 - matplotlib is an optional dependency
-
-        starts = [dates.date2num(datetime.fromtimestamp(start, UTC)) for start in starts]  # type: ignore[no-untyped-call]
+        starts = [charts.time_position(datetime.fromtimestamp(start, UTC)) for start in starts]
         width /= _SECONDS_PER_DAY
-        locator = dates.AutoDateLocator(tz=UTC, minticks=2)  # type: ignore[no-untyped-call]
-        axes.xaxis.set_major_locator(locator)
-        axes.xaxis.set_major_formatter(dates.ConciseDateFormatter(locator, tz=UTC))  # type: ignore[no-untyped-call]
+        charts.show_times(axes)
     else:
         axes.xaxis.set_major_formatter(charts.revision_tick)
     changed, created = [one.changed for one in log.counts], [one.created for one in log.counts]

@@ -37,7 +37,7 @@ SECTIONS = {
         "_commands.(backup|export|files|restore|verify)|_cluster.(defrag.api|diagnose.endpoints)": (
             "Backup, restore and diagnosis"
         ),
-        "_commands.(copy|ping|repository)": "Repositories",
+        "_commands.(copy|overview|ping|repository)": "Repositories",
         "_commands.(drill.api|install_etcd)": "Testing a restore",
         "_commands.log.api": "Listing changes",
         "_commands.compare": "Comparing",
@@ -52,6 +52,7 @@ SECTIONS = {
         "models.snapshot": "Backups and snapshots",
         "models.repository": "Repositories",
         "models.job": "Jobs",
+        "models.overview": "Several repositories",
         "models.copy": "Copies",
         "models.problem": "Problems of a job",
         "models.verification": "Verified backups",

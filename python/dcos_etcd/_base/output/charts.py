@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.errors import MissingDependencyError
@@ -13,6 +14,7 @@ if TYPE_CHECKING:
 
 # The chart colors are readable on light and dark backgrounds, and also for people with color blindness.
 LIVE_COLOR, HISTORY_COLOR, FREE_COLOR = "#4a90d9", "#e0913a", "#9aa5b1"
+GOOD_COLOR, BAD_COLOR, MARK_COLOR = "#2a9d6f", "#d1495b", "#5c6773"
 _MAX_LABEL_LENGTH = 40
 _BAR_HEIGHT, _MARGIN_HEIGHT = 0.32, 1.4
 # The distance between two axis ticks is 1, 2, 5 or 10 times a power of ten. So the ticks have round numbers, and their
@@ -54,6 +56,24 @@ def label_bars(ax: Axes, labels: list[str], notes: list[str], bar_lengths: list[
 
 def add_legend(ax: Axes, columns: int = 2) -> None:
     ax.legend(loc="upper center", bbox_to_anchor=(0.5, 0), borderaxespad=2.2, ncols=columns, frameon=False)
+
+
+def time_position(time: datetime) -> float:
+    """Return the place of a time on an axis. Its unit is one day."""
+    from matplotlib import dates  # noqa: PLC0415 - matplotlib is an optional dependency
+
+    return float(dates.date2num(time))  # type: ignore[no-untyped-call]
+
+
+def show_times(ax: Axes) -> None:
+    """Label the horizontal axis with times in UTC."""
+    from matplotlib import dates  # noqa: PLC0415 - matplotlib is an optional dependency
+
+    locator = dates.AutoDateLocator(tz=UTC, minticks=2)  # type: ignore[no-untyped-call]
+    ax.xaxis.set_major_locator(locator)
+    # By default, a day is a bare number.
+    formats = ["%Y", "%b", "%b %d", "%H:%M", "%H:%M", "%S.%f"]
+    ax.xaxis.set_major_formatter(dates.ConciseDateFormatter(locator, tz=UTC, formats=formats))  # type: ignore[no-untyped-call]
 
 
 def size_tick(size: float, _position: object = None) -> str:

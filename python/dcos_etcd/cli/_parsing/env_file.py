@@ -48,6 +48,11 @@ def read_env_files(paths: Sequence[str], flag: str = "--env-file") -> dict[str, 
     for path in paths:
         review_path(flag, path)
         variables = _read(clean_local_path(flag, path), flag)
+        if len({name.strip().rstrip("/") for name in (changes.get(REPOSITORY), variables.get(REPOSITORY)) if name}) > 1:
+            hint = (
+                "give one file for each run; to check several repositories, pass their paths or their folder to 'check'"
+            )
+            raise UsageError(f"{flag}: {path} names another repository than an earlier file", hint)
         if "AWS_ACCESS_KEY_ID" in variables:
             changes |= dict.fromkeys(_TOKENS)  # they belong to the key that is replaced
         changes |= variables

@@ -12,7 +12,7 @@ GROUPS = {
     },
     "check": {
         "diagnostic": "check the health of a cluster",
-        "check": "check that a repository has recent and usable backups",
+        "check": "check that repositories have recent and usable backups",
         "status": "print hash, revision, number of keys and size of a snapshot",
         "verify": "check a snapshot for corruption",
         "drill": "test whether a backup can be restored",
@@ -67,7 +67,7 @@ EXAMPLES = {
     "pin": ("pin backups/ 20261217T060000Z-r12345-4f2a9c --reason audit",),
     "unpin": ("unpin backups/ 20261217T060000Z-r12345-4f2a9c",),
     "diagnostic": ("diagnostic --endpoints http://127.0.0.1:2379",),
-    "check": ("check backups/", "check hourly/ --max-age 2h"),
+    "check": ("check backups/", "check prod/ stage/ --max-age 2h"),
     "status": ("status etcd.tar.zst",),
     "verify": ("verify etcd.tar.zst", "verify backups/ --all"),
     "drill": ("drill backups/",),

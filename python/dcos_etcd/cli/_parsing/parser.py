@@ -233,8 +233,8 @@ def _parse_command(parser: CommandLineParser, arguments: Sequence[str], flags: a
     flags.given.apply(flags)
     if (rest := flags.spec.rest) is not None:
         # argparse ends a list of arguments at the first flag, but `objects PATH -n shop pods` continues after it.
-        words = [word for word in unknown if not word.startswith("-")]
-        setattr(flags, rest, [*getattr(flags, rest), *words])
+        if words := [word for word in unknown if not word.startswith("-")]:
+            setattr(flags, rest, [*(getattr(flags, rest) or ()), *words])
         unknown = [word for word in unknown if word.startswith("-")]
     _reject_unknown(unknown, parser)
 

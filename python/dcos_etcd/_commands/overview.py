@@ -1,0 +1,124 @@
+"""Checks the repositories of several clusters at once."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import replace
+from functools import partial
+from itertools import takewhile
+from typing import TYPE_CHECKING, Any
+
+from dcos_etcd import _core
+from dcos_etcd._base.output.formats import list_some
+from dcos_etcd._base.paths import clean_local_path, clean_repository_path
+from dcos_etcd._calls.arguments import core_path, read_identities, to_seconds
+from dcos_etcd._calls.tasks import FollowedTask, StartableTask, Task, make_blocking
+from dcos_etcd._commands.check import to_max_ages
+from dcos_etcd._commands.retention import MAX_AGE
+from dcos_etcd.exceptions import InvalidArgumentError
+from dcos_etcd.models import CheckedRepository, Overview, Problem, RepositoryCheck
+from dcos_etcd.models._convert import build_model
+from dcos_etcd.models._problems import make_problems
+lazy from dcos_etcd._commands.job.failures import describe_failure
+lazy from dcos_etcd._commands.metrics import Reading, format_metrics, write_textfile
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from dcos_etcd._calls.arguments import Duration, IdentityFiles, StrPath
+
+
+@make_blocking
+def check(
+    paths: StrPath | Iterable[StrPath],
+    *,
+    max_age: Duration | None = None,
+    max_drill_age: Duration | None = None,
+    identity: IdentityFiles = None,
+    read_all: bool = False,
+    strict: bool = False,
+    timeout: Duration | None = None,
+    textfile: StrPath | None = None,
+) -> Task[Overview]:
+    """Check several repositories in parallel, and return one row for each.
+
+    >>> _ = dcos_etcd.backup("clusters/prod/", endpoints="http://127.0.0.1:2379")
+    >>> overview = dcos_etcd.check("clusters/")
+    >>> [(repository.name, repository.ok) for repository in overview.repositories]
+    [('prod', True)]
+
+    Each check is that of `Repository.check`. A repository that can't be read raises no exception: its row has the
+    problem `check-failed`. A path without any repository gets a row that fails.
+
+    Args:
+        paths: Repositories, and folders or prefixes that hold repositories. One path, or a list.
+        max_age: As in `Repository.check`.
+        max_drill_age: As in `Repository.check`.
+        identity: As in `Repository.check`. Pass a list with the private keys of all clusters.
+        read_all: As in `Repository.check`.
+        strict: As in `Repository.check`.
+        timeout: The time after which the check of a repository counts as failed. `None` means two minutes, but no
+            limit for a single repository and with `read_all`.
+        textfile: A file that is replaced with the metrics of all repositories, for Prometheus.
+    """
+    given = [paths] if isinstance(paths, (str, os.PathLike)) else list(paths)
+    if not given:
+        raise InvalidArgumentError("paths: the list is empty; name a repository, or a folder that holds some")
+    core_task = _core.check_repositories(
+        [core_path(clean_repository_path(path)) for path in given],
+        identities=read_identities(identity),
+        read_all=read_all,
+        timeout=None if timeout is None else to_seconds("timeout", timeout),
+        **to_max_ages(MAX_AGE if max_age is None else max_age, max_drill_age),
+    )
+    task = StartableTask(core_task, lambda found: _build_overview(*found, strict=bool(strict)))
+    return task if textfile is None else FollowedTask(task, partial(_write, clean_local_path("textfile", textfile)))
+
+
+def _write(textfile: str, outcome: Overview | Exception) -> None:
+    if isinstance(outcome, Overview):
+        write_overview(textfile, outcome)
+
+
+def write_overview(textfile: str, overview: Overview) -> None:
+    """Replace the file. The role keeps its series apart from those of the jobs, which the same exporter may serve."""
+    readings = (Reading.of_outcome(row.path, row._outcome(), "overview") for row in overview.repositories)
+    write_textfile(textfile, format_metrics(readings))
+
+
+def _build_overview(rows: list[dict[str, Any]], skipped: list[str], is_single: bool, *, strict: bool) -> Overview:  # noqa: FBT001 - from the core
+    names = _shorten([*(row["path"] for row in rows), *skipped])
+    repositories = (_build_row(name, row, strict=strict) for name, row in zip(names, rows, strict=False))
+    note = skipped and f"these folders have no backups of etcd, and were skipped: {list_some(names[len(rows) :])}"
+    return Overview(
+        repositories=tuple(repositories),
+        _notes=tuple(make_problems("files-unlisted", [note or None])),
+        _is_single=is_single,
+    )
+
+
+def _build_row(name: str, found: dict[str, Any], *, strict: bool) -> CheckedRepository:
+    if (error := found.get("error")) is not None:
+        failure = Problem(id="check-failed", severity="failure", message=str(describe_failure("check", error)))
+        return CheckedRepository(name=name, path=found["path"], problems=(failure,), _error=error)
+    one = replace(build_model(RepositoryCheck, found.pop("check")), strict=strict)
+    drill = one.last_drill
+    return replace(
+        build_model(CheckedRepository, {**found, "name": name}),
+        restorable_until=one.restorable_until,
+        last_drill_at=None if drill is None else drill.finished_at,
+        last_drill_seconds=None if drill is None else drill.seconds,
+        size=one.total_size,
+        encrypted=None if one.newest is None else one.newest.encrypted,
+        problems=one.problems,
+        check=one,
+    )
+
+
+def _shorten(paths: Sequence[str]) -> list[str]:
+    """Return the paths without the folder that they all share."""
+    names = [path.rstrip("/") for path in paths]
+    columns = zip(*(name.split("/")[:-1] for name in names), strict=False)
+    shared = "/".join(parts[0] for parts in takewhile(lambda parts: len(set(parts)) == 1, columns))
+    # Two buckets, or two folders of the root, share nothing worth leaving out.
+    return names if not shared or shared.endswith(":/") else [name.removeprefix(f"{shared}/") for name in names]
