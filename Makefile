@@ -242,7 +242,7 @@ stored-cluster: $(TOOLS) $(MODULE) etcd-binaries target/kubernetes ## Write the 
 # Each benchmark is a program in benches/, and some need more than etcd. A `copy.py` would hide Python's module.
 NAME := bench
 BENCHMARKS := bench change_log compose control_plane copy event_loop find_change job memory object_store \
-	old_python recovery revert salvage upkeep wide
+	old_python overview recovery revert salvage upkeep wide
 NEEDS_change_log := target/stores
 NEEDS_compose := nodes target/docker $(TEST_IMAGE)
 NEEDS_control_plane := nodes target/kubernetes
@@ -250,6 +250,7 @@ NEEDS_copy := target/stores
 NEEDS_memory := large-database
 NEEDS_object_store := target/stores
 NEEDS_old_python := trial-bundle target/python36
+NEEDS_overview := target/stores
 NEEDS_recovery := machines
 NEEDS_revert := target/kubernetes
 NEEDS_wide := target/kubernetes

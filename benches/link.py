@@ -1,0 +1,74 @@
+"""A proxy on the loopback interface that makes a server seem far away."""
+
+import asyncio
+import math
+import threading
+from collections.abc import Generator
+from contextlib import contextmanager, suppress
+from urllib.parse import urlsplit
+
+CHUNK = 256 << 10
+
+
+class Link:
+    """Delays each byte by half a round trip. A new connection takes two round trips more, as TCP and TLS 1.3 do.
+
+    Args:
+        port: The port of the server.
+        round_trip: The seconds for which a request and its answer are on their way.
+        rate: The limit of each connection, in bytes per second.
+    """
+
+    def __init__(self, port: int, round_trip: float, rate: float = math.inf) -> None:
+        self._port, self._round_trip, self._rate = port, round_trip, rate
+
+    async def connect(self, near_reader: asyncio.StreamReader, near_writer: asyncio.StreamWriter) -> None:
+        """Serve one connection."""
+        await asyncio.sleep(2 * self._round_trip)
+        far_reader, far_writer = await asyncio.open_connection("127.0.0.1", self._port, limit=CHUNK)
+        try:
+            with suppress(OSError):
+                await asyncio.gather(self._carry(near_reader, far_writer), self._carry(far_reader, near_writer))
+        finally:
+            near_writer.close()
+            far_writer.close()
+
+    async def _carry(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Pass on one direction. The queue has the chunks that are on their way, each with its time of arrival."""
+        now, on_way = asyncio.get_running_loop().time, asyncio.Queue[tuple[float, bytes]](256)
+
+        async def send() -> None:
+            sent = 0.0
+            with suppress(OSError):
+                while chunk := await reader.read(CHUNK):
+                    sent = max(sent, now()) + len(chunk) / self._rate
+                    await on_way.put((sent + self._round_trip / 2, chunk))
+            on_way.shutdown()
+
+        sender = asyncio.create_task(send())
+        try:
+            while True:
+                arrival, chunk = await on_way.get()
+                await asyncio.sleep(arrival - now())
+                writer.write(chunk)
+                await writer.drain()
+        except asyncio.QueueShutDown:
+            writer.write_eof()
+        finally:
+            sender.cancel()
+
+
+@contextmanager
+def far_away(url: str, round_trip: float, rate: float = math.inf) -> Generator[str]:
+    """Yield the URL at which a server on this machine is reached through a `Link`."""
+    parts, loop = urlsplit(url), asyncio.new_event_loop()
+    link = Link(parts.port or 80, round_trip, rate)
+    server = loop.run_until_complete(asyncio.start_server(link.connect, "127.0.0.1", 0, limit=CHUNK, backlog=1024))
+    thread = threading.Thread(target=loop.run_forever, daemon=True)
+    thread.start()
+    try:
+        yield f"{parts.scheme}://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+    finally:
+        loop.call_soon_threadsafe(server.close)
+        loop.call_soon_threadsafe(loop.stop)
+        thread.join()
