@@ -2,11 +2,13 @@
 # EtcdBackupNotChecked looks back 30 days, or less if Prometheus keeps less data. It also misses a job whose metrics
 # vanish without a target that is down, if another job has the same path. So if you monitor several clusters, copy
 # EtcdBackupMetricsMissing for each of them, and add a selector that only its job matches, such as {job="NAME"}.
-# The rules also cover keep-etcd-copy.service, whose metrics have the label role="copy".
+# The rules also cover keep-etcd-copy.service, whose metrics have the label role="copy", and check-etcd.service, whose
+# metrics have role="overview".
 groups:
   - name: backup-etcd
     rules:
       - alert: EtcdBackupProblem
+        # A service itself waits a minute for etcd and the store. A "for" would miss a problem that fails only one run.
         expr: dcos_etcd_repository_alarms > 0
         labels: {severity: critical}
         annotations:
@@ -59,8 +61,7 @@ groups:
           description: "Check that the backup job runs, and that Prometheus reads its --metrics-address or --textfile"
       - alert: EtcdBackupServiceFailed
         expr: >-
-          node_systemd_unit_state{name="backup-etcd.service", state="failed"} == 1
-          or node_systemd_unit_state{name="keep-etcd-copy.service", state="failed"} == 1
+          node_systemd_unit_state{name=~"(backup-etcd|keep-etcd-copy|check-etcd)(@.+)?[.]service", state="failed"} == 1
         labels: {severity: warning}
         annotations:
           summary: "The last run of {{ $labels.name }} on {{ $labels.instance }} has failed"

@@ -152,11 +152,27 @@ def test_a_pod_reaches_the_etcd_of_its_node_with_ipv4_and_ipv6(tmp_path, name, a
 
 def test_a_rule_fires_if_the_systemd_service_fails() -> None:
     rules = (DEPLOY / "backup-etcd.rules.yaml").read_text()
-    units = re.findall(r'node_systemd_unit_state\{name="(\S+)", state="failed"\} == 1', rules)
+    [pattern] = re.findall(r'node_systemd_unit_state\{name=~"(\S+)", state="failed"\} == 1', rules)
+    timed = [path.with_suffix(".service") for path in DEPLOY.glob("*.timer")]
 
+    assert [bool(re.fullmatch(pattern, unit.name.replace("@", "@prod"))) for unit in timed] == [True] * 5
     # systemd ignores the failure of a command whose path has the prefix "-".
-    commands = [re.findall(r"(?m)^ExecStart=/\S+ (?:/\S+ )?(\w+)", (DEPLOY / unit).read_text()) for unit in units]
-    assert commands == [["backup"], ["copy"]]
+    assert [unit.name for unit in timed if "\nExecStart=/" not in unit.read_text()] == []
+
+
+@pytest.mark.parametrize("name", ["backup-etcd", "keep-etcd-copy", "record-etcd"])
+def test_a_template_runs_the_job_of_the_unit_for_one_cluster(name):
+    def read_settings(unit):
+        text = (DEPLOY / unit).read_text()
+        for variable, value in re.findall(r'"(KEEP|MONITOR)=(.*?)"', text):
+            text = text.replace(f"${variable}", value)
+        text = re.sub(r"--(textfile|metrics-address|env-file|from-env-file) \S+", "", text)
+        lines = (
+            line for line in text.splitlines() if not re.match(r'#|Description|Environment(File|=")|.*mkdir', line)
+        )
+        return [sorted(line.split()) for line in lines]
+
+    assert read_settings(f"{name}@.service") == read_settings(f"{name}.service")
 
 
 def test_a_stuck_job_ends_before_the_next_one_is_due() -> None:
