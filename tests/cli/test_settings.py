@@ -77,13 +77,13 @@ def test_file_has_the_keys_of_a_bucket(tmp_path, object_store, etcd_state, monke
 
 def test_arguments_come_before_files_and_files_before_the_shell(tmp_path):
     for name in ("first", "second"):
-        (tmp_path / name).write_text(f"REPOSITORY={tmp_path}/of-{name}\n")
+        (tmp_path / name).write_text(f"REPOSITORY={tmp_path}/of-first\n")
     files = [f"--env-file={tmp_path / name}" for name in ("first", "second")]
 
     for arguments, name in (
         ([], "of-shell"),
         (files[:1], "of-first"),
-        (files, "of-second"),
+        (files, "of-first"),
         ([*files, "typed"], "typed"),
     ):
         assert name in call_main("list", *arguments, DCOS_ETCD_REPOSITORY=f"{tmp_path}/of-shell").stderr

@@ -84,7 +84,7 @@ class CheckedRepository(WithProblems):
             self._name_verdict(),
             until and format_time(until),
             until and format_age(now - until),
-            drilled and f"{format_age(now - drilled)} ago, in {self.last_drill_seconds:.1f} s",
+            drilled and f"{format_time(drilled)}, in {self.last_drill_seconds:.1f} s",
             None if self.size is None else format_size(self.size),
             None if self.encrypted is None else "yes" if self.encrypted else "no",
         )
