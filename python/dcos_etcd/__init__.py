@@ -91,8 +91,6 @@ Ctrl-C, a cancelled coroutine and an exception of `progress` take effect before 
 again. A note of the exception says what is left to do.
 """
 
-from __future__ import annotations
-
 import sys as _sys
 lazy from importlib import import_module as _import_module
 
@@ -142,7 +140,7 @@ lazy from dcos_etcd._machine.discovery.api import discover_member as discover_me
 
 # The names above. The other public names are `aio`, and all names of `_MODULES_OF_CLASSES`.
 # pytest adds names such as `@py_builtins` to the installed package of a plugin.
-_NAMES = [name for name in globals() if name[0].isalpha() and name != "annotations"]
+_NAMES = [name for name in globals() if name[0].isalpha()]
 
 # pytest warns if the package of a plugin was imported before it started, which stops a run with `-W error`.
 __doc__ = f"{__doc__}\nPYTEST_DONT_REWRITE\n"

@@ -23,14 +23,14 @@ Each coroutine has the same arguments, results and exceptions as the function wi
   continues only in the parent. The child can use plans, reports, and snapshots that no other thread was reading.
 """
 
-from __future__ import annotations
-
 import asyncio
+from collections.abc import Callable, Coroutine
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Final, Protocol, cast, overload
+from typing import Any, Final, Protocol, cast, overload
 
 import dcos_etcd
 from dcos_etcd._base.notes import drop_frames
+from dcos_etcd._calls.arguments import ProgressArgument
 from dcos_etcd._calls.callbacks import wrap_callbacks
 from dcos_etcd._calls.results import log_warnings
 from dcos_etcd._calls.signatures import blame_argument
@@ -42,14 +42,8 @@ from dcos_etcd._commands.check import check_backups
 from dcos_etcd._commands.prune import prune_backups
 from dcos_etcd._commands.record import record_changes_and_back_up_regularly
 from dcos_etcd.exceptions import EtcdError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
-
-    from dcos_etcd._calls.arguments import ProgressArgument
-    from dcos_etcd._cluster.fleet.progress import ProgressArgument as RecoveryProgressArgument
-    from dcos_etcd.models import BackupReport, PutBackReport, RecoveryReport, ReplacementReport, RevertReport
-
+lazy from dcos_etcd._cluster.fleet.progress import ProgressArgument as RecoveryProgressArgument
+lazy from dcos_etcd.models import BackupReport, PutBackReport, RecoveryReport, ReplacementReport, RevertReport
 
 __all__ = [
     "Repository",

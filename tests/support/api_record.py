@@ -9,6 +9,7 @@ from importlib import import_module
 import dcos_etcd
 from dcos.fake_master.master import FakeMaster
 from dcos_etcd import pytest_plugin
+from dcos_etcd._calls.signatures import read_signature
 from dcos_etcd.cli._parsing.help import COMMANDS
 from dcos_etcd.cli._parsing.parser import build_command_parser, build_global_parser
 from dcos_etcd.testing import make_snapshot
@@ -60,7 +61,7 @@ def list_parameters(path, function):
         or function.__name__ == "_no_init_or_replace_init"
     ):
         return
-    for position, parameter in enumerate(inspect.signature(function).parameters.values()):
+    for position, parameter in enumerate(read_signature(function).parameters.values()):
         name = {parameter.VAR_POSITIONAL: "*", parameter.VAR_KEYWORD: "**"}.get(parameter.kind, parameter.name)
         if name != "self" and not name.startswith("_"):
             place = f" #{position}" if parameter.kind is parameter.POSITIONAL_OR_KEYWORD else ""

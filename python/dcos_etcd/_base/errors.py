@@ -1,7 +1,4 @@
-"""The exceptions that `_base` raises itself. `dcos_etcd.exceptions` exports them, and has all others.
-
-The annotations here are evaluated at once, because `get_type_hints` would look up their names in that module.
-"""
+"""The exceptions that `_base` raises itself. `dcos_etcd.exceptions` exports them, and has all others."""
 
 import os
 from collections.abc import Callable

@@ -4,21 +4,16 @@ The code that calls a callback is the same for blocking functions and for `aio`,
 function wraps each callback, and the wrapper hands the coroutine over to the event loop.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from contextvars import ContextVar
 from functools import cache, wraps
-from typing import TYPE_CHECKING, Any
+from typing import Any
 lazy import asyncio
+lazy from asyncio import AbstractEventLoop
 lazy from concurrent import futures
 
 from dcos_etcd._calls import log
 from dcos_etcd._calls.waiting import wait_for
-
-if TYPE_CHECKING:
-    from asyncio import AbstractEventLoop
-
 
 _PENDING: ContextVar[list[Coroutine[Any, Any, object]] | None] = ContextVar("_PENDING", default=None)
 """The coroutines that `call_async` is about to await."""

@@ -4,19 +4,14 @@ Signals and exceptions of the progress callback reach only the caller's thread. 
 at a point of its own choice: in a recovery, never between the first stop and the last start of etcd.
 """
 
-from __future__ import annotations
-
 import threading
-from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from contextlib import AbstractContextManager, suppress
+from typing import Any
 lazy import asyncio
 
 from dcos_etcd._calls.tasks import Task
 from dcos_etcd._calls.waiting import CALLER, POLL_INTERVAL, Caller, CancelledError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from contextlib import AbstractContextManager
 
 
 class Job[R](Task[R]):

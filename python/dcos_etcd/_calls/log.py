@@ -4,21 +4,16 @@ The import of `logging` takes longer than a small restore. So this module uses i
 or if there is a warning that somebody must see.
 """
 
-from __future__ import annotations
-
 import atexit
 import functools
 import sys
+from collections.abc import Callable, Generator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 lazy import logging
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
 from dcos_etcd._calls.progress import clear_progress_line
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
 
 ROOT = "dcos_etcd"
 

@@ -1,19 +1,13 @@
 """Finds the arguments of a call that contradict their annotations. No value is printed, because it can be a secret."""
 
-import builtins
 import inspect
 import os
 import typing
-from collections import abc, defaultdict
+from annotationlib import Format
+from collections import abc
 from collections.abc import Callable, Iterator, Mapping
 from types import NoneType, UnionType
 from typing import Any, Literal, Union, get_args, get_origin
-
-from dcos_etcd import models
-from dcos_etcd._calls import arguments
-
-_SHARED_NAMES = (builtins, typing, abc, models, arguments)
-"""The modules with the names that other modules import only for type checkers."""
 
 _ALSO_ACCEPTED: dict[object, tuple[type, ...]] = {float: (int,), tuple: (list,), os.PathLike: (bytes,)}
 
@@ -22,7 +16,7 @@ def find_mismatches(
     function: Callable[..., object], args: tuple[object, ...], kwargs: Mapping[str, object]
 ) -> dict[str, str]:
     """Return a text such as `expected str or PathLike, got int` for each wrong argument."""
-    signature = inspect.signature(function)
+    signature = inspect.signature(function, annotation_format=Format.FORWARDREF)
     try:
         given = signature.bind(*args, **kwargs).arguments
     except TypeError:
@@ -32,24 +26,18 @@ def find_mismatches(
         parameter = signature.parameters[name]
         if parameter.annotation is parameter.empty or parameter.kind is parameter.VAR_KEYWORD:
             continue
-        expected = _resolve(parameter.annotation, function)
+        expected = parameter.annotation
         values = value if parameter.kind is parameter.VAR_POSITIONAL else [value]
         for wrong in (item for item in values if not _fits(item, expected)):
             mismatches[name] = f"expected {_describe_type(expected)}, got {_describe_value(wrong)}"
     return mismatches
 
 
-def _resolve(annotation: object, function: Callable[..., object]) -> object:
-    """Evaluate an annotation. Unlike in `get_type_hints`, an unknown name stands for any value."""
-    if not isinstance(annotation, str):
-        return annotation
-    names: dict[str, object] = defaultdict(lambda: object)
-    for module in (*_SHARED_NAMES, inspect.getmodule(inspect.unwrap(function))):
-        names.update(inspect.getmembers(module))  # `vars` would not resolve lazy imports
-    try:
-        return eval(annotation, {}, names)  # noqa: S307 - an annotation of this package
-    except TypeError, AttributeError:
-        return object
+def list_texts(annotation: object) -> list[str] | None:
+    """Return the texts that an annotation such as `bool | Literal["missing"]` allows, or `None` if it allows any."""
+    alternatives = get_args(annotation)
+    literals = (one for one in alternatives if get_origin(one) is Literal)
+    return None if str in alternatives else [text for one in literals for text in get_args(one)]
 
 
 def _list_alternatives(expected: object) -> Iterator[Any]:

@@ -1,11 +1,12 @@
 """Lets a function that plans and a function that acts share one list of arguments."""
 
-import inspect
 from collections.abc import Callable
 from dataclasses import replace
+from types import GenericAlias
 from typing import Any, Protocol
+lazy import inspect
 
-from dcos_etcd._calls.signatures import annotate
+from dcos_etcd._calls.signatures import Described, list_defaults, read_signature
 from dcos_etcd._calls.tasks import Task, make_blocking, task_factory
 from dcos_etcd.models._problems import WithProblems, join_problems
 
@@ -53,19 +54,27 @@ def derive[**P, R](
     documentation: str,
 ) -> Callable[P, R]:
     """Return a blocking function with the arguments of another. `convert` gets the other's task, and `progress`."""
-    signature = inspect.signature(function)
 
     def create(*args: P.args, **kwargs: P.kwargs) -> Task[R]:
         try:
-            signature.bind_partial(*args, **kwargs)  # a misspelt name explains a missing argument, so it comes first
-            signature.bind(*args, **kwargs)
+            task = task_factory(function)(*args, **kwargs)
+        except TypeError:
+            check_call(args, kwargs)
+            raise
+        return convert(task, kwargs.get("progress"))
+
+    def check_call(args: tuple[object, ...], kwargs: dict[str, object]) -> None:
+        try:
+            describe().bind_partial(*args, **kwargs)  # a misspelt name explains a missing argument, so it comes first
+            describe().bind(*args, **kwargs)
         except TypeError as error:
             # Python would blame `function`, which the user has not called.
             raise TypeError(f"{name}() {error}") from None
-        return convert(task_factory(function)(*args, **kwargs), kwargs.get("progress"))
+
+    def describe() -> inspect.Signature:
+        return read_signature(function).replace(return_annotation=GenericAlias(Task, result))
 
     create.__name__ = create.__qualname__ = name
     create.__module__, create.__doc__ = function.__module__, documentation
-    annotate(create, function.__annotations__ | {"return": f"Task[{result.__name__}]"})
-    vars(create)["__signature__"] = signature.replace(return_annotation=result.__name__)
-    return make_blocking(create)
+    vars(create).update(_defaults=list_defaults(function), _like=function)
+    return make_blocking(Described(create, describe))

@@ -1,19 +1,13 @@
 """Passes the warnings of a result on to a program that does not read them."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from contextvars import ContextVar
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.notes import warn_caller
 from dcos_etcd._calls import log
 from dcos_etcd.exceptions import SnapshotWarning
+from dcos_etcd.models import Problem
 from dcos_etcd.models._problems import list_problems
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd.models import Problem
 
 _ISSUED: ContextVar[tuple[Problem, ...]] = ContextVar("_ISSUED", default=())
 """The last Python warnings of the running call."""

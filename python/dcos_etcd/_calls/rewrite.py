@@ -1,15 +1,11 @@
 """The options that change restored data. They travel together to the core, and over SSH to the members."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from dcos_etcd._calls.arguments import encode_keys, encode_prefixes
+from dcos_etcd._calls.arguments import Key, encode_keys, encode_prefixes
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd._calls.arguments import Key
     from dcos_etcd._core_types import RewriteOptions
 
 

@@ -1,18 +1,17 @@
-"""Checks the arguments of every public function against its annotations.
+"""Describes the arguments of every public function, and checks calls against their annotations.
 
 Only switches are checked before a call, because any text would turn them on. The other annotations just explain a call
-that has failed, so a value that works is never refused, and a call that succeeds costs almost nothing.
+that has failed, so a value that works is never refused, and a call that succeeds costs almost nothing. No annotation is
+evaluated before it is needed, because that would load the modules that it names.
 """
 
-import re
+from annotationlib import Format, annotations_to_string
 from collections.abc import Callable, Mapping
-from functools import wraps
+from functools import update_wrapper, wraps
+lazy import inspect
 
 from dcos_etcd._base.notes import is_from_package
-lazy from dcos_etcd._calls.mismatches import find_mismatches
-
-_TAKE_TEXT = frozenset({"str", "StrPath", "Revisions"})
-"""With one of these types beside `bool`, text is a value of its own, such as the path in `salvage`."""
+lazy from dcos_etcd._calls.mismatches import find_mismatches, list_texts
 
 _PLANNERS = {
     "backup": "plan_backup",
@@ -23,20 +22,52 @@ _PLANNERS = {
 """The functions whose preview is another function."""
 
 
-def annotate(function: Callable[..., object], annotations: Mapping[str, object]) -> None:
-    """Replace the annotations of a function. `wraps` would not pass on a change to `__annotations__`."""
-    function.__annotate__ = lambda _format: dict(annotations)
+class Described[**P, R]:
+    """A function with a signature other than that of its code. `describe` is called only if somebody asks for it."""
+
+    def __init__(self, function: Callable[P, R], describe: Callable[[], inspect.Signature]) -> None:
+        update_wrapper(self, function)
+        self._function, self._describe, self.__annotate__ = function, describe, self._list_annotations
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        __tracebackhide__ = True
+        return self._function(*args, **kwargs)
+
+    @property
+    def __signature__(self) -> inspect.Signature:
+        return self._describe()
+
+    def _list_annotations(self, form: int, /) -> Mapping[str, object]:
+        signature = self._describe()
+        found = {name: one.annotation for name, one in signature.parameters.items() if one.annotation is not one.empty}
+        found["return"] = signature.return_annotation
+        return annotations_to_string(found) if form == Format.STRING else found
+
+
+def read_signature(function: Callable[..., object]) -> inspect.Signature:
+    """Return the signature of a function, even if it names a class of a package that is optional."""
+    return inspect.signature(function, annotation_format=Format.FORWARDREF)
+
+
+def list_defaults(function: Callable[..., object]) -> dict[str, object]:
+    """Return the default of each keyword of a function, without the time that a signature takes."""
+    if (known := getattr(function, "_defaults", None)) is not None:
+        return dict(known)
+    while hasattr(function, "__wrapped__"):
+        function = function.__wrapped__
+    return dict(function.__kwdefaults__ or {})
 
 
 def check_arguments[**P, R](function: Callable[P, R]) -> Callable[P, R]:
     """Return a function whose switches refuse text, and whose `TypeError` names the wrong argument."""
-    switches = {name: _list_literals(hint) for name, hint in function.__annotations__.items() if _is_switch(hint)}
+    switches = [name for name, default in list_defaults(function).items() if isinstance(default, bool)]
 
     @wraps(function)
     def call(*args: P.args, **kwargs: P.kwargs) -> R:
         __tracebackhide__ = True  # notebooks and pytest leave this function out of a traceback
-        for name, literals in switches.items():
-            _check_switch(name, kwargs.get(name), literals)
+        for name in switches:
+            if isinstance(value := kwargs.get(name), str | bytes):
+                _check_text(function, name, value)
         try:
             return function(*args, **kwargs)
         except (TypeError, AttributeError) as error:
@@ -66,17 +97,9 @@ def _build_error(reasons: Mapping[str, str]) -> TypeError:
     return error
 
 
-def _is_switch(annotation: object) -> bool:
-    alternatives = re.sub(r"\[.*\]", "", str(annotation)).split(" | ")
-    return annotation is bool or ("bool" in alternatives and _TAKE_TEXT.isdisjoint(alternatives))
-
-
-def _list_literals(annotation: object) -> list[str]:
-    """Return the texts that a switch takes by its annotation, as in `bool | Literal['missing']`."""
-    return [] if annotation is bool else re.findall(r"'([\w-]+)'", str(annotation))
-
-
-def _check_switch(name: str, value: object, literals: list[str]) -> None:
-    if isinstance(value, str | bytes) and value not in literals:
-        expected = " or ".join(map(repr, [True, False, *literals]))
+def _check_text(function: Callable[..., object], name: str, value: str | bytes) -> None:
+    """Some switches take text too, such as the path in `salvage`."""
+    texts = list_texts(read_signature(function).parameters[name].annotation)
+    if texts is not None and value not in texts:
+        expected = " or ".join(map(repr, [True, False, *texts]))
         raise _build_error({name: f"expected {expected}, got {type(value).__name__}"})

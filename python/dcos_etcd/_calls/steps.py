@@ -1,18 +1,14 @@
 """Runs several tasks in a row, with one piece of code for blocking functions and for coroutines."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Coroutine, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 lazy import asyncio
 
 from dcos_etcd._base import clock
 from dcos_etcd._calls.callbacks import call_async
 from dcos_etcd._calls.tasks import Task
 from dcos_etcd._calls.waiting import pause
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Iterator
 
 
 class Runner(Protocol):

@@ -13,8 +13,9 @@ from collections.abc import Callable, Generator, Mapping
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from functools import partial, wraps
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, get_args
 lazy import asyncio
+lazy import inspect
 
 from dcos_etcd._base.notes import drop_frames, is_inner_call
 from dcos_etcd._calls import log
@@ -22,7 +23,7 @@ from dcos_etcd._calls.arguments import ProgressArgument
 from dcos_etcd._calls.callbacks import call_async, wrap_callbacks
 from dcos_etcd._calls.progress import open_progress
 from dcos_etcd._calls.results import log_warnings
-from dcos_etcd._calls.signatures import annotate, blame_argument, check_arguments
+from dcos_etcd._calls.signatures import Described, blame_argument, check_arguments, read_signature
 from dcos_etcd._calls.waiting import CALLER, Caller, wait_for
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models._convert import build_model
@@ -281,10 +282,15 @@ def hide_frames[**P, R](function: Callable[P, R]) -> Callable[P, R]:
 
 def make_blocking[**P, R](function: Callable[P, Task[R]]) -> Callable[P, R]:
     """Turn a function that returns a task into a function that runs the task and returns its result."""
-    # The documentation shows the return type that callers get: `Diagnosis` and not `StartableTask[Diagnosis]`.
-    annotations = function.__annotations__
-    annotate(function, annotations | {"return": annotations["return"].partition("[")[2].removesuffix("]")})
-    function = check_arguments(wrap_callbacks(function))
+    create_task = function
+
+    def describe() -> inspect.Signature:
+        """Callers get a `Diagnosis`, and no `StartableTask[Diagnosis]`."""
+        signature = read_signature(create_task)
+        [result] = get_args(signature.return_annotation)
+        return signature.replace(return_annotation=result)
+
+    function = check_arguments(wrap_callbacks(Described(create_task, describe)))
 
     @wraps(function)
     @hide_frames

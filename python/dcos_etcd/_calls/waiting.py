@@ -1,7 +1,5 @@
 """Waits that a cancellation ends. Only `Caller.shield` puts that off."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections import deque

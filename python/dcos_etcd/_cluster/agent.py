@@ -3,8 +3,6 @@
 A thread reads the connection, so that its end is noticed during a long step. The step then stops at its next pause.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import queue
@@ -13,11 +11,12 @@ import tempfile
 import threading
 import traceback
 import warnings
+from collections.abc import Generator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
+from typing import IO
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
@@ -32,6 +31,8 @@ from dcos_etcd._cluster.examine.idle import LastSurvey, is_idle
 from dcos_etcd._cluster.examine.kept import MAX_IDLE, KeptKeys
 from dcos_etcd._cluster.examine.local import Examination, Examiner, to_flags
 from dcos_etcd._cluster.examine.survey import (
+    Status,
+    Survey,
     check_setup,
     list_members,
     local_access,
@@ -41,6 +42,7 @@ from dcos_etcd._cluster.examine.survey import (
 )
 from dcos_etcd._cluster.fleet import calls, examination, session
 from dcos_etcd._cluster.fleet.relay import Relay
+from dcos_etcd._cluster.fleet.signatures import Handler
 from dcos_etcd._cluster.fleet.wire import (
     CHUNK_SIZE,
     PROTOCOL,
@@ -51,7 +53,7 @@ from dcos_etcd._cluster.fleet.wire import (
 )
 from dcos_etcd._cluster.recover import calls as recover_calls
 from dcos_etcd._cluster.recover import locks, lost_keys, past
-from dcos_etcd._cluster.recover.export import Holder, export_member
+from dcos_etcd._cluster.recover.export import ChosenData, Export, Holder, export_member
 from dcos_etcd._cluster.recover.member import LocalMember, retire_learner
 from dcos_etcd._cluster.replace import calls as replace_calls
 from dcos_etcd._cluster.replace.seed import Seed, take_seed
@@ -69,23 +71,14 @@ from dcos_etcd._machine.discovery.hosted import (
 )
 from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.hosting import Container
-from dcos_etcd._machine.journal import Learner, Recovery, State, read_journal
+from dcos_etcd._machine.journal import Journal, Learner, Log, Recovery, Staged, State, read_journal
 from dcos_etcd._machine.lock import SILENCE
 from dcos_etcd._machine.member_files import check_mounts, open_view
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.unfinished import find_unfinished
 from dcos_etcd.exceptions import EtcdError, RecoveryError, SnapshotWarning
-from dcos_etcd.models import HashKv, MemberSetup, Tls
+from dcos_etcd.models import HashKv, Member, MemberSetup, Progress, Tls
 from dcos_etcd.models._convert import build_model
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Sequence
-
-    from dcos_etcd._cluster.examine.survey import Status, Survey
-    from dcos_etcd._cluster.fleet.signatures import Handler
-    from dcos_etcd._cluster.recover.export import ChosenData, Export
-    from dcos_etcd._machine.journal import Journal, Log, Staged
-    from dcos_etcd.models import Member, Progress
 
 _PAUSE = 0.02
 

@@ -1,7 +1,5 @@
 """The ids of all findings of `diagnostic`, including those of the core, and what follows from each."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 SEVERITIES = ("critical", "warning", "info")

@@ -1,8 +1,6 @@
 """Saves a snapshot of a cluster, or plans that backup."""
 
-from __future__ import annotations
-
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import TYPE_CHECKING, Literal, NamedTuple, TypedDict, cast
@@ -18,6 +16,10 @@ from dcos_etcd._calls.arguments import (
     DIAL_TIMEOUT,
     STALL_TIMEOUT,
     ClusterAccess,
+    Duration,
+    ProgressArgument,
+    Rate,
+    StrPath,
     core_path,
     is_repository,
     list_includes,
@@ -28,14 +30,14 @@ from dcos_etcd._calls.plans import derive
 from dcos_etcd._calls.recipients import read_recipients
 from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.risks import accept_option, read_accepted
-from dcos_etcd._calls.steps import Steps
+from dcos_etcd._calls.steps import Runner, Steps
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._calls.urls import is_bare_url, locate_repository, locate_url
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.retention import Retention
 from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import JobError
-from dcos_etcd.models import BackupReport, Problem, SkippedEndpoint
+from dcos_etcd.models import BackupReport, Problem, SkippedEndpoint, Tls
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import WithNamedWarnings, add_problems, make_problem, read_problems
 lazy from dcos_etcd._commands.job import plan
@@ -44,12 +46,7 @@ lazy from dcos_etcd._commands.job.upkeep import Upkeep
 lazy from dcos_etcd.models import FailedStep, JobReport
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from dcos_etcd._calls.arguments import Duration, ProgressArgument, Rate, StrPath
-    from dcos_etcd._calls.steps import Runner
     from dcos_etcd._core_types import BackupPlan as CorePlan
-    from dcos_etcd.models import Tls
 
 
 @make_blocking

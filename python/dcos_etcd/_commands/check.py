@@ -1,21 +1,22 @@
 """Checks that a repository has recent good backups."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import (
+    Duration,
+    IdentityFiles,
+    StrPath,
     core_path,
     core_store,
     read_identities,
     to_list,
     to_seconds,
 )
-from dcos_etcd._calls.steps import Steps
+from dcos_etcd._calls.steps import Runner, Steps
 from dcos_etcd._calls.tasks import (
     FollowedTask,
     StartableTask,
@@ -26,12 +27,6 @@ from dcos_etcd._calls.tasks import (
 from dcos_etcd._commands.retention import MAX_AGE
 from dcos_etcd.models import RepositoryCheck
 lazy from dcos_etcd._commands.metrics import write_metrics
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd._calls.arguments import Duration, IdentityFiles, StrPath
-    from dcos_etcd._calls.steps import Runner
 
 
 @make_blocking

@@ -1,9 +1,8 @@
 """Compares two snapshots, or a snapshot and a live cluster."""
 
-from __future__ import annotations
-
 import os
 import sys
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -15,6 +14,10 @@ from dcos_etcd._calls.arguments import (
     DEFAULT_ENDPOINTS,
     DIAL_TIMEOUT,
     ClusterAccess,
+    Duration,
+    IdentityFiles,
+    Key,
+    ProgressArgument,
     StrPath,
     check_integer,
     encode_keys,
@@ -22,7 +25,7 @@ from dcos_etcd._calls.arguments import (
     read_identities,
     to_list,
 )
-from dcos_etcd._calls.moments import Moment, choose_moment
+from dcos_etcd._calls.moments import Moment, Revision, Source, Time, choose_moment
 from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
@@ -30,18 +33,13 @@ from dcos_etcd._calls.times import is_newest
 from dcos_etcd._commands.route import Route
 from dcos_etcd._commands.view import SnapshotAtRevision, core_snapshot
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference
+from dcos_etcd.models import ClusterStateDifference, ComparedKeyCounts, Comparison, KeyDifference, Tls
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import make_problems, read_problems
 from dcos_etcd.models.contents import ClusterMetadata
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, ProgressArgument
-    from dcos_etcd._calls.moments import Revision, Source, Time
     from dcos_etcd._core_types import ComparisonResult
-    from dcos_etcd.models import Tls
 
     _CoreSide: TypeAlias = _core.SnapshotReader | tuple[Source, int | None, _core.Identities] | ClusterAccess
 

@@ -1,20 +1,17 @@
 """Keeps a second repository up to date, as a job of its own."""
 
-from __future__ import annotations
-
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._base.paths import clean_repository_path
-from dcos_etcd._calls.arguments import core_path, list_identities
+from dcos_etcd._calls.arguments import Duration, IdentityFiles, ProgressArgument, StrPath, core_path, list_identities
 from dcos_etcd._calls.risks import accept_option, read_accepted
-from dcos_etcd._calls.steps import Steps
+from dcos_etcd._calls.steps import Runner, Steps
 from dcos_etcd._calls.stores import replace_store
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking, task_factory
 from dcos_etcd._commands.job.failures import noting_failure
@@ -23,17 +20,10 @@ from dcos_etcd._commands.job.schedule import check_schedule, schedule
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.retention import MAX_AGE, Retention
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import CopyReport, FailedStep, JobReport
+from dcos_etcd.models import CopyReport, FailedStep, JobReport, Problem
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import add_problems, make_problem, make_problems
 lazy from dcos_etcd._commands.drill.api import drill
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from dcos_etcd._calls.arguments import Duration, IdentityFiles, ProgressArgument, StrPath
-    from dcos_etcd._calls.steps import Runner
-    from dcos_etcd.models import Problem
 
 
 @make_blocking

@@ -1,13 +1,12 @@
 """Writes the data of a restore as a snapshot for other tools."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import resolve_path
-from dcos_etcd._calls.arguments import core_path
-from dcos_etcd._calls.moments import choose_moment
+from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath, core_path
+from dcos_etcd._calls.moments import Revision, Time, choose_moment
 from dcos_etcd._calls.recipients import read_recipients
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.risks import read_accepted
@@ -18,10 +17,6 @@ from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import add_problems
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath
-    from dcos_etcd._calls.moments import Revision, Time
     from dcos_etcd._core_types import Data, FileOptions
 
 

@@ -1,7 +1,5 @@
 """Lists, extracts and reads the files that a backup includes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -9,16 +7,14 @@ from typing import TYPE_CHECKING
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.paths import clean_local_path
-from dcos_etcd._calls.arguments import read_identities
-from dcos_etcd._calls.moments import choose_moment
+from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath, read_identities
+from dcos_etcd._calls.moments import Moment, Revision, Time, choose_moment
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd.models import FilesReport
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import make_problem
 
 if TYPE_CHECKING:
-    from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
-    from dcos_etcd._calls.moments import Moment, Revision, Time
     from dcos_etcd._core_types import Data
 
 

@@ -1,7 +1,5 @@
 """Installs an official etcd release for drills and test servers."""
 
-from __future__ import annotations
-
 import os
 import re
 from functools import partial

@@ -1,15 +1,12 @@
 """Names the etcd users and roles that have been deleted, for `log` and `revert`."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need, identity_flags, path_word
 from dcos_etcd._base.output.formats import escape_line, list_some
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
     from dcos_etcd._core_types import Logins
 
 

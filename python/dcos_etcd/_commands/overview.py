@@ -1,17 +1,16 @@
 """Checks the repositories of several clusters at once."""
 
-from __future__ import annotations
-
 import os
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import takewhile
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._base.paths import clean_local_path, clean_repository_path
-from dcos_etcd._calls.arguments import core_path, read_identities, to_seconds
+from dcos_etcd._calls.arguments import Duration, IdentityFiles, StrPath, core_path, read_identities, to_seconds
 from dcos_etcd._calls.tasks import FollowedTask, StartableTask, Task, make_blocking
 from dcos_etcd._commands.check import to_max_ages
 from dcos_etcd._commands.retention import MAX_AGE
@@ -21,11 +20,6 @@ from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import make_problems
 lazy from dcos_etcd._commands.job.failures import describe_failure
 lazy from dcos_etcd._commands.metrics import Reading, format_metrics, write_textfile
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from dcos_etcd._calls.arguments import Duration, IdentityFiles, StrPath
 
 
 @make_blocking

@@ -1,9 +1,5 @@
 """Reports the result of a job to a monitoring service."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import either
 from dcos_etcd._calls.arguments import PING_SCHEMES, check_text
@@ -11,9 +7,7 @@ from dcos_etcd._calls.results import log_problem
 from dcos_etcd._calls.tasks import StartableTask, make_blocking, task_factory
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
 from dcos_etcd.models._problems import make_problem
-
-if TYPE_CHECKING:
-    from dcos_etcd._calls.steps import Runner
+lazy from dcos_etcd._calls.steps import Runner
 
 
 @make_blocking

@@ -1,11 +1,12 @@
 """Deletes the backups that a retention policy does not keep."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import (
+    Duration,
+    IdentityFiles,
+    StrPath,
     core_store,
     read_identities,
 )
@@ -17,11 +18,6 @@ from dcos_etcd._calls.tasks import (
 )
 from dcos_etcd._commands.retention import Retention
 from dcos_etcd.models import PruneReport
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd._calls.arguments import Duration, IdentityFiles, StrPath
 
 
 @make_blocking

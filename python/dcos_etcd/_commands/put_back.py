@@ -1,7 +1,6 @@
 """Plans and writes a put-back."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -18,32 +17,31 @@ from dcos_etcd._calls.arguments import (
     DEFAULT_ENDPOINTS,
     DIAL_TIMEOUT,
     ClusterAccess,
+    Duration,
+    IdentityFiles,
+    Key,
+    ProgressArgument,
+    StrPath,
     core_path,
     encode_filter,
     encode_keys,
     list_identities,
 )
-from dcos_etcd._calls.moments import check_revisions
+from dcos_etcd._calls.moments import Revision, Revisions, Time, check_revisions
 from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking
 from dcos_etcd._commands.read import Snapshot
 from dcos_etcd._commands.route import Route
 from dcos_etcd._commands.view import SnapshotAtRevision, core_snapshot
-from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport
+from dcos_etcd.exceptions import InvalidArgumentError, PutBackRefusal
+from dcos_etcd.models import PlannedKeyChange, PutBackPlanCounts, PutBackReport, Tls
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import WithProblems, make_problem, make_problems, read_problems
 from dcos_etcd.models.put_back import unanswered_warning
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, ProgressArgument, StrPath
-    from dcos_etcd._calls.moments import Revision, Revisions, Time
     from dcos_etcd._core_types import PutBackResult
-    from dcos_etcd.exceptions import PutBackRefusal
-    from dcos_etcd.models import Tls
 
 
 _COMPLETION_NOTE = "all changes were written to the cluster"

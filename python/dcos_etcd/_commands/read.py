@@ -1,16 +1,22 @@
 """Reads the keys and the state of a snapshot without a server."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, Self
+from typing import Final, Self
 
 from dcos_etcd import _core
 from dcos_etcd._base.output import html
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.paths import clean_repository_path, resolve_path
-from dcos_etcd._calls.arguments import as_local_path, check_revision, check_salvage, read_identities
+from dcos_etcd._calls.arguments import (
+    IdentityFiles,
+    ProgressArgument,
+    StrPath,
+    as_local_path,
+    check_revision,
+    check_salvage,
+    read_identities,
+)
 from dcos_etcd._calls.log import forward_records
-from dcos_etcd._calls.moments import choose_moment
+from dcos_etcd._calls.moments import Revision, Time, choose_moment
 from dcos_etcd._calls.origin import Origin
 from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.tasks import StartableTask, hide_frames, make_blocking, run_quietly, run_raw
@@ -19,10 +25,6 @@ from dcos_etcd.models import Alarm, Lease, Member, Role, Salvage, User
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import WithProblems, read_problems
 from dcos_etcd.models.contents import ClusterMetadata
-
-if TYPE_CHECKING:
-    from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
-    from dcos_etcd._calls.moments import Revision, Time
 
 
 @make_blocking

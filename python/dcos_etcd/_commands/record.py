@@ -1,11 +1,10 @@
 """Records all changes of a cluster in a repository."""
 
-from __future__ import annotations
-
-import inspect
+from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager
 from datetime import timedelta
 from functools import wraps
-from typing import TYPE_CHECKING
+from typing import Concatenate
 
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import (
@@ -14,26 +13,23 @@ from dcos_etcd._calls.arguments import (
     DIAL_TIMEOUT,
     STALL_TIMEOUT,
     ClusterAccess,
+    Duration,
+    ProgressArgument,
+    Rate,
+    StrPath,
     core_path,
     list_includes,
     to_seconds,
 )
 from dcos_etcd._calls.results import issue_problems
+from dcos_etcd._calls.signatures import Described, read_signature
 from dcos_etcd._calls.tasks import StartableTask, make_blocking, task_factory
 from dcos_etcd._commands.backup import SaveOptions
 from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.retention import Retention
 lazy from dcos_etcd._calls.background import in_background
 lazy from dcos_etcd._commands.job.recorder import add_upkeep
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from contextlib import AbstractContextManager
-    from typing import Concatenate
-
-    from dcos_etcd._calls.arguments import Duration, ProgressArgument, Rate, StrPath
-    from dcos_etcd.models import JobReport, Tls
-
+lazy from dcos_etcd.models import JobReport, Tls
 
 CHANGES_SAVED_NOTE = "all changes that were received are saved"
 
@@ -172,10 +168,8 @@ def as_context[**P](
     def record_in_background(path: str, /, *args: P.args, **kwargs: P.kwargs) -> AbstractContextManager[None]:
         return in_background(task_factory(record)(path, *args, **kwargs))
 
-    # Copy the signature of `record`, so that the documentation shows its arguments.
-    signature = inspect.signature(record).replace(return_annotation="AbstractContextManager[None]")
-    record_in_background.__signature__ = signature  # type: ignore[attr-defined] # functions can have any attribute
-    return record_in_background
+    result = AbstractContextManager[None]
+    return Described(record_in_background, lambda: read_signature(record).replace(return_annotation=result))
 
 
 BACKGROUND_DOC = """Record all changes of a cluster during a `with` block, for example in a test.

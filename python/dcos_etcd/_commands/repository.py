@@ -1,15 +1,17 @@
 """Lists, verifies and pins the backups of a repository, and offers the other commands as its methods."""
 
-from __future__ import annotations
-
 import inspect
 import os
+from collections.abc import Callable
 from functools import wraps
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Concatenate, Final
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import clean_repository_path
 from dcos_etcd._calls.arguments import (
+    IdentityFiles,
+    ProgressArgument,
+    StrPath,
     check_text,
     core_path,
     read_identities,
@@ -37,10 +39,6 @@ from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.repository import NOTES_BY_PROBLEM
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Concatenate
-
-    from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
     from dcos_etcd._core_types import Data
 
 

@@ -1,34 +1,33 @@
 """Creates the data directory of one member from a snapshot."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Literal, SupportsIndex
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.arguments import (
+    IdentityFiles,
+    Key,
+    ProgressArgument,
+    StrPath,
     check_integer,
     check_pair,
     check_salvage,
     read_identities,
     to_list,
 )
-from dcos_etcd._calls.moments import choose_moment
+from dcos_etcd._calls.moments import Moment, Revision, Time, choose_moment
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.risks import REVIEWED, read_accepted
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd._machine.unfinished import recovery_warnings
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import RestoreReport
+from dcos_etcd.models import DataDirMoveHooks, RestoreReport
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import add_problems
 
 if TYPE_CHECKING:
-    from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath
-    from dcos_etcd._calls.moments import Moment, Revision, Time
     from dcos_etcd._core_types import Data, DataOptions, RestoreOptions
-    from dcos_etcd.models import DataDirMoveHooks
 
 InitialCluster = str | Mapping[str, str | Iterable[str]]
 

@@ -1,17 +1,12 @@
 """The arguments `keep_*` and the default age, which `prune`, `check` and the scheduled job share."""
 
-from __future__ import annotations
-
 import math
 from datetime import timedelta
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-from dcos_etcd._calls.arguments import check_integer, parse_argument, to_seconds
+from dcos_etcd._calls.arguments import Duration, check_integer, parse_argument, to_seconds
 from dcos_etcd._calls.quantities import parse_window
 from dcos_etcd.exceptions import InvalidArgumentError
-
-if TYPE_CHECKING:
-    from dcos_etcd._calls.arguments import Duration
 
 MAX_AGE = "26h"
 """The default of `max_age`: a daily job, and time for a late or slow run."""

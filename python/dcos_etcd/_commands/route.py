@@ -1,7 +1,5 @@
 """The way to a running cluster: straight to its endpoints, or through a tunnel to its containers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import is_dataclass
 from functools import partial

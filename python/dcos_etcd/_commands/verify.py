@@ -1,12 +1,13 @@
 """Checks a snapshot for corruption, and computes its status."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import (
+    IdentityFiles,
+    ProgressArgument,
+    StrPath,
     core_path,
     is_repository,
     read_identities,
@@ -20,7 +21,6 @@ from dcos_etcd.models._convert import build_model
 lazy from dcos_etcd._commands.drill.damage import mark_bad
 
 if TYPE_CHECKING:
-    from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
     from dcos_etcd._core_types import Data
 
 

@@ -1,16 +1,17 @@
 """Reads the keys of an open snapshot at one revision."""
 
-from __future__ import annotations
-
-from collections.abc import ItemsView, Iterator, Mapping, ValuesView
+from collections.abc import Callable, ItemsView, Iterable, Iterator, Mapping, ValuesView
 from contextlib import closing
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, overload
+from typing import TYPE_CHECKING, Any, Final, Protocol, overload
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_bytes
 from dcos_etcd._base.output.frames import decode_key, import_pandas
 from dcos_etcd._calls.arguments import (
+    IdentityFiles,
+    Key,
+    StrPath,
     check_integer,
     check_revision,
     encode_key,
@@ -18,7 +19,7 @@ from dcos_etcd._calls.arguments import (
     has_key_type,
     read_identities,
 )
-from dcos_etcd._calls.moments import Moment, choose_moment
+from dcos_etcd._calls.moments import Moment, Revision, Source, Time, choose_moment
 from dcos_etcd._calls.origin import Origin
 from dcos_etcd._calls.tasks import hide_frames, run_quietly, run_raw
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError, KeyNotFoundError
@@ -26,11 +27,6 @@ from dcos_etcd.models import Entry, HashKv, SnapshotStats
 lazy from dcos_etcd.kubernetes import Cluster
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from typing import Protocol
-
-    from dcos_etcd._calls.arguments import IdentityFiles, Key, StrPath
-    from dcos_etcd._calls.moments import Revision, Source, Time
     from dcos_etcd._core_types import EntryFields
 
     class ArrowStream(Protocol):

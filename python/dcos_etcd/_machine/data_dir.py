@@ -1,7 +1,5 @@
 """Reads the data directory of this machine's member, and the processes that use it."""
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import suppress

@@ -4,8 +4,6 @@ The agent has no Docker socket and no API token. The coordinator describes the c
 starts it when the agent asks.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -17,8 +17,6 @@ An undo that raises the revision ends with a second recovery, from the old data,
 one goes back, the journal of the undo takes its place again.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The kubelet and the container runtime of this machine: whether they can run pods, and the processes of pods."""
 
-from __future__ import annotations
-
 import os
 import re
 import time

@@ -7,19 +7,14 @@ The file contains the last coordinator that had the locks of all members. A coor
 go on if no other one has written itself there.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from dcos_etcd._base import clock
 from dcos_etcd._machine.hosting import locate
 from dcos_etcd._machine.journal import STATE_DIR
 from dcos_etcd.exceptions import RecoveryError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 SILENCE = 20.0
 """Seconds without a byte after which a coordinator or an agent counts as lost."""

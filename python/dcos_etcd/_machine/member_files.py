@@ -1,24 +1,18 @@
 """Reads a member's database together with its WAL, wherever that is."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._machine import separate_wal
 from dcos_etcd._machine.data_dir import WAL_SPACE, nearest_dir
 from dcos_etcd.exceptions import RecoveryError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd.models import MemberSetup
+lazy from dcos_etcd.models import MemberSetup
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,15 +1,11 @@
 """Finds processes by the name of their program."""
 
-from __future__ import annotations
-
 import os
 import re
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+from typing import NamedTuple
 
 _STATIC_POD = re.compile(rb"/pods/[0-9a-f]{32}/")
 """A mount of the kubelet. The UID of a static pod is a hash, and that of any other pod has dashes."""

@@ -12,25 +12,20 @@ Each function writes only to the place that does not count, and syncs it before 
 repeated after a crash. The directories belong to etcd's user, and the rules of `pinned_dir.rs` apply.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import itertools
 import os
 import shutil
 import stat
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 from dcos_etcd._base.paths import exists
 from dcos_etcd.exceptions import RecoveryError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd.models import MemberSetup
+lazy from dcos_etcd.models import MemberSetup
 
 BLOCKER = "ffffffffffffffff-ffffffffffffffff.wal"
 """A directory that etcd takes for its newest segment, and can't open. Next to segments, etcd skips an invalid name."""

@@ -1,7 +1,5 @@
 """Finds the reason why etcd does not start in its log."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

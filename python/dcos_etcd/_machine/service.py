@@ -3,17 +3,12 @@
 A blocking start would hang, because a member is not ready before most members run.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Callable, Collection, Iterable
+from pathlib import Path
+from typing import Protocol
 
 from dcos_etcd._base import clock
 from dcos_etcd.exceptions import RecoveryError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable
-    from pathlib import Path
-
 
 MAX_RESTARTS = 3
 

@@ -1,7 +1,5 @@
 """Calls to the operating system: services, users and addresses. `root` is a prefix for all paths."""
 
-from __future__ import annotations
-
 import grp
 import ipaddress
 import json

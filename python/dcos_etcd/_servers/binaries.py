@@ -1,7 +1,5 @@
 """Finds and runs the etcd binaries on this machine. The public names are exported by `dcos_etcd.testing`."""
 
-from __future__ import annotations
-
 import functools
 import importlib.util
 import math
@@ -9,16 +7,12 @@ import os
 import re
 import subprocess
 import tempfile
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dcos_etcd._calls import programs
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from dcos_etcd._calls.arguments import StrPath
+lazy from dcos_etcd._calls.arguments import StrPath
 
 VERSION_TIMEOUT = 30.0
 """Seconds to wait for `etcd --version`."""

@@ -1,7 +1,5 @@
 """Creates certificates for servers and clients on 127.0.0.1."""
 
-from __future__ import annotations
-
 import os
 import ssl
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Starts and stops an etcd cluster on 127.0.0.1."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json
@@ -10,14 +8,15 @@ import signal
 import tempfile
 import urllib.error
 import urllib.request
+from collections.abc import Iterable
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from dcos_etcd._base import clock
 from dcos_etcd._base.paths import clean_local_path
-from dcos_etcd._calls.arguments import Duration, to_seconds
+from dcos_etcd._calls.arguments import Duration, StrPath, to_seconds
 from dcos_etcd._calls.risks import list_risk_codes
 from dcos_etcd._calls.signatures import check_arguments
 from dcos_etcd._calls.waiting import pause
@@ -27,13 +26,7 @@ from dcos_etcd._servers.binaries import CommandFailedError, EtcdBinaries, run_pr
 from dcos_etcd._servers.certificates import Certificates
 from dcos_etcd._servers.member import START_TIMEOUT, Member, NotReadyError, split_flags
 from dcos_etcd._servers.processes import ReservedPort, run_in_thread
-from dcos_etcd._servers.snapshots import snapshot_path
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd._calls.arguments import StrPath
-    from dcos_etcd._servers.snapshots import Keys
+from dcos_etcd._servers.snapshots import Keys, snapshot_path
 
 POLL_INTERVAL = 0.02
 """Seconds between two checks whether members are ready."""

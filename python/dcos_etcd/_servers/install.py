@@ -3,8 +3,6 @@
 `tools/etcd_binaries.py` uses this module before the Rust core is built, so it must not import the core.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import io

@@ -1,28 +1,22 @@
 """Starts, stops and observes one etcd server of a `Cluster`."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex
 import signal
 import subprocess
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from http.client import HTTPException
-from typing import TYPE_CHECKING, Any, Protocol
+from pathlib import Path
+from typing import Any, Protocol
 from urllib.parse import urlsplit
 
 from dcos_etcd._calls.arguments import Duration, to_seconds
 from dcos_etcd._calls.programs import wait_for_exit
 from dcos_etcd._calls.signatures import check_arguments
-from dcos_etcd._servers.processes import spawn_process
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from pathlib import Path
-
-    from dcos_etcd._servers.binaries import EtcdBinaries
-    from dcos_etcd._servers.processes import ReservedPort
+from dcos_etcd._servers.binaries import EtcdBinaries
+from dcos_etcd._servers.processes import ReservedPort, spawn_process
 
 START_TIMEOUT = 60.0
 """Seconds to wait until all members of a cluster are ready and have a leader."""

@@ -1,18 +1,13 @@
 """Runs a cluster that no other user of the machine can reach."""
 
-from __future__ import annotations
-
 import os
 import urllib.request
 from functools import partial
-from typing import TYPE_CHECKING
+from http.client import HTTPResponse
 
 from dcos_etcd._base.unix_http import UnixConnection
 from dcos_etcd._servers.cluster import Cluster
 from dcos_etcd._servers.member import Member
-
-if TYPE_CHECKING:
-    from http.client import HTTPResponse
 
 
 class PrivateCluster(Cluster):

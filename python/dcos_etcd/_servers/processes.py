@@ -1,7 +1,5 @@
 """Starts servers that are killed when this process ends, and reserves ports for them."""
 
-from __future__ import annotations
-
 import functools
 import os
 import socket

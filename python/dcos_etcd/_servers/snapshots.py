@@ -1,21 +1,16 @@
 """Creates snapshot files from dicts of keys, without a server."""
 
-from __future__ import annotations
-
 import os
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Generator, Iterable, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, TypeAlias
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import clean_local_path
 from dcos_etcd._calls.signatures import check_arguments
 from dcos_etcd.exceptions import InvalidArgumentError
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterable
 
 Text: TypeAlias = str | bytes
 Versions: TypeAlias = Text | Sequence[Text | None]

@@ -1,11 +1,11 @@
 """The flags and the output of the scheduled job, which `backup`, `record` and `copy` share."""
 
-from __future__ import annotations
-
+import argparse
+from collections.abc import Callable, Generator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd._base.output.formats import dump_json, to_json_value
 from dcos_etcd._base.paths import clean_repository_path
@@ -19,12 +19,7 @@ from dcos_etcd.cli._report import print_report
 from dcos_etcd.exceptions import EtcdError
 lazy from dcos_etcd._commands.job.plan import check_steps
 lazy from dcos_etcd._commands.metrics import write_metrics
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Callable, Generator
-
-    from dcos_etcd.models import JobReport
+lazy from dcos_etcd.models import JobReport
 
 _JOB = (
     "A repository is checked after each backup. With any of these, the backup is read back first. After a good "

@@ -1,20 +1,14 @@
 """The flags that the commands for Kubernetes share, and the cluster that they choose."""
 
-from __future__ import annotations
-
+import argparse
 import warnings
+from collections.abc import Generator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
 from dcos_etcd.cli._opening import open_snapshot
 from dcos_etcd.cli._output import print_stderr
 lazy from dcos_etcd.kubernetes import KubernetesWarning
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Generator
-
-    from dcos_etcd.kubernetes._store import Store
+lazy from dcos_etcd.kubernetes._store import Store
 
 
 def add_encryption_flag(parser: argparse.ArgumentParser) -> None:

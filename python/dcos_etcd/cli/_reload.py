@@ -1,10 +1,9 @@
 """Lets a failing service pick up a corrected `--env-file`, such as a new password."""
 
-from __future__ import annotations
-
+import argparse
+from collections.abc import Callable
 from copy import copy
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.paths import expand_path
 from dcos_etcd._calls import log
@@ -12,14 +11,8 @@ from dcos_etcd._calls.recipients import has_recipient_variable
 from dcos_etcd.cli._output import UsageError
 from dcos_etcd.cli._parsing.env_file import FROM_FILES, read_env_files, set_variables
 from dcos_etcd.exceptions import EtcdError
+from dcos_etcd.models import Problem
 from dcos_etcd.models._problems import make_problem
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Callable
-
-    from dcos_etcd.models import Problem
-
 
 # The flags that get their defaults from variables. The recipients and the connection are read from them later.
 _RELOADED = ("path", "include")

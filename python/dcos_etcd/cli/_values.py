@@ -1,22 +1,16 @@
 """Prints the Kubernetes objects among the values of `get` and `diff --values`."""
 
-from __future__ import annotations
-
+import argparse
+from collections.abc import Iterable, Iterator
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import dump_json, escape_bytes, escape_line
 from dcos_etcd.cli._objects import add_encryption_flag, add_secrets_flag
 from dcos_etcd.cli._output import UsageError, print_stderr
 from dcos_etcd.models import Entry
-lazy from dcos_etcd.kubernetes._values import Values
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterable, Iterator
-
-    from dcos_etcd.kubernetes._values import Value
+lazy from dcos_etcd.kubernetes._values import Value, Values
 
 _HIDDEN_WARNING = "the values of Secrets are hidden; --show-secrets shows them"
 

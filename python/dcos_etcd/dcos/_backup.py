@@ -1,28 +1,20 @@
 """Backup and member list on a DC/OS master."""
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING, Any, Unpack
+from collections.abc import Callable
+from typing import Any, Unpack
 
 import dcos_etcd
-from dcos_etcd._calls.arguments import ClusterAccess
-from dcos_etcd._calls.steps import Steps
-from dcos_etcd._calls.tasks import hide_frames
+from dcos_etcd._calls.arguments import ClusterAccess, Duration, StrPath
+from dcos_etcd._calls.steps import Runner, Steps
+from dcos_etcd._calls.tasks import Task, hide_frames
 from dcos_etcd._commands.route import Route
 from dcos_etcd._machine.dcos import local_master, master_lists
 from dcos_etcd.exceptions import DcosError
 from dcos_etcd.models import BackupReport
 from dcos_etcd.models._problems import add_problems, make_problem
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from dcos_etcd._calls.arguments import Duration, StrPath
-    from dcos_etcd._calls.steps import Runner
-    from dcos_etcd._calls.tasks import Task
-    from dcos_etcd._commands.backup import BackupPlan
-    from dcos_etcd.dcos._options import BackupOptions, MemberListOptions
+lazy from dcos_etcd._commands.backup import BackupPlan
+lazy from dcos_etcd.dcos._options import BackupOptions, MemberListOptions
 
 
 @hide_frames

@@ -4,33 +4,33 @@ DC/OS adds the reports to its diagnostics bundles, which leave the cluster. A re
 and numbers, but never keys, values or the content of certificates.
 """
 
-from __future__ import annotations
-
 import os
 from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd._base.output.commands import PROGRAM, Command, using
 from dcos_etcd._base.output.options import option
-from dcos_etcd._base.output.printable import FieldList
+from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import ReportDisplay
-from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, ClusterAccess
+from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, ClusterAccess, Duration, StrPath
 from dcos_etcd._calls.tasks import hide_frames
 from dcos_etcd._cluster.diagnose.doubts import read_doubts, require_certainty
 from dcos_etcd._cluster.diagnose.member import advise_here
 from dcos_etcd._cluster.diagnose.report import Report
 from dcos_etcd._cluster.examine.answers import ask_cluster
-from dcos_etcd._cluster.examine.local import Examiner, to_flags
+from dcos_etcd._cluster.examine.local import Examination, Examiner, to_flags
 from dcos_etcd._cluster.examine.sources import NO_ANSWERS, Answers
-from dcos_etcd._cluster.judge.evidence import Ids
+from dcos_etcd._cluster.judge.evidence import Evidence, Ids
 from dcos_etcd._machine.dcos import local_master, master_lists
+from dcos_etcd._machine.dcos.local_master import LocalMaster
 from dcos_etcd._machine.discovery.systemd import describe_master
 from dcos_etcd._machine.system import url_hosts
 from dcos_etcd._machine.unfinished import add_recovery_finding
 from dcos_etcd.exceptions import DcosError, InvalidArgumentError
-from dcos_etcd.models import Diagnosis, Finding, Member
+from dcos_etcd.models import DataDirInspection, Diagnosis, Finding, Member
 from dcos_etcd.models.advice import (
     AdviceStep,
     in_shell,
@@ -39,16 +39,7 @@ from dcos_etcd.models.advice import (
 from dcos_etcd.models.diagnosis import LATER
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
     from matplotlib.axes import Axes
-
-    from dcos_etcd._base.output.printable import PrintableReport
-    from dcos_etcd._calls.arguments import Duration, StrPath
-    from dcos_etcd._cluster.examine.local import Examination
-    from dcos_etcd._cluster.judge.evidence import Evidence
-    from dcos_etcd._machine.dcos.local_master import LocalMaster
-    from dcos_etcd.models import DataDirInspection
 
 _REPLACED = ("cluster-id-mismatch", "even-voter-count")
 """`masters-split` and `master-not-restored` say more than the first. The second only follows from a missing master."""

@@ -29,19 +29,20 @@ The cluster token is derived from the restored data. So all masters get the same
 that was not restored keeps its old cluster id, and restored members do not talk to it.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import errno
 import os
 import signal
 import threading
+from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, Unpack
+from pathlib import Path
+from types import FrameType
+from typing import Any, Literal, Unpack
 
 import dcos_etcd
 from dcos_etcd import _core
-from dcos_etcd._calls.arguments import as_local_path, core_path
+from dcos_etcd._calls.arguments import StrPath, as_local_path, core_path
 from dcos_etcd._calls.moments import locate
 from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.tasks import hide_frames, run_task
@@ -51,16 +52,9 @@ from dcos_etcd._machine.dcos.master_lists import name_masters
 from dcos_etcd._machine.dcos.start_file import StartFile
 from dcos_etcd._machine.lock import is_held
 from dcos_etcd.exceptions import DataDirInUseError, DcosError, InvalidArgumentError
+from dcos_etcd.models import RestoreReport
 from dcos_etcd.models._problems import make_problem, make_problems
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from pathlib import Path
-    from types import FrameType
-
-    from dcos_etcd._calls.arguments import StrPath
-    from dcos_etcd.dcos._options import RestoreOptions
-    from dcos_etcd.models import RestoreReport
+lazy from dcos_etcd.dcos._options import RestoreOptions
 
 _COPY_ENTRIES = ("fixtures",)
 

@@ -1,10 +1,10 @@
 """The Kubernetes objects in a snapshot at one revision."""
 
-from __future__ import annotations
-
 import builtins
 from collections import Counter
-from typing import TYPE_CHECKING, Any, Final, Literal
+from collections.abc import Iterable
+from contextlib import AbstractContextManager
+from typing import Any, Final, Literal
 
 from dcos_etcd import _core
 from dcos_etcd._base.output import html
@@ -12,27 +12,21 @@ from dcos_etcd._base.output.formats import format_count
 from dcos_etcd._base.output.frames import import_pandas
 from dcos_etcd._base.output.printable import PrintableReport
 from dcos_etcd._base.paths import expand_path
-from dcos_etcd._calls.arguments import to_names
+from dcos_etcd._calls.arguments import Key, ProgressArgument, StrPath, to_names
+from dcos_etcd._calls.moments import Time
 from dcos_etcd._calls.tasks import hide_frames
 from dcos_etcd.exceptions import InvalidArgumentError, ObjectDecodeError
 from dcos_etcd.kubernetes import _history, _server
+from dcos_etcd.kubernetes._changes import ObjectHistory
 from dcos_etcd.kubernetes._keys import Keys
 from dcos_etcd.kubernetes._manifests.export import export
+from dcos_etcd.kubernetes._manifests.result import Manifests
+from dcos_etcd.kubernetes._resources import Object, Resource
 from dcos_etcd.kubernetes._selectors import parse_fields, parse_labels, parse_selectors
+from dcos_etcd.kubernetes._server import Server
 from dcos_etcd.kubernetes._store import Store
 from dcos_etcd.kubernetes._tables import ObjectList
 from dcos_etcd.kubernetes._warnings import warn, warn_unknown
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from contextlib import AbstractContextManager
-
-    from dcos_etcd._calls.arguments import Key, ProgressArgument, StrPath
-    from dcos_etcd._calls.moments import Time
-    from dcos_etcd.kubernetes._changes import ObjectHistory
-    from dcos_etcd.kubernetes._manifests.result import Manifests
-    from dcos_etcd.kubernetes._resources import Object, Resource
-    from dcos_etcd.kubernetes._server import Server
 
 
 class Cluster:

@@ -1,22 +1,16 @@
 """Compares two versions of an object field by field."""
 
-from __future__ import annotations
-
 import json
 import re
+from collections.abc import Collection, Iterable, Iterator
 from difflib import SequenceMatcher
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from dcos_etcd import _core
 from dcos_etcd.kubernetes._changes import FieldChange
-from dcos_etcd.kubernetes._resources import LAST_APPLIED
+from dcos_etcd.kubernetes._resources import LAST_APPLIED, Object
 from dcos_etcd.kubernetes._secrets import HIDDEN, hide
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
-
-    from dcos_etcd.kubernetes._resources import Object
 
 Steps = tuple[str | int, ...]
 """The place of a value in an object: the names of fields, and the positions in lists."""

@@ -1,7 +1,5 @@
 """Reads fields of stored objects. A field that is missing, or has an unexpected type, reads as empty."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from datetime import datetime

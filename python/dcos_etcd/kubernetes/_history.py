@@ -1,30 +1,23 @@
 """Turns the stored versions of objects into their changes."""
 
-from __future__ import annotations
-
 from collections import defaultdict
+from collections.abc import Iterable
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_line, format_count
-from dcos_etcd._calls.moments import choose_time
+from dcos_etcd._calls.arguments import ProgressArgument
+from dcos_etcd._calls.moments import Moment, Time, choose_time
 from dcos_etcd.exceptions import InvalidArgumentError, ObjectDecodeError, ObjectNotFoundError
 from dcos_etcd.kubernetes import _diff, _managers
 from dcos_etcd.kubernetes._changes import ObjectChange, ObjectHistory, describe_spans
-from dcos_etcd.kubernetes._spans import Spans
+from dcos_etcd.kubernetes._resources import Object, Resource
+from dcos_etcd.kubernetes._spans import Span, Spans
+from dcos_etcd.kubernetes._store import Store
+from dcos_etcd.models import Entry
 from dcos_etcd.models._problems import make_problems
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd._calls.arguments import ProgressArgument
-    from dcos_etcd._calls.moments import Moment, Time
-    from dcos_etcd.kubernetes._resources import Object, Resource
-    from dcos_etcd.kubernetes._spans import Span
-    from dcos_etcd.kubernetes._store import Store
-    from dcos_etcd.models import Entry
 
 _HIDDEN_FIELDS = (*_diff.BOOKKEEPING, ("status",))
 

@@ -1,15 +1,11 @@
 """What this package needs of a snapshot. `SnapshotAtRevision` has these members, and imports this package."""
 
-from __future__ import annotations
+from collections.abc import Iterator
+from typing import Protocol
 
-from typing import TYPE_CHECKING, Protocol
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd import _core
-    from dcos_etcd._calls.origin import Origin
-    from dcos_etcd.models import Entry
+from dcos_etcd import _core
+lazy from dcos_etcd._calls.origin import Origin
+lazy from dcos_etcd.models import Entry
 
 
 class Keys(Protocol):

@@ -1,8 +1,6 @@
 """Chooses one of the clusters in a snapshot, and finds the resources that only their keys show."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import (
@@ -11,18 +9,13 @@ from dcos_etcd._base.output.commands import (
     Need,
 )
 from dcos_etcd._base.output.formats import escape_bytes, list_some
-from dcos_etcd._calls.arguments import encode_key
+from dcos_etcd._calls.arguments import Key, encode_key
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd.exceptions import InvalidArgumentError, NoKubernetesDataError, ObjectDecodeError
 from dcos_etcd.kubernetes._errors import with_hints
 from dcos_etcd.kubernetes._resources import Resource
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd._calls.arguments import Key
-    from dcos_etcd.kubernetes._keys import Keys
-    from dcos_etcd.models import Entry
+lazy from dcos_etcd.kubernetes._keys import Keys
+lazy from dcos_etcd.models import Entry
 
 
 def find_roots(snapshot: Keys, decoder: _core.KubernetesDecoder) -> list[list[bytes]]:

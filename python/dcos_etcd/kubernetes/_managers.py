@@ -10,19 +10,13 @@ second may have neither. A version that was put back can then show its first wri
 versions, the manager is the only owner of the field, if it has written in between.
 """
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
-from dcos_etcd.kubernetes._diff import ABSENT, look_up, parse_item_key
+from dcos_etcd.kubernetes._diff import ABSENT, Difference, Steps, look_up, parse_item_key
 from dcos_etcd.kubernetes._field import Field
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from dcos_etcd.kubernetes._diff import Difference, Steps
-    from dcos_etcd.kubernetes._resources import Object
+from dcos_etcd.kubernetes._resources import Object
 
 # The API server makes up these managers for the fields of other ones.
 _PLACEHOLDERS = ("before-first-apply", "ancient-changes")

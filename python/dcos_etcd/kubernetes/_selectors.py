@@ -1,17 +1,13 @@
 """Label selectors and field selectors, with the syntax and the rules of the API server."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import reduce
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.kubernetes._field import Field
-
-if TYPE_CHECKING:
-    from dcos_etcd.kubernetes._resources import Resource
+lazy from dcos_etcd.kubernetes._resources import Resource
 
 Predicate = Callable[[dict[str, Any]], bool]
 

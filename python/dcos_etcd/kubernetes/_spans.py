@@ -4,26 +4,20 @@ A snapshot has every version since its last compaction. Then the core opens the 
 Only that snapshot and the one after it are open at a time.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import format_time
 from dcos_etcd._base.output.options import option
+from dcos_etcd._calls.arguments import ProgressArgument
 from dcos_etcd._calls.tasks import run_quietly, run_raw
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.models import Entry
 from dcos_etcd.models._problems import make_problem, read_problems
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from dcos_etcd._calls.arguments import ProgressArgument
-    from dcos_etcd.kubernetes._keys import Keys
+lazy from dcos_etcd.kubernetes._keys import Keys
 
 
 @dataclass(frozen=True)

@@ -1,28 +1,21 @@
 """Finds the stored objects of one cluster. `Cluster` and its helpers read them through this class."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from functools import cached_property
 from time import time
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_bytes, escape_line, format_count, list_some
 from dcos_etcd._base.output.printable import ReportTable
-from dcos_etcd._calls.arguments import encode_key
+from dcos_etcd._calls.arguments import Key, encode_key
 from dcos_etcd.exceptions import InvalidArgumentError, ObjectDecodeError, ObjectNotFoundError
 from dcos_etcd.kubernetes import _layout, _resources
 from dcos_etcd.kubernetes._errors import with_hints
 from dcos_etcd.kubernetes._keys import Keys
+from dcos_etcd.kubernetes._resources import Resource
 from dcos_etcd.kubernetes._warnings import warn
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from dcos_etcd._calls.arguments import Key
-    from dcos_etcd.kubernetes._resources import Resource
-    from dcos_etcd.models import Entry
+from dcos_etcd.models import Entry
 
 # The number of entries that one cursor reads. Its later batches would have 64 MiB, of which three copies exist at once.
 _PAGE_ENTRIES = 4096

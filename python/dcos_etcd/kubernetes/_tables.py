@@ -1,24 +1,18 @@
 """Shows objects as the tables of `kubectl get`. No table contains a value of a Secret."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd._base.output.formats import format_count
 from dcos_etcd._base.output.frames import import_pandas
 from dcos_etcd._base.output.printable import PrintableReport, ReportTable
 from dcos_etcd._base.output.report import ReportDisplay
-from dcos_etcd.kubernetes._columns import columns
+from dcos_etcd.kubernetes._columns import Cell, columns
 from dcos_etcd.kubernetes._columns.column import NAME, UNKNOWN, Row
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._resources import Object, Resource
 from dcos_etcd.kubernetes._yaml import format_documents
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd.kubernetes._columns import Cell
 
 
 class _RowWithTimes(Row):

@@ -1,20 +1,15 @@
 """Decodes the values of single keys, in a snapshot that can have any other data too."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from os import PathLike
+from typing import NamedTuple
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_bytes, escape_line, escape_text
 from dcos_etcd.exceptions import ObjectDecodeError
 from dcos_etcd.kubernetes import _diff, _secrets
-
-if TYPE_CHECKING:
-    from os import PathLike
-
-    from dcos_etcd.kubernetes._changes import FieldChange
-    from dcos_etcd.kubernetes._resources import Object
-    from dcos_etcd.models.contents import Entry
+from dcos_etcd.kubernetes._changes import FieldChange
+from dcos_etcd.kubernetes._resources import Object
+from dcos_etcd.models.contents import Entry
 
 
 class Value(NamedTuple):

@@ -1,18 +1,14 @@
 """Draws the restorable times of several repositories on one time axis."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd._base.output import charts
+lazy from dcos_etcd.models import Overview, RecordingGap, RestorableRange
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
     from matplotlib.axes import Axes
-
-    from dcos_etcd.models import Overview, RecordingGap, RestorableRange
 
 _BAR_HEIGHT = 0.36
 # The marks of drills stand above the bar of their repository.

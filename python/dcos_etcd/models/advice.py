@@ -1,7 +1,5 @@
 """Advice as a value: a list of sentences, conditions and commands, which becomes text only to be shown."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Literal, TypeAlias

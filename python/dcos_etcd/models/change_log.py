@@ -1,7 +1,6 @@
 """The result of `log`, which lists the changes of a span of time."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from dataclasses import InitVar, asdict, dataclass, field
 from datetime import UTC, datetime
 from functools import partial
@@ -25,8 +24,6 @@ from dcos_etcd.models._problems import WithProblems
 from dcos_etcd.models.problem import Problem
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from matplotlib.axes import Axes
 
 

@@ -1,7 +1,5 @@
 """The content of a snapshot: entries, leases, alarms, users, roles and statistics."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, NamedTuple

@@ -1,7 +1,6 @@
 """The result of `diagnose`: the status of a cluster, and findings with advice."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
@@ -24,8 +23,6 @@ from dcos_etcd.models.advice import AdviceStep, add_ask, format_advice, list_lin
 from dcos_etcd.models.cluster import EndpointFacts, EndpointHealth, Member, MemberListHeader
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from matplotlib.axes import Axes
 
 

@@ -140,7 +140,7 @@ class Overview(WithProblems, TabularReport):
         columns = {name: pd.Series([getattr(row, name) for row in rows], dtype=kind) for name, kind in kinds.items()}
         return pd.DataFrame({**columns, "problems": [[problem.id for problem in row.problems] for row in rows]})
 
-    def plot(self, ax: "Axes | None" = None) -> "Axes":  # noqa: UP037 - matplotlib is optional
+    def plot(self, ax: Axes | None = None) -> Axes:
         """Draw the restorable times of each repository, with its gaps and its drills. This needs matplotlib.
 
         Args:

@@ -1,24 +1,26 @@
 """The steps and the result of `revert`, which undoes a mistake."""
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+from typing import Any, Literal, TypeAlias
 
 from dcos_etcd._base.output.formats import escape_bytes, format_large_count
 from dcos_etcd._base.output.frames import rows_frame, table_frame
 from dcos_etcd._base.output.options import either, option
-from dcos_etcd._base.output.printable import FieldList, PrintableReport, Prose, ReportTable, ShellLine
+from dcos_etcd._base.output.printable import (
+    FieldList,
+    Highlight,
+    PrintableReport,
+    Prose,
+    ReportBlock,
+    ReportTable,
+    ShellLine,
+)
 from dcos_etcd._base.output.report import ReportDisplay
 from dcos_etcd.models._caches import RESTART_CACHES
 from dcos_etcd.models._problems import WithProblems
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
-
-    from dcos_etcd._base.output.printable import Highlight, ReportBlock
 
 Action: TypeAlias = Literal[
     "rescue",

@@ -1,15 +1,10 @@
 """Chooses the etcd releases for a test, from the options and marks of `dcos_etcd.pytest_plugin`."""
 
-from __future__ import annotations
-
+import os
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from dcos_etcd._servers.binaries import BinariesNotFoundError, EtcdBinaries
-
-if TYPE_CHECKING:
-    import os
-    from collections.abc import Sequence
 
 ALL = "all"
 """The value of `--etcd-version` for all installed releases."""

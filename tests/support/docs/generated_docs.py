@@ -12,16 +12,18 @@ import re
 import textwrap
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from contextlib import AbstractContextManager
 from datetime import timedelta
 from functools import cache
 from importlib import import_module
 from itertools import pairwise
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, get_args, get_origin
 
 import dcos_etcd
 from dcos_etcd import aio, dcos, kubernetes, testing
 from dcos_etcd._base.output.report import ReportDisplay
+from dcos_etcd._calls.signatures import read_signature
 from dcos_etcd.cli._parsing.groups import _GROUPS
 from dcos_etcd.cli._parsing.help import COMMANDS
 from dcos_etcd.cli._parsing.parser import build_command_parser
@@ -244,19 +246,24 @@ def format_default(value: object) -> str:
 
 def format_signature(name: str, function: Any, *, is_method: bool = False) -> str:
     """Returns the signature of a function. Blocking functions return the result of the task that they wrap."""
-    tree = parse_definition(inspect.unwrap(function))
+    innermost = inspect.unwrap(function)
+    tree = parse_definition(inspect.unwrap(getattr(innermost, "_like", innermost)))
     annotations = {one.arg: one.annotation for one in ast.walk(tree.args) if isinstance(one, ast.arg)}
-    signature, parts = inspect.signature(function), []
+    signature, parts = read_signature(function), []
     for one in list(signature.parameters.values())[is_method:]:
         if one.kind == one.KEYWORD_ONLY and not any(part.startswith("*") for part in parts):
             parts.append("*")
         stars = {one.VAR_POSITIONAL: "*", one.VAR_KEYWORD: "**"}.get(one.kind, "")
         default = "" if one.default is one.empty else f" = {format_default(one.default)}"
-        annotation = one.annotation if isinstance(one.annotation, str) else ast.unparse(annotations[one.name])
-        parts.append(f"{stars}{one.name}: {annotation}{default}")
+        parts.append(f"{stars}{one.name}: {ast.unparse(annotations[one.name])}{default}")
     returns = signature.return_annotation
-    returns = returns if isinstance(returns, str) else ast.unparse(tree.returns)
-    result = "" if function.__name__ == "__init__" else " -> " + re.sub(r"^StartableTask\[(.*)\]$", r"\1", returns)
+    if hasattr(innermost, "_like"):
+        returns = returns.__name__
+    elif get_origin(returns) is AbstractContextManager and get_args(returns) == (None,):
+        returns = "AbstractContextManager[None]"
+    else:
+        returns = re.sub(r"^(?:\w*Task|Job)\[(.*)\]$", r"\1", ast.unparse(tree.returns))
+    result = "" if function.__name__ == "__init__" else f" -> {returns}"
     line = f"{name}({', '.join(parts)}){result}"
     if len(line) > 100:
         line = f"{name}(\n" + "".join(f"    {part},\n" for part in parts) + f"){result}"

@@ -1,7 +1,5 @@
 """The parts that all charts share: colors, axes and labels. matplotlib is imported at the first use."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 

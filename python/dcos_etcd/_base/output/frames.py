@@ -1,13 +1,11 @@
 """Converts the rows of results to tables of pandas, which is optional and slow to import."""
 
-import inspect
-import re
-import sys
+from annotationlib import Format, get_annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import is_dataclass
 from importlib import import_module
 from pathlib import Path
-from typing import Any, get_args, get_type_hints
+from typing import Any, get_args, get_origin, get_type_hints
 
 from dcos_etcd._base.errors import InvalidArgumentError, MissingDependencyError
 
@@ -31,16 +29,14 @@ def decode_key(key: bytes) -> str | bytes:
 
 def list_tables(report_type: type) -> dict[str, type]:
     """Return the attributes that are tuples of records, with the class of the records."""
-    module, tables = sys.modules[report_type.__module__], {}
-    # `get_type_hints` would fail for the types that a module imports only for type checkers.
-    annotations = dict(inspect.get_annotations(report_type))
+    annotations = get_annotations(report_type, format=Format.FORWARDREF)
     for name in getattr(report_type, "_DERIVED", ()):
-        annotations[name] = inspect.get_annotations(getattr(report_type, name).fget)["return"]
+        annotations[name] = get_annotations(getattr(report_type, name).fget)["return"]
+    tables = {}
     # The first table is the default, which should be the data.
     for name, annotation in sorted(annotations.items(), key=lambda item: item[0] == "problems"):
-        found = re.fullmatch(r"tuple\[(?:\w+\.)*(\w+), \.\.\.\]", str(annotation))
-        if found and not name.startswith("_") and _is_record(getattr(module, found[1], None)):
-            tables[name] = getattr(module, found[1])
+        if get_origin(annotation) is tuple and not name.startswith("_") and _is_record(row := get_args(annotation)[0]):
+            tables[name] = row
     return tables
 
 

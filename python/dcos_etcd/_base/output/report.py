@@ -1,15 +1,13 @@
 """The base classes of reports, which display themselves as tables."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Protocol
 
 lazy from dcos_etcd._base.output import html, text
 lazy from dcos_etcd._base.output.formats import to_json_value
 lazy from dcos_etcd._base.output.frames import table_frame
+lazy from dcos_etcd._base.output.printable import PrintableReport
 
 if TYPE_CHECKING:
-    from dcos_etcd._base.output.printable import PrintableReport
 
     class PrettyPrinter(Protocol):
         """The pretty printer of IPython."""

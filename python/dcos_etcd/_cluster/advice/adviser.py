@@ -1,9 +1,7 @@
 """Writes each step of the judge as advice, with commands for the machine that it names."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import USER_FLAGS, Command, Need, etcdctl, using
@@ -15,7 +13,8 @@ from dcos_etcd._cluster.advice.situation import AGAIN, Situation, describe_copie
 from dcos_etcd._cluster.findings import traits_of
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.copies import Gap
-from dcos_etcd._cluster.judge.evidence import Ids
+from dcos_etcd._cluster.judge.evidence import Evidence, Ids
+from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd._machine.platforms.wording import back_up
 from dcos_etcd.models.advice import (
     Advice,
@@ -26,13 +25,7 @@ from dcos_etcd.models.advice import (
     on_etcd,
     on_files,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from dcos_etcd._cluster.judge.evidence import Evidence
-    from dcos_etcd._cluster.judge.verdict import Action, Step, Verdict
-    from dcos_etcd._machine.platforms.controls import Controls
+lazy from dcos_etcd._cluster.judge.verdict import Action, Step, Verdict
 
 
 class Placed:

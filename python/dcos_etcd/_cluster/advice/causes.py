@@ -1,12 +1,7 @@
 """Words what was found about the cause of a failure for which the judge has no repair."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from dcos_etcd._cluster.advice.situation import Situation
-    from dcos_etcd._cluster.judge.evidence import Evidence
+lazy from dcos_etcd._cluster.advice.situation import Situation
+lazy from dcos_etcd._cluster.judge.evidence import Evidence
 
 
 def describe_causes(situation: Situation, member: Evidence) -> str:

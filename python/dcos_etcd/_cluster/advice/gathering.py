@@ -1,9 +1,7 @@
 """Words the step that gets missing evidence, and the conditions of the steps for an operator who cannot get it."""
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, is_plain
 from dcos_etcd._cluster.advice.situation import AGAIN, Situation, label
@@ -16,11 +14,7 @@ from dcos_etcd.models.advice import (
     in_shell,
     join,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from dcos_etcd._cluster.judge.verdict import Case, Step, Verdict
+lazy from dcos_etcd._cluster.judge.verdict import Case, Step, Verdict
 
 NEVER_START = (
     "Never start a member whose data directory is empty or missing: such members can form a new, empty cluster with "

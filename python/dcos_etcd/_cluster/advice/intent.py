@@ -1,17 +1,10 @@
 """Words the conditions of steps that are right only if a unit or a host is still meant to be in use."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from dcos_etcd._base.output.commands import PROGRAM, Command
-from dcos_etcd._cluster.advice.situation import label
+from dcos_etcd._cluster.advice.situation import Situation, label
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd.models.advice import Advice, condition, in_shell, join
-
-if TYPE_CHECKING:
-    from dcos_etcd._cluster.advice.situation import Situation
-    from dcos_etcd._cluster.judge.verdict import Step
+lazy from dcos_etcd._cluster.judge.verdict import Step
 
 
 def ask_about_units(situation: Situation, step: Step) -> Advice:

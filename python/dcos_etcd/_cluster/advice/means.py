@@ -1,8 +1,7 @@
 """The two ways to give members other data: with `recover` and `replace-member`, or by hand."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Iterable
+from typing import Protocol
 
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need, hosts_flag, is_plain
 from dcos_etcd._cluster.advice.situation import Situation, label
@@ -17,9 +16,6 @@ from dcos_etcd.models.advice import (
     join,
     with_plan,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 _PLAN = "changes nothing until you confirm its plan"
 _KEPT = "The missing writes stay in the old data, and the report says how to put their keys back."

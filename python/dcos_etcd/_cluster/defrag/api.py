@@ -1,11 +1,9 @@
 """The function `defrag`."""
 
-from __future__ import annotations
-
-from collections.abc import Callable
+from collections.abc import Callable, Generator, Iterable
 from contextlib import contextmanager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias, cast
+from typing import TypeAlias, cast
 
 from dcos_etcd._base.output.commands import with_flags
 from dcos_etcd._calls.arguments import (
@@ -13,6 +11,8 @@ from dcos_etcd._calls.arguments import (
     DEFAULT_ENDPOINTS,
     DIAL_TIMEOUT,
     ClusterAccess,
+    Duration,
+    StrPath,
     check_integer,
     parse_argument,
     to_seconds,
@@ -21,18 +21,12 @@ from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.progress import check_callback, open_line
 from dcos_etcd._calls.quantities import parse_size
 from dcos_etcd._calls.tasks import Task, make_blocking
+from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import EtcdError
-from dcos_etcd.models import DefragProgress
+from dcos_etcd.models import DefragProgress, DefragReport, Tls
 lazy from dcos_etcd._cluster.defrag import cluster, plan, run
 lazy from dcos_etcd._cluster.defrag.plan import Request
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterable
-
-    from dcos_etcd._calls.arguments import Duration, StrPath
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd.models import DefragReport, Tls
 
 ProgressArgument: TypeAlias = bool | Callable[[DefragProgress], object] | None
 

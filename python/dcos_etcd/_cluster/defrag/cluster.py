@@ -1,22 +1,17 @@
 """The requests of a defragmentation, each to one member."""
 
-from __future__ import annotations
-
 import copy
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need
-from dcos_etcd._calls.arguments import core_path
+from dcos_etcd._calls.arguments import ClusterAccess, StrPath, core_path
 from dcos_etcd._calls.tasks import run_quietly, run_raw
+from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._cluster.examine.survey import Status
 from dcos_etcd.exceptions import DefragError, NoEndpointAvailableError
-
-if TYPE_CHECKING:
-    from dcos_etcd._calls.arguments import ClusterAccess, StrPath
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd.models import DefragMember
+lazy from dcos_etcd.models import DefragMember
 
 DIAGNOSE = Command(PROGRAM, "diagnostic", Need.CLUSTER)
 

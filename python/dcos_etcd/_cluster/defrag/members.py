@@ -1,10 +1,8 @@
 """Finds the address of each member, and what this machine knows about the member."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import USER_FLAGS
@@ -14,12 +12,8 @@ from dcos_etcd._machine.discovery.container import find_data_dir
 from dcos_etcd._machine.system import is_remote, url_hosts
 from dcos_etcd.exceptions import DefragError, DiscoveryError, InvalidArgumentError
 from dcos_etcd.models import DefragMember
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from dcos_etcd._cluster.defrag.cluster import Cluster
-    from dcos_etcd.models import Diagnosis, EndpointFacts
+lazy from dcos_etcd._cluster.defrag.cluster import Cluster
+lazy from dcos_etcd.models import Diagnosis, EndpointFacts
 
 
 def list_members(cluster: Cluster, diagnosis: Diagnosis) -> list[DefragMember]:

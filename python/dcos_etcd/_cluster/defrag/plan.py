@@ -1,18 +1,18 @@
 """Decides which members are defragmented, and refuses what is not safe."""
 
-from __future__ import annotations
-
 import shutil
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.paths import exists
-from dcos_etcd._cluster.defrag.cluster import DIAGNOSE
+from dcos_etcd._calls.arguments import StrPath
+from dcos_etcd._cluster.defrag.cluster import DIAGNOSE, Cluster, Space
 from dcos_etcd._cluster.defrag.members import find_data_dirs, find_quota, list_members
 from dcos_etcd._cluster.examine.answers import ask_cluster
 from dcos_etcd._machine.data_dir import WAL_SEGMENT
@@ -23,17 +23,9 @@ from dcos_etcd.exceptions import (
     InvalidArgumentError,
     NoEndpointAvailableError,
 )
-from dcos_etcd.models import DefragMember, DefragReport
+from dcos_etcd.models import DefragMember, DefragReport, Diagnosis, Finding
 from dcos_etcd.models._problems import make_problem, omit_known
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from pathlib import Path
-
-    from dcos_etcd._calls.arguments import StrPath
-    from dcos_etcd._cluster.defrag.cluster import Cluster, Space
-    from dcos_etcd.models import Diagnosis, Finding
 
 _TOLERATED = ("alarm-nospace", "database-near-quota", "peer-link-broken")
 """The critical findings that are no reason to refuse."""

@@ -1,21 +1,15 @@
 """Keeps a compaction from dropping changes that a recorder has not saved yet."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base import clock
 from dcos_etcd._base.output.options import option
+from dcos_etcd._calls.arguments import StrPath
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._commands.repository import list_backups
 from dcos_etcd.exceptions import DefragError
-from dcos_etcd.models import DefragProgress
-
-if TYPE_CHECKING:
-    from dcos_etcd._calls.arguments import StrPath
-    from dcos_etcd._cluster.defrag.cluster import Cluster
-    from dcos_etcd.models import BackupList, DefragMember
+from dcos_etcd.models import BackupList, DefragMember, DefragProgress
+lazy from dcos_etcd._cluster.defrag.cluster import Cluster
 
 _MAX_SILENCE = timedelta(minutes=10)
 """A recorder that runs confirms its position every minute."""

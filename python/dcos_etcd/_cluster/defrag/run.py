@@ -1,26 +1,18 @@
 """Carries out a plan, one member after the other. Each step can be repeated, so an interruption needs no journal."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base import clock
 from dcos_etcd._base.output.commands import Command, Need
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.waiting import pause
-from dcos_etcd._cluster.defrag.cluster import DIAGNOSE
-from dcos_etcd._cluster.defrag.plan import list_voters
+from dcos_etcd._cluster.defrag.cluster import DIAGNOSE, Cluster
+from dcos_etcd._cluster.defrag.plan import Plan, list_voters
 from dcos_etcd._cluster.defrag.recorder import wait_for_recorder
+from dcos_etcd._cluster.examine.survey import Status
 from dcos_etcd.exceptions import DefragError
-from dcos_etcd.models import DefragProgress
-
-if TYPE_CHECKING:
-    from dcos_etcd._cluster.defrag.cluster import Cluster
-    from dcos_etcd._cluster.defrag.plan import Plan
-    from dcos_etcd._cluster.examine.survey import Status
-    from dcos_etcd.models import DefragMember, DefragReport
+from dcos_etcd.models import DefragMember, DefragProgress, DefragReport
 
 _ROOM = 0.9
 """The part of the quota up to which a database has room. The next writes would raise the alarm again above it."""

@@ -1,17 +1,17 @@
 """Diagnoses a whole cluster through the agents of its machines. Changes nothing."""
 
-from __future__ import annotations
-
 import socket
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd._base.output.commands import REBUILD_HINT, USER_FLAGS, name_members_option, using
 from dcos_etcd._base.output.options import option
-from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, to_list, to_seconds
+from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, Duration, to_list, to_seconds
 from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.tasks import make_blocking
+from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._cluster.advice.adviser import Adviser
 from dcos_etcd._cluster.advice.situation import add_unit
 from dcos_etcd._cluster.diagnose.doubts import read_doubts, require_certainty
@@ -21,30 +21,21 @@ from dcos_etcd._cluster.examine import peers, sources
 from dcos_etcd._cluster.examine.local import Examination
 from dcos_etcd._cluster.fleet import examination, membership
 from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
-from dcos_etcd._cluster.fleet.hosts import describe_failures
-from dcos_etcd._cluster.fleet.progress import open_progress
+from dcos_etcd._cluster.fleet.hosts import Access, Fleet, Host, describe_failures
+from dcos_etcd._cluster.fleet.progress import ProgressArgument, open_progress
 from dcos_etcd._cluster.fleet.surveys import check_one_cluster, survey_hosts
 from dcos_etcd._cluster.fleet.transport import is_host, is_refusal
 from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Log, Unknown
 from dcos_etcd._cluster.judge.steps import can_replace, judge
+from dcos_etcd._cluster.judge.verdict import Verdict
 from dcos_etcd._machine.system import is_local, resolve, url_hosts
 from dcos_etcd._machine.unfinished import WAIT_FOR_REPLACEMENT, put_first
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-from dcos_etcd.models import Finding, Tls
+from dcos_etcd.models import Diagnosis, Finding, Tls
 from dcos_etcd.models.advice import (
     join,
 )
 from dcos_etcd.models.diagnosis import LATER
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-
-    from dcos_etcd._calls.arguments import Duration
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd._cluster.fleet.hosts import Access, Fleet, Host
-    from dcos_etcd._cluster.fleet.progress import ProgressArgument
-    from dcos_etcd._cluster.judge.verdict import Verdict
-    from dcos_etcd.models import Diagnosis
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -1,7 +1,6 @@
 """Checks the health of a live cluster, and lists its members."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
@@ -12,21 +11,18 @@ from dcos_etcd._calls.arguments import (
     DEFAULT_ENDPOINTS,
     DIAL_TIMEOUT,
     ClusterAccess,
+    Duration,
     to_list,
 )
 from dcos_etcd._calls.tasks import StartableTask, Task, make_blocking, model_task
 from dcos_etcd._cluster.diagnose.doubts import read_doubts, require_certainty
 from dcos_etcd._cluster.examine.answers import DiagnosisTask, choose_flags, to_answers, to_diagnosis
 from dcos_etcd._machine.unfinished import add_recovery_finding
-from dcos_etcd.models import Diagnosis, MemberList
+from dcos_etcd.models import Diagnosis, MemberList, Tls
 lazy from dcos_etcd._cluster.diagnose.repairs import add_repairs
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd._calls.arguments import Duration
     from dcos_etcd._core_types import DiagnosisResult
-    from dcos_etcd.models import Tls
 
 
 @make_blocking

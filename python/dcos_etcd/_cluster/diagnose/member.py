@@ -1,22 +1,20 @@
 """Diagnoses the cluster of this machine's member, and advises only what is safe whatever the others hold."""
 
-from __future__ import annotations
-
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import USER_FLAGS, using
 from dcos_etcd._base.paths import expand_path
-from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, ClusterAccess
+from dcos_etcd._calls.arguments import COMMAND_TIMEOUT, DIAL_TIMEOUT, ClusterAccess, Duration, StrPath
 from dcos_etcd._calls.tasks import BlockingTask, Task, make_blocking
 from dcos_etcd._cluster.advice.adviser import Adviser
 from dcos_etcd._cluster.diagnose.doubts import read_doubts, require_certainty
 from dcos_etcd._cluster.diagnose.repairs import add_repairs
 from dcos_etcd._cluster.diagnose.report import Report
-from dcos_etcd._cluster.examine.local import Examiner, to_flags
+from dcos_etcd._cluster.examine.local import Examination, Examiner, to_flags
 from dcos_etcd._cluster.examine.sources import Answers
 from dcos_etcd._cluster.findings import SEVERITIES
 from dcos_etcd._cluster.judge.steps import judge
@@ -25,15 +23,8 @@ from dcos_etcd._machine.discovery.container import find_contained
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.unfinished import add_recovery_finding
 from dcos_etcd.exceptions import DiscoveryError, EtcdError, InvalidArgumentError
-from dcos_etcd.models import Finding, MemberSetup
+from dcos_etcd.models import Diagnosis, Finding, MemberSetup
 from dcos_etcd.models.advice import join
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from dcos_etcd._calls.arguments import Duration, StrPath
-    from dcos_etcd._cluster.examine.local import Examination
-    from dcos_etcd.models import Diagnosis
 
 
 @make_blocking

@@ -1,10 +1,7 @@
 """Adds the steps of the judge to the findings of the core, which name no repair of a member themselves."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.options import either
 from dcos_etcd._cluster.advice.adviser import Adviser
@@ -12,10 +9,13 @@ from dcos_etcd._cluster.examine.sources import Answers, from_answers
 from dcos_etcd._cluster.judge import resizing
 from dcos_etcd._cluster.judge.evidence import Evidence, Ids
 from dcos_etcd._cluster.judge.steps import judge
+from dcos_etcd._cluster.judge.verdict import Step, Verdict
+from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.platforms.unknown import NO_CONTROLS
 from dcos_etcd._machine.system import is_remote
 from dcos_etcd.exceptions import EtcdError
+from dcos_etcd.models import Diagnosis, Finding
 from dcos_etcd.models.advice import (
     Advice,
     Part,
@@ -23,11 +23,6 @@ from dcos_etcd.models.advice import (
 )
 from dcos_etcd.models.diagnosis import LATER
 lazy from dcos_etcd._machine.discovery.api import discover_member, find_among_several
-
-if TYPE_CHECKING:
-    from dcos_etcd._cluster.judge.verdict import Step, Verdict
-    from dcos_etcd._machine.platforms.controls import Controls
-    from dcos_etcd.models import Diagnosis, Finding
 
 _NO_STEP = "Run this diagnosis again. If the finding stays, check the log of etcd, and the network."
 _MEMBER_WANTED = ("expected-member-missing", "even-voter-count")

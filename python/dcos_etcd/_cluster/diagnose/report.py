@@ -1,30 +1,22 @@
 """Puts the steps of the judge before the other findings of a diagnosis."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
+from dcos_etcd._cluster.advice.adviser import Adviser
 from dcos_etcd._cluster.advice.causes import describe_newer_files
 from dcos_etcd._cluster.diagnose.repairs import complete, has_broken_link, hold_promotions, put_outage_first
+from dcos_etcd._cluster.examine.sources import Answers
 from dcos_etcd._cluster.findings import FINDINGS, SEVERITIES, traits_of
-from dcos_etcd._cluster.judge.evidence import Ids, Settings, Unknown
+from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Settings, Unknown
 from dcos_etcd._cluster.judge.problems import Problem
+from dcos_etcd._cluster.judge.verdict import Step, Verdict
 from dcos_etcd._machine.system import is_remote
-from dcos_etcd.models import Finding
+from dcos_etcd.models import Diagnosis, Finding
 from dcos_etcd.models.advice import (
     join,
 )
 from dcos_etcd.models.diagnosis import LATER
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from dcos_etcd._cluster.advice.adviser import Adviser
-    from dcos_etcd._cluster.examine.sources import Answers
-    from dcos_etcd._cluster.judge.evidence import Evidence
-    from dcos_etcd._cluster.judge.verdict import Step, Verdict
-    from dcos_etcd.models import Diagnosis
 
 _CHECK_LISTENER = (
     "The other members can't connect to it. Check the firewall, and that the running etcd has this URL in its "

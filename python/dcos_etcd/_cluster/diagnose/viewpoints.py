@@ -4,27 +4,20 @@ The report about all members begins with the answers that one machine has got. A
 above all if the network is broken. Its critical findings may be left out only if the report explains them.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
+from dcos_etcd._cluster.advice.adviser import Adviser
 from dcos_etcd._cluster.diagnose.repairs import complete
 from dcos_etcd._cluster.diagnose.report import has_expired_certificate, place_finding
+from dcos_etcd._cluster.examine.sources import Answers
 from dcos_etcd._cluster.findings import SEVERITIES, traits_of
-from dcos_etcd._cluster.judge.evidence import Ids
+from dcos_etcd._cluster.judge.evidence import Evidence, Ids
+from dcos_etcd._cluster.judge.verdict import Verdict
 from dcos_etcd._machine.system import is_remote
+from dcos_etcd.models import Diagnosis, Finding
 from dcos_etcd.models.advice import join
 from dcos_etcd.models.diagnosis import LATER
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from dcos_etcd._cluster.advice.adviser import Adviser
-    from dcos_etcd._cluster.examine.sources import Answers
-    from dcos_etcd._cluster.judge.evidence import Evidence
-    from dcos_etcd._cluster.judge.verdict import Verdict
-    from dcos_etcd.models import Diagnosis, Finding
 
 _CHECK_NETWORK = (
     "That member serves, and its data needs no repair. Check the network between the two machines: the firewalls, the "

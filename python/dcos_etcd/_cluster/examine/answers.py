@@ -1,12 +1,12 @@
 """Asks a cluster at its client URLs, through the core."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import USER_FLAGS, Command, Need, UserFlags, using
+from dcos_etcd._calls.arguments import ClusterAccess
 from dcos_etcd._calls.tasks import BlockingTask, StartableTask, Task
 from dcos_etcd.models import Diagnosis, Finding
 from dcos_etcd.models._convert import build_model
@@ -18,9 +18,6 @@ lazy from dcos_etcd._cluster.examine import private
 lazy from dcos_etcd._cluster.examine.sources import Answers, Details
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
-    from dcos_etcd._calls.arguments import ClusterAccess
     from dcos_etcd._core_types import DiagnosisResult
 
 

@@ -1,23 +1,21 @@
 """Finds the reasons why etcd does not start on this machine."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
 import stat
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._cluster.examine import peers
 from dcos_etcd._cluster.examine.sources import parse_version
-from dcos_etcd._cluster.judge.evidence import Ids
+from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Unknown
 from dcos_etcd._machine import system
 from dcos_etcd._machine.data_dir import WAL_SEGMENT, WAL_SPACE, is_paused, nearest_dir
 from dcos_etcd._machine.discovery.process import find_holder, read_holder_age
@@ -29,13 +27,8 @@ from dcos_etcd.models.advice import (
     join,
     on_files,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd._cluster.examine.search import Search
-    from dcos_etcd._cluster.judge.evidence import Evidence, Unknown
-    from dcos_etcd.models import DataDirInspection, MemberSetup
+lazy from dcos_etcd._cluster.examine.search import Search
+lazy from dcos_etcd.models import DataDirInspection, MemberSetup
 
 _LOG_AGE = 7 * 24 * 3600
 

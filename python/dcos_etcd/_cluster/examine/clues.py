@@ -1,23 +1,17 @@
 """Measures what can explain the failure of a member, without being a proof."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.service import MAX_RESTARTS
 from dcos_etcd.models import Finding
 from dcos_etcd.models.advice import join
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd.models import MemberSetup
+lazy from dcos_etcd.models import MemberSetup
 
 _SLOW_SYNC, _SYNCS = 0.25, 3
 """Seconds that each of these syncs must exceed. etcd needs 0.01."""

@@ -3,12 +3,11 @@
 This needs no agent on the other members. It can show that they have the writes, but never that they lack them.
 """
 
-from __future__ import annotations
-
 import sys
 import warnings
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import ClusterAccess, core_path, encode_prefixes, read_identities
@@ -18,11 +17,7 @@ from dcos_etcd._commands import read
 from dcos_etcd.exceptions import EtcdError, SnapshotError, SnapshotWarning, UnsupportedStorageVersionError
 from dcos_etcd.models import Entry, HashKv, KeyDifference
 from dcos_etcd.models._convert import build_model
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from dcos_etcd.models import DataDirInspection
+lazy from dcos_etcd.models import DataDirInspection
 
 _MAX_VERSIONS, _MAX_KEYS = 10_000, 200
 

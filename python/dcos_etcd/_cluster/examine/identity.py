@@ -1,7 +1,5 @@
 """Decides which answer comes from the etcd of a volume, when its process is not visible."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,18 +1,12 @@
 """Recognizes a member whose files stay as they are, so that a plan needs to read them only once."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from dcos_etcd._machine.platforms.registry import find_service
 from dcos_etcd.exceptions import EtcdError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._machine.journal import Journal
-    from dcos_etcd.models import MemberSetup
+lazy from dcos_etcd._cluster.examine.survey import Survey
+lazy from dcos_etcd._machine.journal import Journal
+lazy from dcos_etcd.models import MemberSetup
 
 
 def is_idle(setup: MemberSetup) -> bool:

@@ -1,20 +1,14 @@
 """Warns about a member that works, but may not be the one that the operator means. Either case can be intended."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.models import Finding
 from dcos_etcd.models.advice import condition, in_shell, join, on_files
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd._cluster.judge.evidence import Evidence
-    from dcos_etcd.models import MemberSetup
+lazy from dcos_etcd._cluster.judge.evidence import Evidence
+lazy from dcos_etcd.models import MemberSetup
 
 _CALL_AGE = 60
 """The seconds of the log that are searched. Peers call many times a second, until they remove the member."""

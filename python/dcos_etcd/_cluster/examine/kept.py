@@ -1,20 +1,13 @@
 """Keeps the keys of a stopped member open after its survey, so that the next questions need no second read."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
+from dcos_etcd import _core
 from dcos_etcd._commands import read
 from dcos_etcd._machine import separate_wal
 from dcos_etcd.exceptions import EtcdError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from dcos_etcd import _core
-    from dcos_etcd.models import MemberSetup
-
+lazy from dcos_etcd.models import MemberSetup
 
 MAX_IDLE = 10.0
 """Seconds without a call, after which an agent closes the keys. Other commands refuse to touch an open database."""

@@ -1,11 +1,10 @@
 """Examines the member of this machine, and asks the others at their ports. Changes nothing."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
@@ -33,12 +32,6 @@ from dcos_etcd.models.advice import (
     in_shell,
     join,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-
-    from dcos_etcd.models import MemberSetup
-
 
 _JOIN_TIME = 10.0
 """The seconds that a member may need to find its leader after a partition has ended."""

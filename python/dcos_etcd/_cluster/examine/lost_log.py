@@ -3,19 +3,13 @@
 Such a cluster works. But a new member builds its keys from the log, and so lacks those from before.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
-from dcos_etcd._cluster.judge.evidence import Ids, Log, Run
+from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Log, Run
 from dcos_etcd._machine import data_dir
 from dcos_etcd._machine.replacement import read_replacement
-
-if TYPE_CHECKING:
-    from dcos_etcd._cluster.judge.evidence import Evidence
-    from dcos_etcd.models import MemberSetup
+from dcos_etcd.models import MemberSetup
 
 
 def add_signs(own: Evidence, setup: MemberSetup) -> Evidence:

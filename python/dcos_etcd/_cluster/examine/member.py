@@ -4,8 +4,6 @@
 copy that the diagnosis has just called corrupt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -1,24 +1,17 @@
 """Finds the other members of a machine's cluster, and what their ports show."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd._calls.waiting import open_pool
 from dcos_etcd._cluster.examine import peers, sources
-from dcos_etcd._cluster.judge.evidence import Ids, Unknown
+from dcos_etcd._cluster.examine.sources import Answers
+from dcos_etcd._cluster.judge.evidence import Answer, Evidence, Ids, Unknown
 from dcos_etcd._machine import system
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.system import is_remote
 from dcos_etcd.models import Member
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from dcos_etcd._cluster.examine.sources import Answers
-    from dcos_etcd._cluster.judge.evidence import Answer, Evidence
-    from dcos_etcd.models import MemberSetup
+lazy from dcos_etcd.models import MemberSetup
 
 _ANSWERS: dict[str, Answer] = {"closed": "refuses", "unreachable": "times-out", "silent": "hangs"}
 

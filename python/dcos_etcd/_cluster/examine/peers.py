@@ -5,12 +5,11 @@ Open connections outlive their certificates and addresses, so a cluster that wor
 Whether a certificate has the address from which its member connects is checked only against members that run.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
@@ -22,11 +21,7 @@ from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.exceptions import EtcdError, RecoveryError
 from dcos_etcd.models import Member, Tls
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from dcos_etcd.models import MemberSetup, PeerSetup
+lazy from dcos_etcd.models import MemberSetup, PeerSetup
 
 _TIMEOUT = 5.0
 

@@ -3,8 +3,6 @@
 The core reports `member-private` for an open peer port. But the kernel also accepts connections for an etcd that hangs.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from dcos_etcd._calls.waiting import open_pool

@@ -1,10 +1,8 @@
 """Finds what would break the next start of a member that works now. The plan of `recover` makes the same checks."""
 
-from __future__ import annotations
-
 import os
 import time
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from dcos_etcd import _core
 from dcos_etcd._cluster.examine import peers
@@ -15,15 +13,10 @@ from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.platforms.wording import KEEP_RUNNING, Wording
 from dcos_etcd._machine.system import is_loopback, is_loopback_alias, is_remote, url_hosts
 from dcos_etcd.exceptions import RecoveryError
-from dcos_etcd.models import Finding
+from dcos_etcd.models import Diagnosis, EndpointFacts, Finding, Member, MemberSetup, PeerSetup
 from dcos_etcd.models.advice import (
     join,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd.models import Diagnosis, EndpointFacts, Member, MemberSetup, PeerSetup
 
 _NOTICE = 30 * 24 * 3600
 """Seconds before the end of a certificate from which on it is reported."""

@@ -1,7 +1,5 @@
 """Searches this machine for the data that the directory of its member lacks."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

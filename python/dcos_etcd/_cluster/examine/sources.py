@@ -1,21 +1,26 @@
 """Builds evidence from the answers at the client URLs, and from a data directory."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
-from dcos_etcd._cluster.judge.evidence import NOT_ASKED, Evidence, Ids, Keys, Log, Run, Seen, Settings, Unknown
+from dcos_etcd._cluster.judge.evidence import (
+    NOT_ASKED,
+    Answer,
+    Database,
+    Evidence,
+    Ids,
+    Keys,
+    Log,
+    Run,
+    Seen,
+    Settings,
+    Unknown,
+)
 from dcos_etcd._machine.system import is_remote, url_hosts
 from dcos_etcd.models import Diagnosis, Member
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from dcos_etcd._cluster.judge.evidence import Answer, Database
-    from dcos_etcd._machine.journal import Recovery
-    from dcos_etcd.models import DataDefect, DataDirInspection, EndpointFacts, MemberSetup
+lazy from dcos_etcd._machine.journal import Recovery
+lazy from dcos_etcd.models import DataDefect, DataDirInspection, EndpointFacts, MemberSetup
 
 _MAX_RUNS = 10_000
 

@@ -1,10 +1,8 @@
 """Looks at the member on this machine. Changes nothing."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from typing import Literal
 
 from dcos_etcd import _core
 from dcos_etcd._calls.arguments import ClusterAccess
@@ -24,12 +22,8 @@ from dcos_etcd.exceptions import EtcdError, RecoveryError
 from dcos_etcd.models import DataDirInspection, Member, MemberList, MemberSetup, RecoveryMember
 from dcos_etcd.models._convert import build_model
 lazy from dcos_etcd._cluster.examine.causes import read_version
+lazy from dcos_etcd._cluster.examine.kept import KeptKeys
 lazy from dcos_etcd._cluster.examine.member import MemberExaminer
-
-if TYPE_CHECKING:
-    from typing import Literal
-
-    from dcos_etcd._cluster.examine.kept import KeptKeys
 
 _STATUS_TIMEOUT = 2.0
 

@@ -1,33 +1,26 @@
 """Checks the arguments with which a command reaches the members, and connects to them."""
 
-from __future__ import annotations
-
+from collections.abc import Generator, Iterable, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, NamedTuple
+from pathlib import Path
+from typing import NamedTuple
 
 from dcos_etcd._base.output.commands import PROGRAM, Command, Need, UserFlags, using
 from dcos_etcd._base.output.options import option
-from dcos_etcd._calls.arguments import check_pair, to_list, to_seconds
+from dcos_etcd._calls.arguments import Duration, check_pair, to_list, to_seconds
+from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._cluster.examine.local import to_flags
 from dcos_etcd._cluster.fleet.hosts import Access, Fleet, Host
 from dcos_etcd._cluster.fleet.runtime import Runtime
 from dcos_etcd._cluster.fleet.target import NAMED_CLUSTER
 from dcos_etcd._cluster.fleet.transport import Transport, check_host, split_command
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-from dcos_etcd.models import Tls
+from dcos_etcd.models import MemberSetup, Tls
 from dcos_etcd.models._problems import make_problem
 from dcos_etcd.models.problem import Problem
 lazy from dcos_etcd._cluster.fleet.docker import Docker
 lazy from dcos_etcd._cluster.fleet.kubectl import Kubectl
-
-if TYPE_CHECKING:
-    from collections.abc import Generator, Iterable, Sequence
-    from pathlib import Path
-
-    from dcos_etcd._calls.arguments import Duration
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd.models import MemberSetup
 
 # The kubelet waits up to five minutes before it starts a container that has crashed.
 TIMEOUT = 360.0

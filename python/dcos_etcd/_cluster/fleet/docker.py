@@ -1,7 +1,5 @@
 """Reaches members through `docker`. Each agent is a container with the volumes, the network and the user of etcd."""
 
-from __future__ import annotations
-
 import io
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """The coordinator's connections to the agents. A lost connection is made again, and its step is repeated."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import secrets
@@ -9,9 +7,10 @@ import socket
 import subprocess
 import tempfile
 import threading
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
-from typing import IO, TYPE_CHECKING, Literal, Self, TypeAlias
+from typing import IO, Literal, Self, TypeAlias
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
@@ -19,22 +18,15 @@ from dcos_etcd._base.output.commands import PROGRAM, USER_FLAGS, Command, UserFl
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls import log
 from dcos_etcd._calls.programs import wait_for_exit
-from dcos_etcd._calls.waiting import CALLER, CancelledError, pause
+from dcos_etcd._calls.waiting import CALLER, Caller, CancelledError, pause
 from dcos_etcd._cluster.fleet import session
 from dcos_etcd._cluster.fleet.runtime import Runtime
-from dcos_etcd._cluster.fleet.target import refuse_hosts
-from dcos_etcd._cluster.fleet.transport import SSH_FAILED, is_refusal
+from dcos_etcd._cluster.fleet.signatures import Call
+from dcos_etcd._cluster.fleet.target import NamedCluster, refuse_hosts
+from dcos_etcd._cluster.fleet.transport import SSH_FAILED, Transport, is_refusal
 from dcos_etcd._cluster.fleet.wire import CHUNK_SIZE, PROTOCOL, Channel, ChannelLostError, choose_silence
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import RecoveryProgress
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping
-
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd._cluster.fleet.signatures import Call
-    from dcos_etcd._cluster.fleet.target import NamedCluster
-    from dcos_etcd._cluster.fleet.transport import Transport
 
 Step: TypeAlias = Literal[
     "reading", "checking", "receiving", "staging", "stopping", "exchanging", "starting", "proving"

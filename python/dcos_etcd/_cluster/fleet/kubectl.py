@@ -4,8 +4,6 @@ A StatefulSet can't stop one chosen pod. So etcd is stopped by giving its contai
 etcd exists. The pod keeps its address, its node and its volumes.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import secrets

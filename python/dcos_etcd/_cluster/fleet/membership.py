@@ -1,10 +1,9 @@
 """Decides which hosts and members a new recovery has, and refuses a choice that would leave a second cluster."""
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from dcos_etcd._base.output.commands import hosts_flag, name_members_option
 from dcos_etcd._base.output.options import option
@@ -12,23 +11,19 @@ from dcos_etcd._cluster.examine import sources
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._machine.data_dir import inspect
 from dcos_etcd._machine.journal import Target
+from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.platforms.wording import Wording
 from dcos_etcd._machine.system import url_hosts
 from dcos_etcd.exceptions import DcosError, DiscoveryError, EtcdError, InvalidArgumentError, RecoveryError
+from dcos_etcd.models import DataDirInspection, Member, MemberSetup
 from dcos_etcd.models.advice import (
     Advice,
     format_inline,
 )
+lazy from dcos_etcd._cluster.examine.survey import Survey
 lazy from dcos_etcd._machine.dcos import local_master, master_lists
 lazy from dcos_etcd._machine.discovery.api import discover_member
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._machine.platforms.controls import Controls
-    from dcos_etcd.models import DataDirInspection, Member, MemberSetup
 
 
 def find_masters(without: Collection[str]) -> list[str] | None:

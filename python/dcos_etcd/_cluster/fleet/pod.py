@@ -1,7 +1,5 @@
 """Reads the pod of a member, and builds the ephemeral container for its agent. Does no I/O."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator

@@ -1,16 +1,11 @@
 """Shows the progress of all machines of a recovery in one line."""
 
-from __future__ import annotations
-
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from dcos_etcd._calls.progress import check_callback, open_line
 from dcos_etcd.models import RecoveryProgress
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
 
 ProgressArgument: TypeAlias = bool | Callable[[RecoveryProgress], object] | None
 

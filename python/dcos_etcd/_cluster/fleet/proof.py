@@ -1,23 +1,16 @@
 """Waits until the members serve, and compares their key space with the data that was staged."""
 
-from __future__ import annotations
-
 import math
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base import clock
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.waiting import pause
 from dcos_etcd._cluster.examine.survey import Status
 from dcos_etcd._cluster.fleet import calls
-from dcos_etcd.models import HashKv
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
-
-    from dcos_etcd._cluster.fleet.hosts import Fleet, Host
-    from dcos_etcd.models import MemberSetup
+from dcos_etcd.models import HashKv, MemberSetup
+lazy from dcos_etcd._cluster.fleet.hosts import Fleet, Host
 
 _POLL_INTERVAL = 0.2
 _COMPARISONS = 3

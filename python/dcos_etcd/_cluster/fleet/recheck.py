@@ -1,12 +1,8 @@
 """Compares a member with the survey on which a plan rests, just before the plan is carried out."""
 
-from __future__ import annotations
-
 from dataclasses import fields
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from dcos_etcd._cluster.examine.survey import Survey
+lazy from dcos_etcd._cluster.examine.survey import Survey
 
 _RUNNING = "etcd may stop or start meanwhile, and each step looks at the process itself"
 _WRITES = "it changes with each write, and the caller compares the loss"

@@ -1,18 +1,12 @@
 """Decides whether hosts belong to one cluster. Ids, peer URLs and journals count; names never do."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from dcos_etcd._base.output.commands import name_members_option
 from dcos_etcd._base.output.options import option
 from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.exceptions import RecoveryError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
-
-    from dcos_etcd._cluster.examine.survey import Survey
+lazy from dcos_etcd._cluster.examine.survey import Survey
 
 
 def may_be_unrelated() -> bool:

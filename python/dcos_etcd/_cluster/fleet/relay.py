@@ -1,7 +1,5 @@
 """Carries connections to etcd through the channel to an agent. Both sides run the same code."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """What the transports through `docker` and `kubectl` have in common. Their hosts are names of containers or pods."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

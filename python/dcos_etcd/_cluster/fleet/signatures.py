@@ -8,22 +8,17 @@ of its types, raise `PROTOCOL`.
 tuple and no list, and the only union with a model is `Model | None`.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, cast, get_type_hints
+from typing import Any, cast, get_type_hints
 
 from dcos_etcd import _core
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models._convert import build_model
+lazy from dcos_etcd._cluster.fleet.wire import Message
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from dcos_etcd._cluster.fleet.wire import Message
-
-    Handler = Callable[[Message, bytes], object]
+type Handler = Callable[[Message, bytes], object]
 
 
 class Signature[**P, R]:

@@ -1,24 +1,17 @@
 """Asks the agents about their members, and about their connections to each other. Changes nothing."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ipaddress import ip_address
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from dcos_etcd._base.output.options import switch
 from dcos_etcd._cluster.examine.peers import Peer, Probe
 from dcos_etcd._cluster.examine.survey import Survey
 from dcos_etcd._cluster.fleet import calls
-from dcos_etcd._cluster.fleet.hosts import describe_failures
+from dcos_etcd._cluster.fleet.hosts import Fleet, Host, describe_failures
 from dcos_etcd._cluster.fleet.relatives import may_be_unrelated, refuse_unrelated_containers, refuse_unrelated_hosts
 from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.exceptions import RecoveryError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-
-    from dcos_etcd._cluster.fleet.hosts import Fleet, Host
 
 
 def survey_hosts(

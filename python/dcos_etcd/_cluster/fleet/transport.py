@@ -1,25 +1,20 @@
 """Builds the command that starts the agent of a host, and explains its failures."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import re
 import shlex
 import socket
 import sys
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import PurePath
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import option
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import AdviceStep, Finding
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
 
 # ssh uses the first value of an option, so the operator's own options come first.
 _SSH_OPTIONS = (

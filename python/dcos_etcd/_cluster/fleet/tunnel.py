@@ -1,7 +1,5 @@
 """Gives this machine an endpoint for each member in a container, which needs no published port for it."""
 
-from __future__ import annotations
-
 import itertools
 import select
 import shutil

@@ -4,22 +4,18 @@ A message is one line of JSON. If it has the key `bytes`, so many raw bytes foll
 a second, and give up a side that is silent, so a frozen process or a dead machine can't keep a lock or a step waiting.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os
 import select
 import threading
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, TypeAlias
 
 from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd._calls.waiting import wait_for
 from dcos_etcd._machine.lock import SILENCE
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 PROTOCOL = 3
 """A coordinator works only with agents that have the same number. Raise it after any change of a call."""

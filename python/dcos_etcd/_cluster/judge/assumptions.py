@@ -1,18 +1,12 @@
 """Makes up the evidence that is missing, so that an operator without agents gets the steps of the same judge."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import NOT_ASKED, Evidence, Ids, Log
 from dcos_etcd.models import Member
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from dcos_etcd._cluster.judge.verdict import Assumption, Step, Verdict
+lazy from dcos_etcd._cluster.judge.verdict import Assumption, Step, Verdict
 
 _LOST_WAL = Log(is_whole=False)
 

@@ -3,18 +3,12 @@
 A quorum proves nothing about this, because a member that has lost its data votes for one that lags behind.
 """
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-from dcos_etcd._cluster.judge.evidence import Ids, Keys, Log, Unknown
+from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Keys, Log, Unknown
 from dcos_etcd.models import HashKv
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from dcos_etcd._cluster.judge.evidence import Evidence
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,9 +1,7 @@
 """Names what is wrong with each member. The names are the ids of findings."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from dcos_etcd._cluster.findings import traits_of
 from dcos_etcd._cluster.judge.copies import (
@@ -15,13 +13,7 @@ from dcos_etcd._cluster.judge.copies import (
     have_different_keys,
     is_majority,
 )
-from dcos_etcd._cluster.judge.evidence import Ids, Settings, Unknown
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from dcos_etcd._cluster.judge.evidence import Evidence
-
+from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Settings, Unknown
 
 type Found = tuple[str, ...]
 """The id of a problem, and the facts that show it."""

@@ -1,17 +1,11 @@
 """Chooses the steps with which a cluster gets the members that the operator expects."""
 
-from __future__ import annotations
+from collections.abc import Sequence
 
-from typing import TYPE_CHECKING
-
+from dcos_etcd._cluster.judge.evidence import Evidence
 from dcos_etcd._cluster.judge.problems import Problem
 from dcos_etcd._cluster.judge.verdict import Step, Verdict
 from dcos_etcd._cluster.judge.with_quorum import is_strict
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from dcos_etcd._cluster.judge.evidence import Evidence
 
 
 def plan_addition(verdict: Verdict) -> Step | None:

@@ -10,24 +10,16 @@ So the steps for the evidence of one machine are safe, whatever the other machin
 the unknown part, the same rules are applied to each value that it can have. Nothing else chooses a repair.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import chain
-from typing import TYPE_CHECKING
 
 from dcos_etcd._cluster.judge import assumptions, copies, with_quorum, without_quorum
 from dcos_etcd._cluster.judge.copies import Gap
-from dcos_etcd._cluster.judge.evidence import Ids, Settings, Unknown, list_unexamined
+from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Settings, Unknown, list_unexamined
 from dcos_etcd._cluster.judge.problems import Problem, find_problem
 from dcos_etcd._cluster.judge.verdict import Action, Case, Step, Verdict
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from dcos_etcd._cluster.judge.evidence import Evidence
-    from dcos_etcd.models import Finding
-
+from dcos_etcd.models import Finding
 
 _MOVE_DATA = ("replace", "back-up", "recover", "salvage", "restore", "choose")
 """The actions that give members other data than they have."""

@@ -1,20 +1,14 @@
 """Chooses the steps for the broken members of a cluster that serves."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.copies import Gap
 from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Settings, Unknown, list_unexamined
 from dcos_etcd._cluster.judge.problems import Problem
 from dcos_etcd._cluster.judge.verdict import Step, Verdict
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from dcos_etcd.models import Member
+from dcos_etcd.models import Member
 
 OTHER_DATABASE = Unknown("its database differs from theirs, although the logs agree")
 """The loss of a member that has either dropped a write, or keeps the writes of a log that no member has any more."""

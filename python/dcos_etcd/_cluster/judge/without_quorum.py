@@ -1,18 +1,13 @@
 """Chooses the steps for a cluster that does not serve, or must not go on."""
 
-from __future__ import annotations
-
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.copies import Gap
 from dcos_etcd._cluster.judge.evidence import Evidence, Ids, Unknown, list_unexamined
 from dcos_etcd._cluster.judge.problems import Problem, is_newcomer
 from dcos_etcd._cluster.judge.verdict import Action, Step, Verdict
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 _DIVERGED = ("key-space-mismatch", "cluster-split")
 

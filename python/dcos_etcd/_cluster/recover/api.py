@@ -1,26 +1,29 @@
 """The functions that recover a cluster. `help(dcos_etcd)` describes their shared arguments."""
 
-from __future__ import annotations
-
 import os
 import weakref
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from dcos_etcd._base.output.formats import to_json_value
 from dcos_etcd._base.output.options import option, switch
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
-from dcos_etcd._calls.arguments import as_local_path, check_salvage, to_list
+from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, StrPath, as_local_path, check_salvage, to_list
 from dcos_etcd._calls.job import Job
+from dcos_etcd._calls.moments import Revision, Time
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.risks import check_risks, read_accepted
 from dcos_etcd._calls.tasks import make_blocking
+from dcos_etcd._calls.waiting import Caller
+from dcos_etcd._cluster.examine.survey import Survey
 from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
+from dcos_etcd._cluster.fleet.hosts import Access
 from dcos_etcd._cluster.fleet.membership import find_own_member, refuse_server
-from dcos_etcd._cluster.fleet.progress import open_progress
+from dcos_etcd._cluster.fleet.progress import ProgressArgument, open_progress
 from dcos_etcd._cluster.fleet.target import check_members
 from dcos_etcd._cluster.recover import changes, coordinator, loss, lost_keys, past
 from dcos_etcd._cluster.recover.forward import warn_about_left_out
@@ -28,10 +31,11 @@ from dcos_etcd._cluster.recover.pending import find_pending
 from dcos_etcd._cluster.recover.planning import Request, make_draft
 from dcos_etcd._cluster.recover.run import warn_about_absent
 from dcos_etcd._cluster.recover.undo import require_raise
+from dcos_etcd._machine.journal import Recovery
 from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd._machine.platforms.wording import Survivor, Wording
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import Tls
+from dcos_etcd.models import RecoveryReport, Salvage, Tls
 from dcos_etcd.models._problems import make_problem, make_problems
 from dcos_etcd.models.advice import (
     Advice,
@@ -42,25 +46,12 @@ from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.recovery import (
     LostKeys,
     RecoveryMember,
-    RecoveryRisk,  # noqa: F401 - `to_pandas` looks it up here
     WithRisks,
     lost_field,
     recovery_fields,
     recovery_table,
 )
 from dcos_etcd.models.restore import LeasedKeys, leased_fields
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-
-    from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, StrPath
-    from dcos_etcd._calls.moments import Revision, Time
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._cluster.fleet.hosts import Access
-    from dcos_etcd._cluster.fleet.progress import ProgressArgument
-    from dcos_etcd._machine.journal import Recovery
-    from dcos_etcd.models import RecoveryReport, Salvage
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -1,28 +1,20 @@
 """The way back: gives the members their old data. A member that fails is left behind, so that the others run again."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Mapping
 
 from dcos_etcd._base.output.options import either, option
-from dcos_etcd._cluster.fleet.hosts import describe_failures
+from dcos_etcd._cluster.examine.survey import Survey
+from dcos_etcd._cluster.fleet.hosts import Host, describe_failures
 from dcos_etcd._cluster.fleet.proof import wait_for_quorum
 from dcos_etcd._cluster.fleet.surveys import ask_peer, survey_hosts
 from dcos_etcd._cluster.recover import calls, loss
 from dcos_etcd._cluster.recover.loss import Loss
-from dcos_etcd._cluster.recover.run import exchange_step, stop_steps
+from dcos_etcd._cluster.recover.run import Run, exchange_step, stop_steps
+from dcos_etcd._machine.journal import Recovery
 from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.models import RecoveryReport
 from dcos_etcd.models._problems import make_problem, make_problems
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._cluster.fleet.hosts import Host
-    from dcos_etcd._cluster.recover.run import Run
-    from dcos_etcd._machine.journal import Recovery
-    from dcos_etcd.models import RecoveryReport
 
 
 def go_back(run: Run, failure: str) -> RecoveryReport:

@@ -1,17 +1,11 @@
 """Says what the options of a recovery do to its data."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from dcos_etcd._base.output.formats import escape_bytes
 from dcos_etcd._base.output.options import option, switch
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd._calls.rewrite import Rewrite
-    from dcos_etcd._cluster.recover.export import ChosenData
+lazy from dcos_etcd._calls.rewrite import Rewrite
+lazy from dcos_etcd._cluster.recover.export import ChosenData
 
 _EFFECTS = {
     "compact": "drops all old versions of the keys",

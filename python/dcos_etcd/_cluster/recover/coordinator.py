@@ -1,25 +1,16 @@
 """Carries out a plan: of a new recovery, or of the rest of an earlier one."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-from dcos_etcd._cluster.fleet.hosts import Fleet
+from dcos_etcd._calls.waiting import Caller
+from dcos_etcd._cluster.fleet.hosts import Access, Fleet
 from dcos_etcd._cluster.recover import calls
 from dcos_etcd._cluster.recover.backward import abandon, add_warnings, go_back
 from dcos_etcd._cluster.recover.forward import compare_staged, go_forward, stage
-from dcos_etcd._cluster.recover.pending import find_pending, recheck_skipped
-from dcos_etcd._cluster.recover.planning import refuse_rivals
+from dcos_etcd._cluster.recover.pending import Pending, find_pending, recheck_skipped
+from dcos_etcd._cluster.recover.planning import Draft, refuse_rivals
 from dcos_etcd._cluster.recover.run import Outcome, Run
 from dcos_etcd._cluster.recover.undo import report_raised, undo
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
-
-if TYPE_CHECKING:
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd._cluster.fleet.hosts import Access
-    from dcos_etcd._cluster.recover.pending import Pending
-    from dcos_etcd._cluster.recover.planning import Draft
-    from dcos_etcd.models import RecoveryReport
+from dcos_etcd.models import RecoveryReport
 
 _REPLACE = "no recovery is unfinished there now, and 'dcos-etcdctl diagnostic' says how to replace such a member"
 

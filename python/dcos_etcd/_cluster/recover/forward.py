@@ -3,34 +3,25 @@
 A failure is undone without a question only while no client can have used the new cluster. Later the operator chooses.
 """
 
-from __future__ import annotations
+from collections.abc import Mapping
+from typing import NoReturn
 
-from typing import TYPE_CHECKING, NoReturn
-
-from dcos_etcd._cluster.examine.survey import LATE_WRITES
-from dcos_etcd._cluster.fleet.hosts import TakenOverError, announce, describe_failures
+from dcos_etcd._cluster.examine.survey import LATE_WRITES, Survey
+from dcos_etcd._cluster.fleet.hosts import Host, TakenOverError, announce, describe_failures
 from dcos_etcd._cluster.fleet.membership import host_of
 from dcos_etcd._cluster.fleet.proof import Proof, prove_hash, wait_for_quorum
 from dcos_etcd._cluster.fleet.surveys import survey_hosts
 from dcos_etcd._cluster.recover import calls, learners, loss
 from dcos_etcd._cluster.recover.backward import abandon, add_warnings, discard, go_back
 from dcos_etcd._cluster.recover.risks import warn_about_v2_keys
-from dcos_etcd._cluster.recover.run import exchange_step, stop_steps
-from dcos_etcd._machine.journal import Staged
+from dcos_etcd._cluster.recover.run import Run, exchange_step, stop_steps
+from dcos_etcd._machine.journal import Recovery, Staged
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import RecoveryError
+from dcos_etcd.models import HashKv, RecoveryReport
 from dcos_etcd.models._problems import make_problem, make_problems
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._cluster.fleet.hosts import Host
-    from dcos_etcd._cluster.recover.planning import Draft
-    from dcos_etcd._cluster.recover.run import Run
-    from dcos_etcd._machine.journal import Recovery
-    from dcos_etcd.models import HashKv, RecoveryReport
+lazy from dcos_etcd._cluster.recover.planning import Draft
 
 _PATIENCE = 5.0
 """Seconds after which the members that serve get their dependents back, although another one is late."""

@@ -3,9 +3,7 @@
 Each recovery gives the cluster and its members new ids, so the journal keeps the former ones.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping
 
 from dcos_etcd._base.output.commands import name_members_option
 from dcos_etcd._base.output.options import option
@@ -19,12 +17,8 @@ from dcos_etcd._cluster.fleet.relatives import (
 from dcos_etcd._cluster.judge.evidence import Log
 from dcos_etcd._machine.journal import Span
 from dcos_etcd.exceptions import RecoveryError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._cluster.recover.export import Export
+lazy from dcos_etcd._cluster.examine.survey import Survey
+lazy from dcos_etcd._cluster.recover.export import Export
 
 _MAX_FORMER_IDS = 500
 _MAX_SPANS = 200

@@ -1,20 +1,13 @@
 """The learners of the old cluster. A restore can only make voters, and a standby that votes can cost the quorum."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Mapping
 
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._cluster.recover import calls
-from dcos_etcd._machine.journal import SIDE_PREFIX, Learner, side_root
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._cluster.recover.run import Run
-    from dcos_etcd._machine.journal import Recovery
-    from dcos_etcd.models import Member
+from dcos_etcd._machine.journal import SIDE_PREFIX, Learner, Recovery, side_root
+from dcos_etcd.models import Member
+lazy from dcos_etcd._cluster.examine.survey import Survey
+lazy from dcos_etcd._cluster.recover.run import Run
 
 
 def locate(listed: Iterable[Member], surveys: Mapping[str, Survey]) -> tuple[Learner, ...]:

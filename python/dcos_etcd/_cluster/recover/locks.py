@@ -1,26 +1,20 @@
 """Finds the locks that a backup would give back to an earlier holder."""
 
-from __future__ import annotations
-
 import warnings
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping
 
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.recover import calls
+from dcos_etcd._cluster.recover.export import Export, Holder
 from dcos_etcd._commands import read
 from dcos_etcd._machine.member_files import open_view
 from dcos_etcd.exceptions import SnapshotWarning
+from dcos_etcd.models import MemberSetup
 from dcos_etcd.models._problems import make_problem
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._cluster.fleet.hosts import Fleet, Host
-    from dcos_etcd._cluster.recover.export import Export, Holder
-    from dcos_etcd.models import MemberSetup
+lazy from dcos_etcd._cluster.examine.survey import Survey
+lazy from dcos_etcd._cluster.fleet.hosts import Fleet, Host
 
 
 def read_member(setup: MemberSetup, holders: Iterable[Holder]) -> list[str]:

@@ -1,24 +1,16 @@
 """Counts the revisions that a recovery or its undo drops. Revisions can be subtracted only within one timeline."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd._cluster.judge import copies
-from dcos_etcd._cluster.judge.evidence import Unknown
+from dcos_etcd._cluster.judge.evidence import Evidence, Unknown
 from dcos_etcd._cluster.recover import identity
-from dcos_etcd._machine.journal import SIDE_PREFIX, side_root
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._cluster.judge.evidence import Evidence
-    from dcos_etcd._cluster.judge.verdict import Verdict
-    from dcos_etcd._cluster.recover.export import Export
-    from dcos_etcd._machine.journal import Journal, Log, Recovery, Target
-    from dcos_etcd.models import MemberSetup
+from dcos_etcd._machine.journal import SIDE_PREFIX, Journal, Log, Recovery, Target, side_root
+from dcos_etcd.models import MemberSetup
+lazy from dcos_etcd._cluster.examine.survey import Survey
+lazy from dcos_etcd._cluster.judge.verdict import Verdict
+lazy from dcos_etcd._cluster.recover.export import Export
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,24 +1,17 @@
 """Counts the keys whose writes a recovery or its undo drops, by prefix."""
 
-from __future__ import annotations
-
 import warnings
+from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.recover import calls, loss
 from dcos_etcd._commands import read
+from dcos_etcd._machine.journal import Recovery
 from dcos_etcd.exceptions import EtcdError, SnapshotWarning
-from dcos_etcd.models import LostKeys
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._cluster.fleet.hosts import Fleet, Host
-    from dcos_etcd._machine.journal import Recovery
-    from dcos_etcd.models import MemberSetup
+from dcos_etcd.models import LostKeys, MemberSetup
+lazy from dcos_etcd._cluster.examine.survey import Survey
+lazy from dcos_etcd._cluster.fleet.hosts import Fleet, Host
 
 _REPEATS = 3
 """A busy etcd can reuse a page during the read, which then fails."""

@@ -4,12 +4,11 @@ The way forward and the way back have the same steps: `stop`, `exchange`, `start
 data is wanted, and a member that has it in place is not stopped.
 """
 
-from __future__ import annotations
-
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
@@ -17,7 +16,7 @@ from dcos_etcd._base.paths import exists
 from dcos_etcd._calls.risks import REVIEWED
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.examine import peers
-from dcos_etcd._cluster.examine.survey import to_log
+from dcos_etcd._cluster.examine.survey import Status, to_log
 from dcos_etcd._commands import read
 from dcos_etcd._commands.restore import restore
 from dcos_etcd._machine import member_files, replacement, separate_wal
@@ -29,7 +28,10 @@ from dcos_etcd._machine.journal import (
     SIDE_PREFIX,
     Before,
     Journal,
+    Learner,
+    Recovery,
     Staged,
+    State,
     begin_journal,
     place_member,
     read_undo,
@@ -39,14 +41,7 @@ from dcos_etcd._machine.journal import (
 from dcos_etcd._machine.platforms.registry import find_platform, find_service
 from dcos_etcd._machine.service import halt
 from dcos_etcd.exceptions import RecoveryError
-from dcos_etcd.models import Progress
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from dcos_etcd._cluster.examine.survey import Status
-    from dcos_etcd._machine.journal import Learner, Recovery, State
-    from dcos_etcd.models import DataDirInspection, MemberSetup
+from dcos_etcd.models import DataDirInspection, MemberSetup, Progress
 
 _API_SERVERS = b"/registry/masterleases/"
 """The prefix below which each API server of Kubernetes has a key with its address."""

@@ -4,32 +4,25 @@ Ids and revisions can't show this. A cluster that is wiped gets the same ids aga
 backup. But a stored version of a key never changes, so the versions up to that revision must be those of the backup.
 """
 
-from __future__ import annotations
-
 import hashlib
 import warnings
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from dcos_etcd._calls.tasks import run_quietly, run_raw
 from dcos_etcd._cluster.recover import calls, identity
+from dcos_etcd._cluster.recover.export import ChosenData
 from dcos_etcd._commands import read
+from dcos_etcd._commands.view import SnapshotAtRevision
+from dcos_etcd._machine.journal import Recovery
 from dcos_etcd._machine.member_files import open_view
 from dcos_etcd.exceptions import EtcdError, SnapshotWarning
-from dcos_etcd.models import Entry
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from pathlib import Path
-
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._cluster.fleet.hosts import Fleet, Host
-    from dcos_etcd._cluster.recover.export import ChosenData
-    from dcos_etcd._cluster.recover.planning import Draft
-    from dcos_etcd._commands.view import SnapshotAtRevision
-    from dcos_etcd._machine.journal import Recovery
-    from dcos_etcd.models import MemberSetup
+from dcos_etcd.models import Entry, MemberSetup
+lazy from dcos_etcd._cluster.examine.survey import Survey
+lazy from dcos_etcd._cluster.fleet.hosts import Fleet, Host
+lazy from dcos_etcd._cluster.recover.planning import Draft
 
 _COMPARED_KEYS = 50
 

@@ -1,15 +1,13 @@
 """Plans the rest of an earlier recovery, or its undo, from the journals of the members. Changes nothing."""
 
-from __future__ import annotations
-
 import socket
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.options import either, option
-from dcos_etcd._cluster.examine.survey import LATE_WRITES
+from dcos_etcd._cluster.examine.survey import LATE_WRITES, Survey
 from dcos_etcd._cluster.fleet import membership
-from dcos_etcd._cluster.fleet.hosts import describe_failures
+from dcos_etcd._cluster.fleet.hosts import Fleet, Host, describe_failures
 from dcos_etcd._cluster.fleet.surveys import ask_peer, survey_hosts
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.recover import calls
@@ -17,18 +15,11 @@ from dcos_etcd._cluster.recover.backward import needs_raise, warn_about_undo
 from dcos_etcd._cluster.recover.learners import warn_about_retired
 from dcos_etcd._cluster.recover.old_data import review_undo
 from dcos_etcd._cluster.recover.risks import warn_about_members
-from dcos_etcd._machine.journal import PATH, Journal, newest_journals
+from dcos_etcd._machine.journal import PATH, Journal, Recovery, Target, newest_journals
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
 from dcos_etcd.models import Member
 from dcos_etcd.models._problems import make_problems
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
-
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._cluster.fleet.hosts import Fleet, Host
-    from dcos_etcd._machine.journal import Recovery, Target
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -1,46 +1,38 @@
 """Plans a new recovery: chooses the data once, and checks all members. Changes nothing."""
 
-from __future__ import annotations
-
 import secrets
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
-from typing import IO, TYPE_CHECKING, Any
+from typing import IO, Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._base.output.options import option, switch
+from dcos_etcd._calls.arguments import StrPath
 from dcos_etcd._calls.rewrite import Rewrite
+from dcos_etcd._cluster.examine.survey import Survey
 from dcos_etcd._cluster.fleet import membership
 from dcos_etcd._cluster.fleet.calls import expect
-from dcos_etcd._cluster.fleet.hosts import describe_failures
+from dcos_etcd._cluster.fleet.hosts import Fleet, Host, describe_failures
 from dcos_etcd._cluster.fleet.surveys import ask_peer, check_peers, refuse_loopback, survey_hosts
 from dcos_etcd._cluster.fleet.target import check_members, refuse_hosts
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.judge import copies
-from dcos_etcd._cluster.judge.evidence import Ids
+from dcos_etcd._cluster.judge.evidence import Evidence, Ids
 from dcos_etcd._cluster.judge.steps import judge
+from dcos_etcd._cluster.judge.verdict import Verdict
 from dcos_etcd._cluster.recover import calls, identity, learners, loss, old_data, risks
 from dcos_etcd._cluster.recover.export import ChosenData, Export, export_snapshot
 from dcos_etcd._cluster.recover.reading import Reading
 from dcos_etcd._machine.data_dir import WAL_SPACE
 from dcos_etcd._machine.journal import Journal, Learner, Recovery, Undo, newest_journals
 from dcos_etcd.exceptions import InvalidArgumentError, RecoveryError
+from dcos_etcd.models import Member
 from dcos_etcd.models._problems import make_problems
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-
-    from dcos_etcd._calls.arguments import StrPath
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._cluster.fleet.hosts import Fleet, Host
-    from dcos_etcd._cluster.judge.evidence import Evidence
-    from dcos_etcd._cluster.judge.verdict import Verdict
-    from dcos_etcd.models import Member
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

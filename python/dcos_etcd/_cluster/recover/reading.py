@@ -1,21 +1,15 @@
 """Reads the backup of a plan on its own thread, while the planner talks to the members."""
 
-from __future__ import annotations
-
 import contextvars
 import threading
-from typing import TYPE_CHECKING, Self
+from collections.abc import Callable
+from typing import Self
 
-from dcos_etcd._calls.tasks import run_task
+from dcos_etcd._calls.tasks import StartableTask, run_task
 from dcos_etcd._calls.waiting import CALLER, Caller, CancelledError, wait_for
 from dcos_etcd.models import RecoveryProgress
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from dcos_etcd._calls.tasks import StartableTask
-    from dcos_etcd._cluster.recover.export import ChosenData
-    from dcos_etcd.models import Member, Progress
+lazy from dcos_etcd._cluster.recover.export import ChosenData
+lazy from dcos_etcd.models import Member, Progress
 
 
 class Reading:

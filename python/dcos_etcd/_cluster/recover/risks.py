@@ -1,31 +1,25 @@
 """Finds the risks about the hosts of a plan, and its other warnings. `old_data.py` has the risks about the data."""
 
-from __future__ import annotations
-
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.commands import DIAGNOSE
 from dcos_etcd._base.output.options import option, switch
+from dcos_etcd._calls.arguments import StrPath
 from dcos_etcd._cluster.advice.situation import describe_copies
 from dcos_etcd._cluster.fleet import membership
 from dcos_etcd._cluster.fleet.relatives import keep_remote
 from dcos_etcd._cluster.judge import copies
+from dcos_etcd._cluster.judge.evidence import Evidence
 from dcos_etcd._cluster.recover import identity
 from dcos_etcd._machine.data_dir import inspect
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd._machine.system import is_loopback, url_hosts
 from dcos_etcd.models._problems import make_problem, make_risk
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping
-
-    from dcos_etcd._calls.arguments import StrPath
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._cluster.judge.evidence import Evidence
-    from dcos_etcd._cluster.judge.verdict import Verdict
-    from dcos_etcd._cluster.recover.export import Export
+lazy from dcos_etcd._cluster.examine.survey import Survey
+lazy from dcos_etcd._cluster.judge.verdict import Verdict
+lazy from dcos_etcd._cluster.recover.export import Export
 
 
 def check_empty_hosts(export: Export, surveys: Mapping[str, Survey]) -> Iterator[Problem]:

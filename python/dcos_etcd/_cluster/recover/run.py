@@ -1,28 +1,22 @@
 """What the way forward and the way back have in common: the locks, the exchange, errors and the report."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from dcos_etcd._base.output.options import option
+from dcos_etcd._cluster.examine.survey import Survey
 from dcos_etcd._cluster.fleet.access import advise_put_back
-from dcos_etcd._cluster.fleet.hosts import TakenOverError, announce, describe_failures
+from dcos_etcd._cluster.fleet.hosts import Fleet, Host, TakenOverError, announce, describe_failures
 from dcos_etcd._cluster.fleet.recheck import find_changed_fact
 from dcos_etcd._cluster.fleet.surveys import survey_hosts
 from dcos_etcd._cluster.recover import calls, loss
+from dcos_etcd._machine.journal import Recovery
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models import RecoveryReport
 from dcos_etcd.models._problems import make_problem, make_problems
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping
-
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._cluster.fleet.hosts import Fleet, Host
-    from dcos_etcd._machine.journal import Recovery
 
 Outcome = Literal["unchanged", "undone", "unfinished", "recovered"]
 

@@ -4,18 +4,16 @@ A client that watches the recovered cluster waits for a revision that the old da
 put back while etcd stays stopped, and a second recovery, from the best old member, raises its revision.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._calls.rewrite import Rewrite
 from dcos_etcd._calls.risks import accept_option
+from dcos_etcd._cluster.examine.survey import Survey
 from dcos_etcd._cluster.fleet import membership
 from dcos_etcd._cluster.fleet.calls import survey as survey_call
-from dcos_etcd._cluster.fleet.hosts import TakenOverError, announce
+from dcos_etcd._cluster.fleet.hosts import Host, TakenOverError, announce
 from dcos_etcd._cluster.fleet.surveys import survey_hosts
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.steps import judge
@@ -29,18 +27,12 @@ from dcos_etcd._cluster.recover.backward import (
     warn_about_earlier,
 )
 from dcos_etcd._cluster.recover.forward import go_forward, stage
-from dcos_etcd._cluster.recover.planning import Request, make_draft
+from dcos_etcd._cluster.recover.planning import Draft, Request, make_draft
 from dcos_etcd._cluster.recover.run import Run
-from dcos_etcd._machine.journal import SIDE_PREFIX, Undo
+from dcos_etcd._machine.journal import SIDE_PREFIX, Recovery, Undo
 from dcos_etcd.exceptions import EtcdError, RecoveryError
+from dcos_etcd.models import RecoveryReport
 from dcos_etcd.models._problems import make_problem, make_problems
-
-if TYPE_CHECKING:
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._cluster.fleet.hosts import Host
-    from dcos_etcd._cluster.recover.planning import Draft
-    from dcos_etcd._machine.journal import Recovery
-    from dcos_etcd.models import RecoveryReport
 
 _NOT_RAISED = "revision-not-raised"
 

@@ -1,21 +1,22 @@
 """`plan_replacement` and `replace_member`. `help(dcos_etcd)` describes their shared arguments."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.output.printable import FieldList, PrintableReport
 from dcos_etcd._base.output.report import TabularReport
+from dcos_etcd._calls.arguments import Duration
 from dcos_etcd._calls.job import Job
 from dcos_etcd._calls.plans import AppliedTask
 from dcos_etcd._calls.risks import check_risks, read_accepted
 from dcos_etcd._calls.tasks import Task, make_blocking, task_factory
+from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._cluster.fleet.access import TIMEOUT, Choice, check_access, check_hosts, planning
+from dcos_etcd._cluster.fleet.hosts import Access
 from dcos_etcd._cluster.fleet.membership import find_own_member, host_of
-from dcos_etcd._cluster.fleet.progress import open_progress
+from dcos_etcd._cluster.fleet.progress import ProgressArgument, open_progress
 from dcos_etcd._cluster.fleet.target import refuse_hosts
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.replace import checks
@@ -25,14 +26,6 @@ from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import Member, Tls
 from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.recovery import RecoveryMember, ReplacementReport, WithRisks, recovery_table
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    from dcos_etcd._calls.arguments import Duration
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd._cluster.fleet.hosts import Access
-    from dcos_etcd._cluster.fleet.progress import ProgressArgument
 
 
 @dataclass(frozen=True, kw_only=True)

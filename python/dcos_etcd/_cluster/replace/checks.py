@@ -1,15 +1,13 @@
 """Refuses a replacement that would do harm, or is not needed. Changes nothing."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, etcdctl, hosts_flag, using
 from dcos_etcd._base.output.formats import format_size
 from dcos_etcd._cluster.examine.local import to_flags
 from dcos_etcd._cluster.fleet import membership
-from dcos_etcd._cluster.fleet.hosts import describe_failures
+from dcos_etcd._cluster.fleet.hosts import Fleet, describe_failures
 from dcos_etcd._cluster.fleet.proof import compare_members
 from dcos_etcd._cluster.fleet.relatives import refuse_unrelated_containers
 from dcos_etcd._cluster.fleet.surveys import check_peers, refuse_loopback, survey_hosts
@@ -25,13 +23,8 @@ from dcos_etcd.models.advice import (
     on_etcd,
 )
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd._cluster.fleet.hosts import Fleet
-    from dcos_etcd._cluster.judge.verdict import Step, Verdict
-    from dcos_etcd._cluster.replace.finding import Request, Scene
+lazy from dcos_etcd._cluster.judge.verdict import Step, Verdict
+lazy from dcos_etcd._cluster.replace.finding import Request, Scene
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,20 +1,20 @@
 """Finds the machines of a replacement: those that serve the cluster, and the one that gets the new member."""
 
-from __future__ import annotations
-
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.commands import DIAGNOSE, name_members_option
 from dcos_etcd._base.output.options import option
 from dcos_etcd._cluster.examine import sources
+from dcos_etcd._cluster.examine.survey import Survey
 from dcos_etcd._cluster.fleet import membership
-from dcos_etcd._cluster.fleet.hosts import describe_failures
+from dcos_etcd._cluster.fleet.hosts import Fleet, describe_failures
 from dcos_etcd._cluster.fleet.surveys import survey_hosts
 from dcos_etcd._cluster.fleet.transport import check_host
 from dcos_etcd._cluster.judge import copies
 from dcos_etcd._cluster.judge.evidence import Ids, choose_namesakes
 from dcos_etcd._cluster.judge.steps import judge
+from dcos_etcd._cluster.judge.verdict import Verdict
 from dcos_etcd._cluster.replace import calls
 from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd._machine.platforms.wording import Newcomer, Wording
@@ -25,13 +25,6 @@ from dcos_etcd.models.advice import (
     Advice,
     join,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
-
-    from dcos_etcd._cluster.examine.survey import Survey
-    from dcos_etcd._cluster.fleet.hosts import Fleet
-    from dcos_etcd._cluster.judge.verdict import Verdict
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

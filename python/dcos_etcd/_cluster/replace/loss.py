@@ -1,10 +1,7 @@
 """Lets a replacement drop only the writes that a recovery or the operator has given up."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.commands import DIAGNOSE, PROGRAM, Command, Need, hosts_flag
 from dcos_etcd._base.output.options import switch
@@ -13,9 +10,7 @@ from dcos_etcd._cluster.judge.evidence import Unknown
 from dcos_etcd.exceptions import RecoveryError
 from dcos_etcd.models._problems import make_problem
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from dcos_etcd._cluster.replace.finding import Request, Scene
+lazy from dcos_etcd._cluster.replace.finding import Request, Scene
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -1,42 +1,32 @@
 """Carries out a replacement. It has no undo, but each run begins with what the cluster and the machine show."""
 
-from __future__ import annotations
-
 import tempfile
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import IO, TYPE_CHECKING, Literal, NoReturn
+from typing import IO, Literal, NoReturn
 
 from dcos_etcd._base import clock
 from dcos_etcd._base.output.commands import DIAGNOSE, UserFlags, using
-from dcos_etcd._calls.waiting import pause
+from dcos_etcd._calls.waiting import Caller, pause
 from dcos_etcd._cluster.examine.survey import Status
 from dcos_etcd._cluster.fleet.access import advise_put_back
 from dcos_etcd._cluster.fleet.calls import expect, prove
-from dcos_etcd._cluster.fleet.hosts import Fleet, TakenOverError, describe_failures
+from dcos_etcd._cluster.fleet.hosts import Access, Fleet, Host, Step, TakenOverError, describe_failures
 from dcos_etcd._cluster.fleet.proof import compare_members
 from dcos_etcd._cluster.fleet.recheck import find_changed_fact
 from dcos_etcd._cluster.fleet.surveys import survey_hosts
 from dcos_etcd._cluster.judge.copies import Gap
+from dcos_etcd._cluster.judge.evidence import Unknown
 from dcos_etcd._cluster.judge.with_quorum import OTHER_DATABASE
 from dcos_etcd._cluster.replace import calls, checks
-from dcos_etcd._cluster.replace.finding import Finder, list_members
+from dcos_etcd._cluster.replace.finding import Finder, Request, Scene, list_members
 from dcos_etcd._cluster.replace.loss import check_consent, find_loss
 from dcos_etcd._cluster.replace.seed import Seed
 from dcos_etcd.exceptions import RecoveryError
-from dcos_etcd.models import RecoveryProgress, ReplacementReport
+from dcos_etcd.models import HashKv, Member, MemberSetup, RecoveryProgress, ReplacementReport
 from dcos_etcd.models._problems import make_problem, make_problems, omit_known
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd._cluster.fleet.hosts import Access, Host, Step
-    from dcos_etcd._cluster.judge.evidence import Unknown
-    from dcos_etcd._cluster.replace.finding import Request, Scene
-    from dcos_etcd.models import HashKv, Member, MemberSetup
-
 
 _PAUSE = 0.3
 

@@ -1,24 +1,18 @@
 """The snapshot that a new member starts from, if it could not find the leader by itself. `join.rs` has the reason."""
 
-from __future__ import annotations
-
 import tempfile
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 from dcos_etcd._cluster.examine.survey import list_members, request_status
 from dcos_etcd._machine.data_dir import nearest_dir, read_data
 from dcos_etcd._machine.discovery.access import current_tls
 from dcos_etcd._machine.platforms.registry import find_platform
 from dcos_etcd.exceptions import RecoveryError
-from dcos_etcd.models import Member
+from dcos_etcd.models import Member, MemberSetup, Progress
 lazy from dcos_etcd._commands.backup import backup
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from dcos_etcd.models import MemberSetup, Progress
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

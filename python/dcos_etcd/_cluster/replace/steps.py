@@ -1,15 +1,16 @@
 """The steps of a replacement on one machine. Each of them can be repeated; `_machine/replacement.py` has the states."""
 
-from __future__ import annotations
-
 import warnings
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd._cluster.examine.survey import local_access, request_status
+from dcos_etcd._cluster.fleet.signatures import Handler
 from dcos_etcd._cluster.replace import calls
 from dcos_etcd._cluster.replace.seed import Seed
 from dcos_etcd._commands import read
@@ -21,13 +22,7 @@ from dcos_etcd._machine.platforms.registry import find_platform, find_service
 from dcos_etcd._machine.replacement import PATH, Replacement, read_replacement, write_replacement
 from dcos_etcd._machine.service import halt
 from dcos_etcd.exceptions import CompactedError, EtcdError, RecoveryError, SnapshotWarning
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from pathlib import Path
-
-    from dcos_etcd._cluster.fleet.signatures import Handler
-    from dcos_etcd.models import HashKv, MemberSetup
+from dcos_etcd.models import HashKv, MemberSetup
 
 _REQUEST_TIMEOUT = 15.0
 

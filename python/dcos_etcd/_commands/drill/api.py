@@ -1,16 +1,21 @@
 """Tests whether a backup, or the recorded data of any point in time, can be restored."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Iterable
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
 from dcos_etcd._base.paths import clean_repository_path
-from dcos_etcd._calls.arguments import check_integer, core_path, read_identities
+from dcos_etcd._calls.arguments import (
+    IdentityFiles,
+    ProgressArgument,
+    StrPath,
+    check_integer,
+    core_path,
+    read_identities,
+)
+from dcos_etcd._calls.moments import Revision, Time
 from dcos_etcd._calls.risks import read_accepted
 from dcos_etcd._calls.steps import run_blocking
 from dcos_etcd._calls.tasks import Task, make_blocking, model_task
@@ -19,10 +24,6 @@ from dcos_etcd._commands.drill.runner import AwaitingDrill, Drill
 from dcos_etcd.exceptions import InvalidArgumentError
 from dcos_etcd.models import DrillResult
 lazy from dcos_etcd._commands.drill.verdict import judge
-
-if TYPE_CHECKING:
-    from dcos_etcd._calls.arguments import IdentityFiles, ProgressArgument, StrPath
-    from dcos_etcd._calls.moments import Revision, Time
 
 _MAX_MEMBERS = 99
 

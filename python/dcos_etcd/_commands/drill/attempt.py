@@ -1,13 +1,12 @@
 """Restores the data into a temporary cluster, starts it, and runs the checks."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Generator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Any
 
 from dcos_etcd._calls import log
 from dcos_etcd._calls.risks import REVIEWED
@@ -25,11 +24,6 @@ from dcos_etcd._servers.member import NotReadyError, ServerExitedError
 from dcos_etcd._servers.private import PrivateCluster
 from dcos_etcd.exceptions import CompactedError, EtcdError, FutureRevisionError, RequestRefusedError
 from dcos_etcd.models._problems import make_problems, read_problems
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-    from typing import Any
-
 
 _MACHINE_FAILURE = re.compile(
     "no space left on device|disk quota exceeded|file too large|input/output error|read-only file system|"

@@ -1,7 +1,5 @@
 """Compares the running members of a drill with the tested data."""
 
-from __future__ import annotations
-
 import errno
 import re
 import secrets

@@ -1,7 +1,5 @@
 """Chooses the data that a drill tests, and the repository that stores the result."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path

@@ -1,16 +1,9 @@
 """Marks a corrupt backup without a drill, as `verify` does."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from dcos_etcd import _core
-from dcos_etcd._calls.arguments import core_path
+from dcos_etcd._calls.arguments import StrPath, core_path
 from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd.exceptions import EtcdError, SnapshotError
-
-if TYPE_CHECKING:
-    from dcos_etcd._calls.arguments import StrPath
 
 
 def shows_damage(error: Exception) -> bool:

@@ -1,13 +1,11 @@
 """Proves that the live values which Kubernetes has encrypted at rest can be read."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_bytes, escape_line, format_count
@@ -15,14 +13,10 @@ from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.moments import choose_moment
 from dcos_etcd._commands.files import read_contents
 from dcos_etcd.models._problems import make_problems
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd._commands.drill.choice import Source
-    from dcos_etcd._commands.drill.runner import Drill
-    from dcos_etcd._commands.read import Snapshot
-    from dcos_etcd.models import Entry
+lazy from dcos_etcd._commands.drill.choice import Source
+lazy from dcos_etcd._commands.drill.runner import Drill
+lazy from dcos_etcd._commands.read import Snapshot
+lazy from dcos_etcd.models import Entry
 
 _KIND = re.compile(rb"""(?:^|[{,]\s{0,99})["']?kind["']?: *["']?EncryptionConfig""", re.MULTILINE)
 """Tells a broken configuration from a file that only mentions one."""

@@ -1,7 +1,5 @@
 """Creates the private directory of a drill, and deletes those that killed drills have left."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Decides whether a failed attempt shows bad data, or only that no drill was possible."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 

@@ -1,13 +1,8 @@
 """Advice for a job whose backups have filled the disk."""
 
-from __future__ import annotations
-
+from collections.abc import Generator
 from contextlib import contextmanager
 from errno import EDQUOT, ENOSPC
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
 
 FULL_DISK = (
     "the job deletes old backups only after it has saved a new one, so if they fill this disk, "

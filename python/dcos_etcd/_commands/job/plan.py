@@ -1,20 +1,15 @@
 """Checks, without writing, whether the steps after a backup can work."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.options import option
 from dcos_etcd._base.paths import expand_path
+from dcos_etcd._calls.steps import Runner
 from dcos_etcd._commands.check import check_task
 from dcos_etcd.exceptions import EtcdError
-
-if TYPE_CHECKING:
-    from dcos_etcd._calls.steps import Runner
-    from dcos_etcd._commands.job.settings import JobSettings
+lazy from dcos_etcd._commands.job.settings import JobSettings
 
 
 async def check_steps(path: str, settings: JobSettings, run: Runner) -> None:

@@ -3,12 +3,7 @@
 The next backup creates the repository again, and the new one passes every check. Only the service has seen both.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
+from collections.abc import Mapping
 
 
 class Presence:

@@ -1,32 +1,27 @@
 """Runs the steps after each backup of a recorder on their own thread, where they can't delay or stop the recording."""
 
-from __future__ import annotations
-
 import math
 import threading
+from collections.abc import Callable, Generator, Iterable
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base import clock
+from dcos_etcd._calls.arguments import StrPath
 from dcos_etcd._calls.steps import run_blocking
-from dcos_etcd._calls.tasks import StartableTask
+from dcos_etcd._calls.tasks import StartableTask, Task
 from dcos_etcd._calls.waiting import CALLER, Caller, CancelledError
 from dcos_etcd._commands.job import state
 from dcos_etcd._commands.job.advice import FULL_DISK, advising_prune
+from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep
-from dcos_etcd.models import BackupReport, FailedStep, JobReport
+from dcos_etcd.models import BackupReport, FailedStep, JobReport, Problem
 from dcos_etcd.models._convert import build_model
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterable
-
-    from dcos_etcd._calls.arguments import StrPath
-    from dcos_etcd._calls.tasks import Task
-    from dcos_etcd._commands.job.settings import JobSettings
     from dcos_etcd._core_types import Data
-    from dcos_etcd.models import Problem
 
 
 # A working recorder writes its status every minute, and `check` alerts if the status is ten minutes old.

@@ -1,37 +1,29 @@
 """Runs the job of `backup` or `copy` once, or again and again."""
 
-from __future__ import annotations
-
 import threading
+from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Literal, NoReturn, Protocol
+from typing import Literal, NoReturn, Protocol
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
 from dcos_etcd._base.output.formats import format_age
 from dcos_etcd._base.output.options import either, option
 from dcos_etcd._calls import log
-from dcos_etcd._calls.arguments import core_path, to_seconds
-from dcos_etcd._calls.steps import Pause, Steps
+from dcos_etcd._calls.arguments import Duration, StrPath, core_path, to_seconds
+from dcos_etcd._calls.steps import Pause, Runner, Steps
+from dcos_etcd._calls.tasks import Task
 from dcos_etcd._calls.urls import locate_repository, may_be_repository
 from dcos_etcd._commands.job.advice import advising_prune
 from dcos_etcd._commands.job.failures import describe_failure, report_failure
+from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.job.upkeep import REFRESH_SECONDS, Upkeep
 from dcos_etcd._commands.ping import send_result
 from dcos_etcd.exceptions import CorruptSnapshotError, EtcdError, InvalidArgumentError
-from dcos_etcd.models import Problem
+from dcos_etcd.models import BackupReport, JobReport, Problem
 from dcos_etcd.models._problems import add_problems
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from dcos_etcd._calls.arguments import Duration, StrPath
-    from dcos_etcd._calls.steps import Runner
-    from dcos_etcd._calls.tasks import Task
-    from dcos_etcd._commands.job.settings import JobSettings
-    from dcos_etcd.models import BackupReport, JobReport
 
 Name = Literal["backup", "copy"]
 """The name of the first step."""

@@ -1,21 +1,17 @@
 """Serves `/metrics` and `/healthz`. An answer only shows the job's state, and reaches neither etcd nor the store."""
 
-from __future__ import annotations
-
 import socket
 import socketserver
 import threading
+from collections.abc import Callable, Generator
 from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls import log
 from dcos_etcd.exceptions import InvalidArgumentError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
 
 MAX_CONNECTIONS = 32
 IDLE_SECONDS = 10.0

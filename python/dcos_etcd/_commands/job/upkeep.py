@@ -1,38 +1,31 @@
 """Runs the steps after a backup, and reports their result once. No failed step keeps the report from being sent."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from dcos_etcd import _core
 from dcos_etcd._base import clock
 from dcos_etcd._base.paths import clean_repository_path
 from dcos_etcd._calls import log
+from dcos_etcd._calls.arguments import StrPath
 from dcos_etcd._calls.results import log_problem
-from dcos_etcd._calls.steps import Callback, Steps
+from dcos_etcd._calls.steps import Callback, Runner, Steps
 from dcos_etcd._calls.tasks import BlockingTask, StartableTask
 from dcos_etcd._commands.check import check_task
 from dcos_etcd._commands.job import state
 from dcos_etcd._commands.job.failures import describe_failure, noting_failure
 from dcos_etcd._commands.job.monitor import Monitor
 from dcos_etcd._commands.job.presence import Presence
+from dcos_etcd._commands.job.settings import JobSettings
 from dcos_etcd._commands.prune import prune_task
 from dcos_etcd._commands.retention import MAX_AGE
 from dcos_etcd.exceptions import EtcdError, JobError
 from dcos_etcd.models import BackupReport, FailedStep, JobReport, Problem, PruneReport
 from dcos_etcd.models._convert import build_model
 from dcos_etcd.models._problems import add_problems, list_problems, make_problem
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd._calls.arguments import StrPath
-    from dcos_etcd._calls.steps import Runner
-    from dcos_etcd._commands.job.settings import JobSettings
-
 
 REFRESH_SECONDS = 600.0
 """The time after which a service checks its repository again, so that its metrics stay current between two backups."""

@@ -1,7 +1,6 @@
 """Lists the changes in a repository or a backup."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Literal
@@ -12,6 +11,10 @@ from dcos_etcd._base.output.formats import format_time
 from dcos_etcd._base.output.options import either, option
 from dcos_etcd._base.paths import expand_path
 from dcos_etcd._calls.arguments import (
+    IdentityFiles,
+    Key,
+    ProgressArgument,
+    StrPath,
     check_integer,
     core_path,
     encode_filter,
@@ -19,7 +22,7 @@ from dcos_etcd._calls.arguments import (
     list_identities,
     read_identities,
 )
-from dcos_etcd._calls.moments import choose_window
+from dcos_etcd._calls.moments import Revisions, Time, choose_window
 from dcos_etcd._calls.results import issue_problems
 from dcos_etcd._calls.tasks import StartableTask, make_blocking
 from dcos_etcd._calls.urls import is_bare_url
@@ -32,10 +35,6 @@ from dcos_etcd.models import ChangeCounts, ChangeGroup, ChangeLog, LoggedChange
 from dcos_etcd.models._problems import make_problems, read_problems
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from dcos_etcd._calls.arguments import IdentityFiles, Key, ProgressArgument, StrPath
-    from dcos_etcd._calls.moments import Revisions, Time
     from dcos_etcd._core_types import ChangeFields, Log
 
 

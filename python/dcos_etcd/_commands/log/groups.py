@@ -1,7 +1,5 @@
 """Describes a group of changes, and writes the command of its field `undo`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.formats import format_large_count

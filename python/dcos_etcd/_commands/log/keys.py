@@ -1,15 +1,12 @@
 """Describes a set of plain keys in a few words: what was done to them, and where they are."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import groupby, takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd._base.output.formats import escape_bytes, format_large_count, list_some
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-
     from dcos_etcd._core_types import MemberFields
 
 _MAX_NAME_LEN = 200

@@ -3,18 +3,16 @@
 Scripts run this command unseen, and expect it to write only keys that were deleted.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from dcos_etcd._commands.log import keys
 from dcos_etcd._commands.log.mistakes import choose_keys, choose_objects
+from dcos_etcd._commands.log.request import Request
+from dcos_etcd.models import ChangeGroup
 
 if TYPE_CHECKING:
-    from dcos_etcd._commands.log.request import Request
     from dcos_etcd._core_types import Found, FoundGroup, Log
-    from dcos_etcd.models import ChangeGroup
 
 
 def undo_last_deletion(log: Log, groups: tuple[ChangeGroup, ...], request: Request) -> str | None:

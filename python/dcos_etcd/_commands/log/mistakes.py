@@ -1,20 +1,16 @@
 """Describes each mistake, and writes the `revert` command that undoes it."""
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dcos_etcd._base.output.formats import escape_line, format_large_count, list_some
 from dcos_etcd._base.output.options import option
 from dcos_etcd._calls.arguments import is_repository
 from dcos_etcd._commands.log import keys, objects
-from dcos_etcd._commands.log.request import to_time
+from dcos_etcd._commands.log.request import Request, to_time
 from dcos_etcd.models import Mistake
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd._commands.log.request import Request
     from dcos_etcd._core_types import (
         Found,
         FoundMistake,

@@ -1,13 +1,11 @@
 """Names the objects in a line of `log`, and writes the command that creates deleted ones again."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from dcos_etcd._base.output.formats import escape_line, format_large_count
+lazy from dcos_etcd._commands.log.request import Request
 
 if TYPE_CHECKING:
-    from dcos_etcd._commands.log.request import Request
     from dcos_etcd._core_types import FoundGroup, ObjectName, Subject, Teardown
 
 

@@ -1,7 +1,6 @@
 """The arguments of `log` that its commands repeat."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
@@ -10,8 +9,6 @@ from dcos_etcd._base.output.commands import PROGRAM, Command, Need, flag, identi
 from dcos_etcd._base.output.formats import encode_base64, escape_bytes, format_span, format_time, unescape_bytes
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from dcos_etcd._core_types import Found
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)

@@ -1,12 +1,11 @@
 """The functions `plan_revert` and `revert`, and the plan."""
 
-from __future__ import annotations
-
 import os
+from collections.abc import Callable, Iterable
 from contextvars import copy_context
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import USER_FLAGS, flag, with_flags
@@ -21,6 +20,11 @@ from dcos_etcd._calls.arguments import (
     DEFAULT_ENDPOINTS,
     DIAL_TIMEOUT,
     ClusterAccess,
+    Duration,
+    IdentityFiles,
+    Key,
+    ProgressArgument,
+    StrPath,
     core_path,
     encode_filter,
     encode_key,
@@ -31,12 +35,12 @@ from dcos_etcd._calls.arguments import (
     to_seconds,
 )
 from dcos_etcd._calls.job import Job
-from dcos_etcd._calls.moments import Moment, choose_moment, choose_window
+from dcos_etcd._calls.moments import Moment, Revisions, Time, choose_moment, choose_window
 from dcos_etcd._calls.plans import apply_at_once
 from dcos_etcd._calls.progress import forward_progress
 from dcos_etcd._calls.risks import check_risks, find_risks, read_accepted
 from dcos_etcd._calls.tasks import Task, make_blocking
-from dcos_etcd._calls.waiting import CALLER
+from dcos_etcd._calls.waiting import CALLER, Caller
 from dcos_etcd._commands.log.request import to_time
 from dcos_etcd._commands.put_back import format_source
 from dcos_etcd._commands.revert.cases import CLAIMS, VOLUMES
@@ -48,19 +52,10 @@ from dcos_etcd._commands.revert.request import ETCD_FINDER, Request, run_core
 from dcos_etcd._commands.revert.work import make_work
 from dcos_etcd._commands.route import Route
 from dcos_etcd.exceptions import InvalidArgumentError
-from dcos_etcd.models import Mistake, NearbyChanges, RevertReport, RevertStep
+from dcos_etcd.models import Mistake, NearbyChanges, RevertReport, RevertStep, Tls
 from dcos_etcd.models._problems import WithProblems, read_problems
 from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.revert import FAULTS, WRITES, count_actions, nearby_blocks, steps_table
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from dcos_etcd._calls.arguments import Duration, IdentityFiles, Key, ProgressArgument, StrPath
-    from dcos_etcd._calls.moments import Revisions, Time
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd.models import Tls
-
 
 TIMEOUT = 60
 

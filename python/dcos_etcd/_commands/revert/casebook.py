@@ -1,11 +1,11 @@
 """Sorts the chosen objects of a span by what they need."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from dcos_etcd import _core
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._base.output.options import option, switch
@@ -14,6 +14,7 @@ from dcos_etcd._commands.revert.cases import DISKS, Case
 from dcos_etcd._commands.revert.choice import Choice
 from dcos_etcd._commands.revert.dependents import is_expected
 from dcos_etcd._commands.revert.kubectl import Api, Ref
+from dcos_etcd._commands.revert.request import Request
 from dcos_etcd._commands.view import SnapshotAtRevision
 from dcos_etcd.exceptions import NoKubernetesDataError, ObjectDecodeError
 from dcos_etcd.kubernetes._field import Field
@@ -21,15 +22,9 @@ from dcos_etcd.kubernetes._managers import is_rollback
 from dcos_etcd.kubernetes._manifests import advice, rules
 from dcos_etcd.kubernetes._resources import Resource, from_definition
 from dcos_etcd.kubernetes._store import Store
+from dcos_etcd.models import RevertStep
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from dcos_etcd import _core
-    from dcos_etcd._commands.revert.request import Request
-    from dcos_etcd.models import RevertStep
-    from dcos_etcd.models.revert import Code
+from dcos_etcd.models.revert import Code
 
 _ADDRESSES = tuple(("spec", name) for name in ("clusterIP", "clusterIPs", "ports", "healthCheckNodePort"))
 _NO_REPEAT = "Another run with the same choice can't change this"

@@ -1,22 +1,15 @@
 """Chooses the objects of a span that a request names, and those that come with them."""
 
-from __future__ import annotations
+from collections.abc import Iterator, Sequence
 
-from typing import TYPE_CHECKING
-
-from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES, name_workload
+from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES, Case, name_workload
 from dcos_etcd._commands.revert.owners import list_owned_claims
 from dcos_etcd.exceptions import InvalidArgumentError, ObjectDecodeError
 from dcos_etcd.kubernetes._errors import with_hints
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from dcos_etcd._commands.revert.cases import Case
-    from dcos_etcd._commands.revert.request import Request
-    from dcos_etcd.kubernetes._store import Store
+lazy from dcos_etcd._commands.revert.request import Request
+lazy from dcos_etcd.kubernetes._store import Store
 
 
 class Choice:

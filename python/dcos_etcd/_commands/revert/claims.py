@@ -1,25 +1,17 @@
 """Keeps the write of one object from deleting a bound claim or its volume, through an owner or a scale-down."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
+from collections.abc import Iterator
 from dataclasses import replace
 from functools import cache
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.formats import list_some
-from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
-from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
+from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES, Case
+from dcos_etcd._commands.revert.kubectl import Api, Ref, RefusedError
 from dcos_etcd.kubernetes._diff import compare
 from dcos_etcd.kubernetes._field import Field
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd._commands.revert.cases import Case
-    from dcos_etcd._commands.revert.kubectl import Api
-    from dcos_etcd.models import RevertStep
+from dcos_etcd.models import RevertStep
 
 _COUNTS = ("replicas", "instances")
 """The fields in which custom resources usually have their number of pods."""

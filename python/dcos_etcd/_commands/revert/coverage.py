@@ -1,31 +1,24 @@
 """Says what a choice misses: its selectors that match nothing, and the related objects that were not compared."""
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
+from dcos_etcd import _core
 from dcos_etcd._base.output.commands import flag
 from dcos_etcd._base.output.formats import escape_bytes, list_some, unescape_bytes
 from dcos_etcd._base.output.options import option
+from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES
 from dcos_etcd._commands.revert.kubectl import Api, Ref
 from dcos_etcd._commands.revert.owners import list_owned_claims
-from dcos_etcd._commands.revert.request import run_core
+from dcos_etcd._commands.revert.request import Request, run_core
 from dcos_etcd._commands.view import SnapshotAtRevision
 from dcos_etcd.exceptions import ObjectNotFoundError
 from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS
+from dcos_etcd.models import RevertStep
 from dcos_etcd.models._problems import make_problem
 from dcos_etcd.models.problem import Problem
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from dcos_etcd import _core
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd._commands.revert.casebook import Casebook
-    from dcos_etcd._commands.revert.request import Request
-    from dcos_etcd.models import RevertStep
+lazy from dcos_etcd._commands.revert.casebook import Casebook
 
 
 def check_selectors(request: Request, steps: Sequence[RevertStep], book: Casebook | None) -> Iterator[str]:

@@ -4,9 +4,8 @@ New pods have other names, and a StatefulSet makes one after the other. So one n
 Kubernetes can also keep what the mistake has caused: a StatefulSet's bad pod, or the backends of a wrong selector.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import replace
 from functools import cache
 from itertools import chain
@@ -14,17 +13,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.formats import list_some
-from dcos_etcd._commands.revert.cases import NAMESPACES, name_workload
-from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
+from dcos_etcd._commands.revert.cases import NAMESPACES, Case, name_workload
+from dcos_etcd._commands.revert.kubectl import Api, Kubectl, Ref, RefusedError
 from dcos_etcd.kubernetes._field import Field
+from dcos_etcd.models.revert import State
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator
-
-    from dcos_etcd._commands.revert.cases import Case
-    from dcos_etcd._commands.revert.kubectl import Api, Kubectl
-    from dcos_etcd.models.revert import State
-
     ListOwned = Callable[[Ref], dict[str, list[Field]]]
     """Returns the objects of a list by the UIDs of their owners."""
 

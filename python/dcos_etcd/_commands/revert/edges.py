@@ -4,13 +4,13 @@ No grouping of changes is always right, and a user can choose too few. So what `
 if it can belong to the same mistake: an earlier change of a chosen key, or one in the same top folder or namespace.
 """
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from dcos_etcd import _core
 from dcos_etcd._base.output.commands import flag
 from dcos_etcd._base.output.formats import escape_line, format_span, format_time, list_some
 from dcos_etcd._commands.log import objects
@@ -18,19 +18,15 @@ from dcos_etcd._commands.log.keys import Member, Moment, common_prefix, read_mem
 from dcos_etcd._commands.log.mistakes import deletes_created
 from dcos_etcd._commands.log.request import key_flags, prefix_flags, to_time
 from dcos_etcd.exceptions import EtcdError
-from dcos_etcd.models import NearbyChanges
+from dcos_etcd.models import NearbyChanges, RevertStep
 from dcos_etcd.models.revert import WRITES
+lazy from dcos_etcd._calls.moments import Window
+lazy from dcos_etcd._calls.waiting import Caller
+lazy from dcos_etcd._commands.revert.changes import Changes
+lazy from dcos_etcd._commands.revert.request import Request
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
-
-    from dcos_etcd import _core
-    from dcos_etcd._calls.moments import Window
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd._commands.revert.changes import Changes
-    from dcos_etcd._commands.revert.request import Request
     from dcos_etcd._core_types import FoundMistake, FoundOperation, Log, ObjectName
-    from dcos_etcd.models import RevertStep
 
 _NAMED_SECONDS = 60
 """The distance from the span up to which changes are named."""

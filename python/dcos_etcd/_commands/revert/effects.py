@@ -4,19 +4,13 @@ A backup does not show how an object has ended. Since then, a Job can have finis
 and a disk can have been deleted or given to another claim.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.options import option
-from dcos_etcd._commands.revert.cases import VOLUMES
+from dcos_etcd._commands.revert.cases import VOLUMES, Case
 from dcos_etcd.kubernetes._field import Field
-
-if TYPE_CHECKING:
-    from dcos_etcd._commands.revert.cases import Case
-    from dcos_etcd._commands.revert.volumes import Imports
-    from dcos_etcd.models import RevertStep
+from dcos_etcd.models import RevertStep
+lazy from dcos_etcd._commands.revert.volumes import Imports
 
 _POLICY = "spec.persistentVolumeReclaimPolicy"
 

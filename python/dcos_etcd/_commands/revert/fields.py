@@ -1,22 +1,16 @@
 """Compares versions of an object without the work of controllers, and takes a change out of a live version."""
 
-from __future__ import annotations
-
 import copy
+from collections.abc import Collection
 from itertools import takewhile
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd import _core
-from dcos_etcd.kubernetes._diff import ABSENT, BOOKKEEPING, Difference, compare, to_changes
+from dcos_etcd.kubernetes._diff import ABSENT, BOOKKEEPING, Difference, Steps, compare, to_changes
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._managers import list_owners
 from dcos_etcd.kubernetes._manifests.rules import SERVER_METADATA, clean
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from dcos_etcd.kubernetes._diff import Steps
-    from dcos_etcd.kubernetes._resources import Object, Resource
+from dcos_etcd.kubernetes._resources import Object, Resource
 
 _FINALIZERS = ("metadata", "finalizers")
 # Where controllers remove their own fields.

@@ -1,23 +1,16 @@
 """Decides what one object needs, from its stored versions and its live one: for the plan, the work and the proof."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._base.output.options import switch
 from dcos_etcd._commands.revert import fields
-from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
+from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES, Case
 from dcos_etcd._commands.revert.fields import uid
 from dcos_etcd._commands.revert.kubectl import RefusedError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests import advice, rules
-
-if TYPE_CHECKING:
-    from dcos_etcd._commands.revert.cases import Case
-    from dcos_etcd.kubernetes._resources import Object
-    from dcos_etcd.models import RevertStep
+from dcos_etcd.kubernetes._resources import Object
+from dcos_etcd.models import RevertStep
 
 HEARTBEAT = "an application or controller rewrites it constantly"
 

@@ -1,30 +1,23 @@
 """Undoes plain keys, and objects that are still being deleted, with the plan of `put-back`."""
 
-from __future__ import annotations
-
+from collections.abc import Container
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_bytes
 from dcos_etcd._base.output.options import switch
+from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._commands.log.request import key_flags
 from dcos_etcd._commands.put_back import PutBackPlan
 from dcos_etcd._commands.revert.judge import HEARTBEAT, describe_creation, describe_later
-from dcos_etcd._commands.revert.request import run_core
+from dcos_etcd._commands.revert.request import Request, run_core
 from dcos_etcd.exceptions import EtcdError
 from dcos_etcd.kubernetes._secrets import HIDDEN, reveals
 from dcos_etcd.models import RevertStep
 from dcos_etcd.models._problems import omit_known
-from dcos_etcd.models.revert import WRITES
-
-if TYPE_CHECKING:
-    from collections.abc import Container
-
-    from dcos_etcd import _core
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd._commands.revert.ledger import Ledger
-    from dcos_etcd._commands.revert.request import Request
-    from dcos_etcd.models.revert import Action, Code
+from dcos_etcd.models.revert import WRITES, Action, Code
+lazy from dcos_etcd._commands.revert.ledger import Ledger
 
 Rescue = tuple[bytes, int, int]
 """A key, the revision of the value that it gets, and the revision that it must have now."""

@@ -4,8 +4,6 @@ The proxy listens on a unix socket in a private directory, and ends with this pr
 runs can read from the terminal, and what it prints is passed on.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -16,11 +14,12 @@ import sys
 import tempfile
 import threading
 from collections import defaultdict
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from http import HTTPStatus
 from http.client import HTTPException
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 from dcos_etcd import _core
@@ -31,11 +30,7 @@ from dcos_etcd._base.unix_http import UnixConnection
 from dcos_etcd._calls.waiting import CancelledError, pause
 from dcos_etcd._servers.processes import spawn_process
 from dcos_etcd.exceptions import KubectlError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterable, Iterator
-
-    from dcos_etcd.kubernetes._resources import Object
+lazy from dcos_etcd.kubernetes._resources import Object
 
 # The API server ends a request after a minute.
 _REQUEST_TIMEOUT = 70

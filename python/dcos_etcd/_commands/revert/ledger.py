@@ -1,20 +1,13 @@
 """Keeps the state of each key of a plan. A key that needs a write is not back until it was read back."""
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from dcos_etcd.models import RevertReport, RevertStep
 from dcos_etcd.models._problems import make_problems
 from dcos_etcd.models.problem import Problem
-from dcos_etcd.models.revert import FAULTS, WRITES
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd.models.revert import Code, State
+from dcos_etcd.models.revert import FAULTS, WRITES, Code, State
 
 
 class Ledger:

@@ -4,22 +4,17 @@ The API server gives all written fields to the writer. Without their old manager
 Helm 4, would have conflicts.
 """
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._commands.revert import volumes
+from dcos_etcd._commands.revert.cases import Case
 from dcos_etcd._commands.revert.fields import is_controller, uid
 from dcos_etcd._commands.revert.judge import list_lost_owners, needs_managers, needs_volume
 from dcos_etcd._commands.revert.kubectl import RefusedError
 from dcos_etcd.kubernetes._field import Field
-
-if TYPE_CHECKING:
-    from dcos_etcd._commands.revert.cases import Case
-    from dcos_etcd._commands.revert.scene import Scene
-    from dcos_etcd.kubernetes._resources import Object
+from dcos_etcd.kubernetes._resources import Object
+lazy from dcos_etcd._commands.revert.scene import Scene
 
 
 def extract(live: Object) -> str:

@@ -1,19 +1,16 @@
 """Finds the etcd users and roles that existed before a span, and are missing now. `revert` only names them."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import Need, identity_flags, path_word, using
+from dcos_etcd._calls.waiting import Caller
 from dcos_etcd._commands.compare import is_live_cluster
 from dcos_etcd._commands.lost_logins import warn_about_lost
-from dcos_etcd._commands.revert.request import run_core
+from dcos_etcd._commands.revert.request import Request, run_core
 from dcos_etcd.exceptions import EtcdError
 
 if TYPE_CHECKING:
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd._commands.revert.request import Request
     from dcos_etcd._core_types import Logins
 
 

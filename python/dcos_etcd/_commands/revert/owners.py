@@ -1,16 +1,10 @@
 """Finds the claims that the garbage collector deletes with an owner of the stored cluster."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator
 
 from dcos_etcd._commands.revert.cases import CLAIMS
 from dcos_etcd.kubernetes._manifests import advice
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from dcos_etcd.kubernetes._store import Store
+lazy from dcos_etcd.kubernetes._store import Store
 
 Place = tuple[str | None, str | None]
 """A namespace and a name."""

@@ -3,28 +3,21 @@
 A volume or claim gets its live value without the mark of the deletion. Any other object gets its stored value.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
 
+from dcos_etcd import _core
 from dcos_etcd._base.output.options import option
-from dcos_etcd._commands.revert.cases import DISKS
+from dcos_etcd._calls.waiting import Caller
+from dcos_etcd._commands.put_back import PutBackPlan
+from dcos_etcd._commands.revert.cases import DISKS, Case
 from dcos_etcd._commands.revert.fields import uid
 from dcos_etcd._commands.revert.judge import is_doomed_by
 from dcos_etcd._commands.revert.keys import plan_keys
-from dcos_etcd._commands.revert.request import run_core
+from dcos_etcd._commands.revert.request import Request, run_core
 from dcos_etcd.exceptions import EtcdError, ObjectDecodeError
 from dcos_etcd.kubernetes._field import Field
-
-if TYPE_CHECKING:
-    from dcos_etcd import _core
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd._commands.put_back import PutBackPlan
-    from dcos_etcd._commands.revert.casebook import Casebook
-    from dcos_etcd._commands.revert.cases import Case
-    from dcos_etcd._commands.revert.request import Request
-    from dcos_etcd.kubernetes._resources import Object
+from dcos_etcd.kubernetes._resources import Object
+lazy from dcos_etcd._commands.revert.casebook import Casebook
 
 
 @dataclass(frozen=True)

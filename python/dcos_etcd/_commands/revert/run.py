@@ -3,19 +3,17 @@
 Each write follows a fresh reading, and names the version that it has read. So a repeated run does only the rest.
 """
 
-from __future__ import annotations
-
 import math
+from collections.abc import Collection
 from concurrent import futures  # `ThreadPoolExecutor` itself can't be imported in an atexit handler
 from dataclasses import replace
 from itertools import groupby
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base import clock
 from dcos_etcd._base.output.formats import format_large_count
 from dcos_etcd._calls.waiting import open_pool, pause
 from dcos_etcd._commands.revert import links, volumes, ways
-from dcos_etcd._commands.revert.cases import CLAIMS, DISKS, NAMESPACES, VOLUMES
+from dcos_etcd._commands.revert.cases import CLAIMS, DISKS, NAMESPACES, VOLUMES, Case
 from dcos_etcd._commands.revert.dependents import expect_pods, find_leftovers, is_expected, observe
 from dcos_etcd._commands.revert.fields import uid
 from dcos_etcd._commands.revert.judge import lacks_finalizers, needs_volume
@@ -25,16 +23,11 @@ from dcos_etcd._commands.revert.ways import Failure
 from dcos_etcd.exceptions import EtcdError, KubectlError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests import rules
+from dcos_etcd.kubernetes._resources import Object
+from dcos_etcd.models import RevertStep
 from dcos_etcd.models.revert import FAULTS, name_step
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from dcos_etcd._commands.revert.cases import Case
-    from dcos_etcd._commands.revert.ledger import Ledger
-    from dcos_etcd._commands.revert.scene import Scene
-    from dcos_etcd.kubernetes._resources import Object
-    from dcos_etcd.models import RevertStep
+lazy from dcos_etcd._commands.revert.ledger import Ledger
+lazy from dcos_etcd._commands.revert.scene import Scene
 
 _THREADS = 8
 _PAUSE = 0.5

@@ -3,20 +3,13 @@
 An object stays stored in an old version of its CRD until its next write.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import cache
-from typing import TYPE_CHECKING
 
-from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
+from dcos_etcd._commands.revert.kubectl import Api, Ref, RefusedError
 from dcos_etcd.kubernetes._field import Field
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from dcos_etcd._commands.revert.cases import Case
-    from dcos_etcd._commands.revert.kubectl import Api
+lazy from dcos_etcd._commands.revert.cases import Case
 
 
 def choose_versions(api: Api, cases: Iterable[Case]) -> Iterator[tuple[Case, str | None]]:

@@ -4,8 +4,6 @@ The core reads a backup as if all of its objects had been deleted. Here, each ob
 and each that the backup lacks a created one. The plan and the proof are then those of any span.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import suppress

@@ -3,28 +3,21 @@
 That deletion can be meant. So it is stopped only if the object is named, and the object is never created or updated.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Iterable
+from typing import Protocol
 
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.formats import dump_json
-from dcos_etcd._commands.revert.cases import NAMESPACES, locate
+from dcos_etcd._commands.revert.cases import NAMESPACES, Case, locate
 from dcos_etcd._commands.revert.fields import uid
 from dcos_etcd._commands.revert.judge import is_doomed_by
-from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
+from dcos_etcd._commands.revert.kubectl import Api, Ref, RefusedError
 from dcos_etcd.kubernetes._field import Field
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd._commands.revert.casebook import Casebook
-    from dcos_etcd._commands.revert.cases import Case
-    from dcos_etcd._commands.revert.kubectl import Api
-    from dcos_etcd._commands.revert.request import Request
-    from dcos_etcd._commands.revert.rescue import Rescue
-    from dcos_etcd.kubernetes._resources import Object
-    from dcos_etcd.models import RevertStep
+from dcos_etcd.kubernetes._resources import Object
+from dcos_etcd.models import RevertStep
+lazy from dcos_etcd._commands.revert.casebook import Casebook
+lazy from dcos_etcd._commands.revert.request import Request
+lazy from dcos_etcd._commands.revert.rescue import Rescue
 
 _BEGUN = "it was already being deleted in the backup"
 

@@ -1,26 +1,18 @@
 """Keeps the volumes of deleted claims, and binds them again."""
 
-from __future__ import annotations
-
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from functools import cached_property
-from typing import TYPE_CHECKING
 
-from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES
+from dcos_etcd._commands.revert.cases import CLAIMS, NAMESPACES, VOLUMES, Case
 from dcos_etcd._commands.revert.fields import uid
 from dcos_etcd._commands.revert.judge import needs_volume
-from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
+from dcos_etcd._commands.revert.kubectl import Api, Ref, RefusedError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests import advice
+from dcos_etcd.kubernetes._resources import Object
 from dcos_etcd.models import RevertStep
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
-
-    from dcos_etcd._commands.revert.cases import Case
-    from dcos_etcd._commands.revert.kubectl import Api
-    from dcos_etcd.kubernetes._resources import Object
-    from dcos_etcd.kubernetes._store import Store
+lazy from dcos_etcd.kubernetes._store import Store
 
 _RETAIN = {"spec": {"persistentVolumeReclaimPolicy": "Retain"}}
 _ACCESS = ("fsType", "readOnly", "secretRef")

@@ -4,24 +4,19 @@ No fix deletes a PVC, a volume, a CRD, a custom resource or a namespace, because
 delete a Node, which would return with the addresses of another machine.
 """
 
-from __future__ import annotations
-
 from http import HTTPStatus
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._base.output.formats import dump_json, list_some
 from dcos_etcd._base.output.options import option, switch
-from dcos_etcd._commands.revert.cases import DISKS, NAMESPACES, VOLUMES, locate
+from dcos_etcd._commands.revert.cases import DISKS, NAMESPACES, VOLUMES, Case, locate
 from dcos_etcd._commands.revert.kubectl import Ref, RefusedError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS
-
-if TYPE_CHECKING:
-    from dcos_etcd._commands.revert.cases import Case
-    from dcos_etcd._commands.revert.scene import Scene
-    from dcos_etcd.models import RevertStep
-    from dcos_etcd.models.revert import Code
+from dcos_etcd.models import RevertStep
+from dcos_etcd.models.revert import Code
+lazy from dcos_etcd._commands.revert.scene import Scene
 
 _WEBHOOKS = ("validatingwebhookconfigurations", "mutatingwebhookconfigurations")
 

@@ -1,43 +1,33 @@
 """Plans the plain keys and the objects of a span together, and carries them out."""
 
-from __future__ import annotations
-
+from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from functools import cache
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import format_large_count, list_some
 from dcos_etcd._base.output.options import option, switch
-from dcos_etcd._calls.waiting import pause
+from dcos_etcd._calls.waiting import Caller, pause
 from dcos_etcd._commands.revert.casebook import Casebook
+from dcos_etcd._commands.revert.cases import Case, Version
 from dcos_etcd._commands.revert.coverage import check_claims, check_related, check_selectors
 from dcos_etcd._commands.revert.dependents import is_expected
 from dcos_etcd._commands.revert.edges import Edges
-from dcos_etcd._commands.revert.keys import add_values, apply_keys, plan_keys
+from dcos_etcd._commands.revert.keys import KeyPlan, add_values, apply_keys, plan_keys
+from dcos_etcd._commands.revert.kubectl import Api
 from dcos_etcd._commands.revert.ledger import Ledger
 from dcos_etcd._commands.revert.logins import check_logins
-from dcos_etcd._commands.revert.request import run_core
+from dcos_etcd._commands.revert.request import Request, run_core
 from dcos_etcd._commands.revert.run import Run
 from dcos_etcd._commands.revert.scene import Scene
 from dcos_etcd.exceptions import EtcdError, FutureRevisionError, InvalidArgumentError, ObjectNotFoundError
 from dcos_etcd.kubernetes._manifests.rules import rank
-from dcos_etcd.models import RevertStep
+from dcos_etcd.models import RevertReport, RevertStep
 from dcos_etcd.models._problems import make_problem, make_problems, read_problems
 from dcos_etcd.models.problem import Problem
 from dcos_etcd.models.revert import advise_repeating
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from dcos_etcd._calls.waiting import Caller
-    from dcos_etcd._commands.revert.cases import Case, Version
-    from dcos_etcd._commands.revert.changes import Changes
-    from dcos_etcd._commands.revert.keys import KeyPlan
-    from dcos_etcd._commands.revert.kubectl import Api
-    from dcos_etcd._commands.revert.request import Request
-    from dcos_etcd.models import RevertReport
+lazy from dcos_etcd._commands.revert.changes import Changes
 
 _EMPTY_SPAN = (FutureRevisionError, InvalidArgumentError, ObjectNotFoundError)
 """The errors for a span whose changes are not recorded yet."""

@@ -1,13 +1,11 @@
 """Paths, ports and settings of etcd on a DC/OS master."""
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import subprocess
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.options import either
 from dcos_etcd._base.paths import exists
@@ -16,11 +14,7 @@ from dcos_etcd._calls.signatures import check_arguments
 from dcos_etcd._machine import system
 from dcos_etcd.exceptions import DcosError
 from dcos_etcd.models import Tls
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd._calls.arguments import StrPath
+lazy from dcos_etcd._calls.arguments import StrPath
 
 CONFIG = "opt/mesosphere/etc/expanded.config.json"
 DETECT_IP = "opt/mesosphere/bin/detect_ip"

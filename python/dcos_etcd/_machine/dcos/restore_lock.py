@@ -5,17 +5,13 @@ The core locks the data directory. This is not enough on a master, because a res
 one has ended, and then restore the two files to their state before the first restore.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
-from typing import TYPE_CHECKING, Self
+from pathlib import Path
+from typing import Self
 
 from dcos_etcd._base.paths import exists
 from dcos_etcd.exceptions import DataDirInUseError
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 class RestoreLock:

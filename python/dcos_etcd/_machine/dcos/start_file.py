@@ -1,7 +1,5 @@
 """One file of the start script of a DC/OS master. `start_files` says how they are used."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

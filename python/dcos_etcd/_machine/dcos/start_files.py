@@ -9,16 +9,11 @@ and writes the files without following links of the etcd user. The renames and d
 paths, because they never follow a link at the end of a path.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.paths import sync_dir
 from dcos_etcd._machine.dcos.start_file import StartFile
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 
 def put_back(files: Iterable[StartFile]) -> None:

@@ -1,13 +1,13 @@
 """Chooses the URL and the certificates with which a process on this machine reaches its member."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import posixpath
 import socket
+from collections.abc import Iterable
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from pathlib import Path
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
@@ -16,13 +16,8 @@ from dcos_etcd._machine.discovery.shell import read_script
 from dcos_etcd._machine.system import is_loopback
 from dcos_etcd.exceptions import DiscoveryError
 from dcos_etcd.models import PeerSetup, Tls
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from pathlib import Path
-
-    from dcos_etcd._machine.discovery.machine import Machine
-    from dcos_etcd._machine.discovery.settings import Settings
+lazy from dcos_etcd._machine.discovery.machine import Machine
+lazy from dcos_etcd._machine.discovery.settings import Settings
 
 # etcdadm writes this file for the shell of the operator.
 _ETCDCTL_FILE = "/etc/etcd/etcdctl.env"

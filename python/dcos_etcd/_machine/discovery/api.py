@@ -1,16 +1,15 @@
 """Chooses the member of this machine among the places where etcd can be set up."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd._base.output.commands import REBUILD_HINT
 from dcos_etcd._base.paths import expand_path
-from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS
+from dcos_etcd._calls.arguments import DEFAULT_ENDPOINTS, StrPath
 from dcos_etcd._calls.tasks import hide_frames
 from dcos_etcd._machine.dcos.local_master import is_master
 from dcos_etcd._machine.discovery import managers, pods, process, systemd
@@ -18,12 +17,7 @@ from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.discovery.member import are_exclusive
 from dcos_etcd._machine.discovery.settings import DEFAULTS
 from dcos_etcd.exceptions import DiscoveryError, InvalidArgumentError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from dcos_etcd._calls.arguments import StrPath
-    from dcos_etcd.models import MemberSetup
+from dcos_etcd.models import MemberSetup
 
 
 @hide_frames

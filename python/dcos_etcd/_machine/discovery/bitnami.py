@@ -1,7 +1,5 @@
 """The variables with which the scripts of Bitnami's image start etcd. They differ from those of the container."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from dataclasses import replace

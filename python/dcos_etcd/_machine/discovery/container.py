@@ -1,12 +1,10 @@
 """Finds a member that neither systemd nor the kubelet of this machine starts: that of a container, or of a volume."""
 
-from __future__ import annotations
-
 import os
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.paths import exists
@@ -16,15 +14,10 @@ from dcos_etcd._machine.discovery.launch import Launch
 from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.discovery.member import describe
 from dcos_etcd._machine.discovery.process import find_holder, read_process
-from dcos_etcd._machine.discovery.settings import PEER_URLS, read_settings
+from dcos_etcd._machine.discovery.settings import PEER_URLS, Settings, read_settings
 from dcos_etcd._machine.processes import list_processes
 from dcos_etcd.exceptions import EtcdError, InvalidArgumentError
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from dcos_etcd._machine.discovery.settings import Settings
-    from dcos_etcd.models import MemberSetup
+from dcos_etcd.models import MemberSetup
 
 FROM_VARIABLES = "the ETCD_* variables"
 """The start of the `source` of a member for which no process was found."""

@@ -1,7 +1,5 @@
 """Describes the member of the container next to which this agent runs."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A command line with everything that its process inherits."""
 
-from __future__ import annotations
-
 import posixpath
 from dataclasses import dataclass, field
 

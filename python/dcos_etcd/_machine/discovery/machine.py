@@ -1,7 +1,5 @@
 """The files of a machine, which may be mounted below a prefix."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import glob

@@ -1,25 +1,19 @@
 """Recognizes the distributions whose own program manages the members of etcd. A recovery must use their tools."""
 
-from __future__ import annotations
-
 import errno
 import os
 import posixpath
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from dcos_etcd._machine.discovery import rancher
 from dcos_etcd._machine.discovery.launch import Launch
-from dcos_etcd._machine.discovery.machine import unreadable
+from dcos_etcd._machine.discovery.machine import Machine, unreadable
 from dcos_etcd._machine.discovery.member import describe
 from dcos_etcd._machine.discovery.settings import Settings, flatten_config
 from dcos_etcd.models import MemberSetup, Tls
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd._machine.discovery.machine import Machine
-    from dcos_etcd.models.setup import Kind
+from dcos_etcd.models.setup import Kind
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -1,24 +1,16 @@
 """Describes a member by its settings, and names what is in the way of a recovery."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from pathlib import Path
 
 from dcos_etcd._machine import system
 from dcos_etcd._machine.discovery.access import choose_access, describe_peer
-from dcos_etcd._machine.discovery.launch import UNKNOWN
-from dcos_etcd._machine.discovery.settings import DEFAULTS, PEER_URLS
+from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
+from dcos_etcd._machine.discovery.machine import Machine
+from dcos_etcd._machine.discovery.settings import DEFAULTS, PEER_URLS, Settings
 from dcos_etcd.models import MemberSetup
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from dcos_etcd._machine.discovery.launch import Launch
-    from dcos_etcd._machine.discovery.machine import Machine
-    from dcos_etcd._machine.discovery.settings import Settings
-    from dcos_etcd.models.setup import Kind
+from dcos_etcd.models.setup import Kind
 
 BY_HAND = "restore by hand with 'dcos-etcdctl restore'"
 

@@ -1,13 +1,12 @@
 """Finds the member that the kubelet starts as a static pod, as with kubeadm."""
 
-from __future__ import annotations
-
 import posixpath
 import re
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd._machine.discovery import process, units
 from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
@@ -17,12 +16,7 @@ from dcos_etcd._machine.discovery.settings import parse_flags, read_settings
 from dcos_etcd._machine.discovery.wrappers import find_etcd
 from dcos_etcd._machine.system import STOPPED
 from dcos_etcd.exceptions import DiscoveryError
-from dcos_etcd.models import Tls
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd.models import MemberSetup
+from dcos_etcd.models import MemberSetup, Tls
 
 MANIFESTS = "/etc/kubernetes/manifests"
 PARKED = "/etc/kubernetes/stopped"

@@ -1,25 +1,18 @@
 """Compares the configured member with the etcd that runs."""
 
-from __future__ import annotations
-
 import os
+from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._machine.data_dir import read_age
 from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
 from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.discovery.quoting import parse_assignments
-from dcos_etcd._machine.discovery.settings import PEER_URLS, read_settings
+from dcos_etcd._machine.discovery.settings import PEER_URLS, Settings, read_settings
 from dcos_etcd._machine.discovery.wrappers import is_etcd
 from dcos_etcd.exceptions import DiscoveryError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd._machine.discovery.settings import Settings
-    from dcos_etcd.models import MemberSetup
+lazy from dcos_etcd.models import MemberSetup
 
 
 def find_holder(data_dir: Path) -> int | None:

@@ -3,13 +3,9 @@
 They look like those of a shell, but differ: for example, `#` after a value is part of the value.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple
 
 NAME = r"[A-Za-z_][A-Za-z0-9_]*"
 """The name of a variable."""

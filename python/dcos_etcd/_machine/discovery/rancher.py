@@ -1,18 +1,14 @@
 """Reads the settings of a server of k3s or RKE2, and decides whether it runs etcd."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from dcos_etcd._machine.discovery import units
+from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.discovery.settings import TRUE_WORDS, flatten_config, parse_flags
 from dcos_etcd.exceptions import DiscoveryError
-
-if TYPE_CHECKING:
-    from dcos_etcd._machine.discovery.machine import Machine
 
 UNITS = {"k3s": "k3s.service", "rke2": "rke2-server.service"}
 TITLES = {"k3s": "k3s", "rke2": "RKE2"}

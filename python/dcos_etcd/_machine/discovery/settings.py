@@ -1,18 +1,12 @@
 """The settings of etcd: from its configuration file, or else from its flags and variables, or else its defaults."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from dcos_etcd._machine.discovery.launch import UNKNOWN
-from dcos_etcd._machine.discovery.machine import dig
+from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
+from dcos_etcd._machine.discovery.machine import Machine, dig
 from dcos_etcd.exceptions import DiscoveryError
-
-if TYPE_CHECKING:
-    from dcos_etcd._machine.discovery.launch import Launch
-    from dcos_etcd._machine.discovery.machine import Machine
 
 PEER_URLS = "initial-advertise-peer-urls"
 TRUE_WORDS = ("1", "t", "T", "true", "True", "TRUE")

@@ -1,18 +1,11 @@
 """Reads a shell script that only sets variables and starts one program. Nothing is run."""
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
-from dcos_etcd._machine.discovery.launch import UNKNOWN
+from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
 from dcos_etcd._machine.discovery.quoting import NAME
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from dcos_etcd._machine.discovery.launch import Launch
 
 _EXPANSION = rf"\$\([^()]*\)|`[^`]*`|\$\{{[^{{}}]*\}}|\$(?:{NAME}(?![A-Za-z0-9_])|[@*0-9])"
 _PIECE = rf"""'[^']*'|"(?:{_EXPANSION}|\\.|[^"\\$`]|\$(?![({{\w@*]))*"|{_EXPANSION}|\\.|[^ \t\n"'\\$`;&|<>()]"""

@@ -1,26 +1,19 @@
 """Finds the members that systemd starts, including that of DC/OS."""
 
-from __future__ import annotations
-
 import os
+from collections.abc import Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd._machine import system
 from dcos_etcd._machine.dcos import local_master
 from dcos_etcd._machine.discovery import process, units
+from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.discovery.member import BY_HAND, are_exclusive, describe
-from dcos_etcd._machine.discovery.settings import DEFAULTS, PEER_URLS, read_settings
+from dcos_etcd._machine.discovery.settings import DEFAULTS, PEER_URLS, Settings, read_settings
 from dcos_etcd._machine.discovery.wrappers import find_etcd
 from dcos_etcd._machine.system import RUNNING, STOPPED
 from dcos_etcd.exceptions import DcosError, DiscoveryError
 from dcos_etcd.models import MemberSetup, PeerSetup
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd._machine.discovery.machine import Machine
-    from dcos_etcd._machine.discovery.settings import Settings
 
 DCOS_UNIT = f"{local_master.UNIT}.service"
 _MAIN_UNIT = "etcd.service"

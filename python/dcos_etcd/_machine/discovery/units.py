@@ -1,22 +1,17 @@
 """Reads systemd units: from `systemctl show`, or from their files if systemd can't be asked."""
 
-from __future__ import annotations
-
 import contextlib
 import fnmatch
 import posixpath
 import re
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
 
 from dcos_etcd._machine.discovery import quoting
 from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
 from dcos_etcd._machine.system import systemctl
 from dcos_etcd.exceptions import DiscoveryError
-
-if TYPE_CHECKING:
-    from dcos_etcd._machine.discovery.machine import Machine
-    from dcos_etcd.models import Tls
+lazy from dcos_etcd._machine.discovery.machine import Machine
+lazy from dcos_etcd.models import Tls
 
 # The first directory with a file wins.
 _DIRECTORIES = (

@@ -1,19 +1,14 @@
 """Follows a command line through shells, scripts and Docker to etcd."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from dataclasses import replace
 from itertools import dropwhile
-from typing import TYPE_CHECKING
 
 from dcos_etcd._machine.discovery.launch import UNKNOWN, Launch
 from dcos_etcd._machine.discovery.quoting import parse_assignments
 from dcos_etcd._machine.discovery.shell import read_script
-
-if TYPE_CHECKING:
-    from dcos_etcd._machine.discovery.machine import Machine
+lazy from dcos_etcd._machine.discovery.machine import Machine
 
 _MAX_DEPTH = 5
 _SHELLS = ("sh", "bash", "dash")

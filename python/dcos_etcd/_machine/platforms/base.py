@@ -4,13 +4,12 @@ A new platform defines the abstract members. The other methods add evidence, or 
 platforms have.
 """
 
-from __future__ import annotations
-
 import os
 from abc import ABC, abstractmethod
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 from dcos_etcd._machine.discovery.process import read_holder_age
 from dcos_etcd._machine.platforms.controls import Controls
@@ -18,14 +17,9 @@ from dcos_etcd._machine.platforms.wording import (
     Wording,
 )
 from dcos_etcd.exceptions import RecoveryError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from dcos_etcd._machine.dcos.start_file import StartFile
-    from dcos_etcd._machine.service import Service
-    from dcos_etcd.models import Finding, MemberSetup, PeerSetup
-
+lazy from dcos_etcd._machine.dcos.start_file import StartFile
+lazy from dcos_etcd._machine.service import Service
+lazy from dcos_etcd.models import Finding, MemberSetup, PeerSetup
 
 Ssh = Literal["usual", "possible", "none"]
 

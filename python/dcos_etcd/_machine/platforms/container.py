@@ -1,10 +1,8 @@
 """An etcd in a container, of which only the variables and the volume are visible."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from dcos_etcd._machine.data_dir import find_deleted_database, is_missing
 from dcos_etcd._machine.platforms.base import ServiceState, Ssh, Unmanaged, build_controls
@@ -14,12 +12,7 @@ from dcos_etcd.models.advice import (
     Advice,
     join,
 )
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from dcos_etcd.models import MemberSetup
-
+lazy from dcos_etcd.models import MemberSetup
 
 _BACKUP_DIR = "BACKUP_DIR must be a volume that outlives this container, and that each member can mount."
 _FLAGS = "--containers A,B,C or --statefulset NAMESPACE/NAME"

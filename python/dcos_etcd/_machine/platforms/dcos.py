@@ -5,10 +5,9 @@ If the data directory of a master is missing, DC/OS removes its member and adds 
 A data directory that is a mount point always exists. There DC/OS does the same if `initial-state` is missing.
 """
 
-from __future__ import annotations
-
+from collections.abc import Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM, Command, quote
@@ -17,7 +16,10 @@ from dcos_etcd._machine.data_dir import is_missing
 from dcos_etcd._machine.dcos import docker_network
 from dcos_etcd._machine.dcos.local_master import INITIAL_NODES, INITIAL_STATE, UNIT, build_initial_cluster
 from dcos_etcd._machine.dcos.start_file import StartFile
+from dcos_etcd._machine.platforms.base import Condition
+from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd._machine.platforms.systemd import Systemd, SystemdWording
+from dcos_etcd._machine.platforms.wording import Newcomer
 from dcos_etcd.models import Finding, MemberSetup, PeerSetup
 from dcos_etcd.models.advice import (
     Advice,
@@ -25,14 +27,6 @@ from dcos_etcd.models.advice import (
     join,
     on_files,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from dcos_etcd._machine.platforms.base import Condition
-    from dcos_etcd._machine.platforms.controls import Controls
-    from dcos_etcd._machine.platforms.wording import Newcomer
 
 START_COMMAND = f"systemctl start {UNIT}"
 START_ALL_COMMAND = f"{START_COMMAND} --no-block"

@@ -1,7 +1,5 @@
 """An etcd in a Docker container or a pod of a StatefulSet, which the coordinator stops and starts for its agent."""
 
-from __future__ import annotations
-
 import os
 import re
 import tempfile

@@ -1,15 +1,13 @@
 """An etcd in a static pod, as kubeadm sets it up."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal
 import time
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from dcos_etcd import _core
@@ -40,10 +38,6 @@ from dcos_etcd.models.advice import (
     join,
     on_files,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Sequence
-
 
 # Other static pods keep running. One of them, such as kube-vip, may hold the address that the operator uses.
 _CONTROL_PLANE = tuple(f"{name}.yaml" for name in pods.CONTROL_PLANE)

@@ -4,17 +4,15 @@ A server writes the settings of etcd at each start, and adds itself to the clust
 adds a member. Only a reset also brings back the certificates that belong to the data.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import PROGRAM, Command
 from dcos_etcd._machine.discovery.machine import Machine
 from dcos_etcd._machine.discovery.rancher import TITLES, UNITS, default_config, read_server
+from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd._machine.platforms.systemd import Systemd, SystemdWording
 from dcos_etcd._machine.platforms.wording import Newcomer, Survivor
 from dcos_etcd.models.advice import (
@@ -23,10 +21,7 @@ from dcos_etcd.models.advice import (
     join,
     on_files,
 )
-
-if TYPE_CHECKING:
-    from dcos_etcd._machine.platforms.controls import Controls
-    from dcos_etcd.models import MemberSetup
+lazy from dcos_etcd.models import MemberSetup
 
 
 class Rancher(Systemd):

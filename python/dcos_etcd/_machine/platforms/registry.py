@@ -1,15 +1,11 @@
 """Finds the platform of a member. Nothing else outside of discovery asks for its kind."""
 
-from __future__ import annotations
-
 from importlib import import_module
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from dcos_etcd._machine.platforms.base import Platform
-    from dcos_etcd._machine.platforms.controls import Controls
-    from dcos_etcd._machine.service import Service
-    from dcos_etcd.models import MemberSetup
+lazy from dcos_etcd._machine.platforms.base import Platform
+lazy from dcos_etcd._machine.platforms.controls import Controls
+lazy from dcos_etcd._machine.service import Service
+lazy from dcos_etcd.models import MemberSetup
 
 _PLATFORMS = {
     "container": "container.Container",

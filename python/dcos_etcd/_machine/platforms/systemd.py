@@ -1,15 +1,13 @@
 """An etcd that a unit of systemd starts."""
 
-from __future__ import annotations
-
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import Command
 from dcos_etcd._machine import server_log
-from dcos_etcd._machine.platforms.base import Platform, ServiceState, Ssh, build_controls
+from dcos_etcd._machine.platforms.base import Condition, Platform, ServiceState, Ssh, build_controls
 from dcos_etcd._machine.platforms.controls import Controls
 from dcos_etcd._machine.platforms.wording import Wording
 from dcos_etcd._machine.service import MAX_RESTARTS, Service
@@ -20,13 +18,7 @@ from dcos_etcd.models.advice import (
     join,
     on_files,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-
-    from dcos_etcd._machine.platforms.base import Condition
-    from dcos_etcd.models import MemberSetup
-
+lazy from dcos_etcd.models import MemberSetup
 
 _STOPS_WITH = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo")
 """The properties that name the units which systemd stops with a unit."""

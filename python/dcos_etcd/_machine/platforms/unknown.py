@@ -1,7 +1,5 @@
 """An etcd of which only the client URLs are known, or whose distribution keeps its settings to itself."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from dcos_etcd._machine.platforms.base import ServiceState, Ssh, Unmanaged, build_controls

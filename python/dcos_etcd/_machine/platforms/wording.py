@@ -1,7 +1,5 @@
 """The words and commands for the steps that the judge has chosen. A wording chooses no repair itself."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple

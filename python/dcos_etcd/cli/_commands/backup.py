@@ -1,7 +1,5 @@
 """The command `dcos-etcdctl backup`: saves a snapshot of a cluster to a file."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

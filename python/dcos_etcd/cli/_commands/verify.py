@@ -1,9 +1,6 @@
 """The command `dcos-etcdctl verify`: checks snapshots for corruption."""
 
-from __future__ import annotations
-
 import argparse
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.formats import escape_text, format_count, to_json_value
 from dcos_etcd._calls.arguments import is_repository, read_identities
@@ -30,9 +27,7 @@ lazy from dcos_etcd._commands.drill.damage import mark_bad
 lazy from dcos_etcd._commands.repository import Repository
 lazy from dcos_etcd.cli import _plans
 lazy from dcos_etcd.cli._json import error_id
-
-if TYPE_CHECKING:
-    from dcos_etcd.models import RepositoryVerification
+lazy from dcos_etcd.models import RepositoryVerification
 
 _CAUSES = ("free-list", "transfer", "zip")
 """Codes of the defects that explain all others, and say how to go on."""

@@ -3,17 +3,13 @@
 No cell contains a value of a Secret. Cells are stored text, so they must be escaped for terminals and HTML.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd.kubernetes._columns.column import AGE, NAME, UNKNOWN, Cell, Column, Row
 from dcos_etcd.kubernetes._columns.custom import custom_columns
 from dcos_etcd.kubernetes._columns.kinds import KINDS
-
-if TYPE_CHECKING:
-    from dcos_etcd.kubernetes._resources import Resource
+lazy from dcos_etcd.kubernetes._resources import Resource
 
 __all__ = ["Cell", "Column", "cells", "columns"]
 

@@ -1,7 +1,5 @@
 """What a column is, and the formats that many kinds share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The columns of a custom resource. Its definition has a JSONPath for each of them."""
 
-from __future__ import annotations
-
 import json
 import operator
 import re

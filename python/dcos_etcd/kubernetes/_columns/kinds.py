@@ -1,7 +1,5 @@
 """The columns of each built-in kind, as in Kubernetes 1.34."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The cells of a pod that sum up its containers."""
 
-from __future__ import annotations
-
 from dcos_etcd.kubernetes._columns.column import NONE, Row
 from dcos_etcd.kubernetes._field import Field
 

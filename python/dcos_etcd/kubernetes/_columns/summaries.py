@@ -1,7 +1,5 @@
 """The cells that are computed from several fields, for all built-in kinds except pods."""
 
-from __future__ import annotations
-
 import re
 
 from dcos_etcd.kubernetes._columns.column import NONE, UNKNOWN, UNSET, Row, format_duration, join, shorten

@@ -1,11 +1,9 @@
 """Finds what the manifests alone do not bring back: volumes, the default account, and objects that refer to them."""
 
-from __future__ import annotations
-
 import base64
 import zlib
+from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.commands import Command
@@ -14,13 +12,8 @@ from dcos_etcd.exceptions import ObjectDecodeError
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests.result import Advice
 from dcos_etcd.kubernetes._manifests.rules import DEFINITIONS
-from dcos_etcd.kubernetes._resources import LAST_APPLIED
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from dcos_etcd.kubernetes._resources import Object
-    from dcos_etcd.kubernetes._store import Store
+from dcos_etcd.kubernetes._resources import LAST_APPLIED, Object
+lazy from dcos_etcd.kubernetes._store import Store
 
 RELEASE: Object = {"spec": {"claimRef": {"uid": None, "resourceVersion": None}}}
 """The patch with which a released volume accepts a new PVC of the old name."""

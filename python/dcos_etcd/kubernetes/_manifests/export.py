@@ -1,12 +1,12 @@
 """Collects the manifests of a namespace, or of some kinds or objects."""
 
-from __future__ import annotations
-
 from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cache
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
+from dcos_etcd import _core
 from dcos_etcd._base.notes import get_notes
 from dcos_etcd._base.output.formats import escape_bytes, escape_line, list_some
 from dcos_etcd.exceptions import (
@@ -19,16 +19,11 @@ from dcos_etcd.kubernetes._errors import deletion_hint, with_hints
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests import advice, namespaces, rules
 from dcos_etcd.kubernetes._manifests.result import Advice, Manifests, Omission
+from dcos_etcd.kubernetes._resources import Object, Resource
 from dcos_etcd.kubernetes._selectors import parse_labels
 from dcos_etcd.kubernetes._warnings import warn
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
-
-    from dcos_etcd import _core
-    from dcos_etcd.kubernetes._resources import Object, Resource
-    from dcos_etcd.kubernetes._store import Store
-    from dcos_etcd.models import Entry
+lazy from dcos_etcd.kubernetes._store import Store
+lazy from dcos_etcd.models import Entry
 
 # Each of these is followed by the objects to which it applies.
 _ORPHANS = "These objects lose their owner, so they are no longer deleted with it"

@@ -1,9 +1,6 @@
 """Finds out whether a namespace is whole at a moment, and else when it last was."""
 
-from __future__ import annotations
-
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_line, format_time
@@ -11,9 +8,7 @@ from dcos_etcd._calls.tasks import run_raw
 from dcos_etcd.exceptions import IncompleteManifestsError, ObjectNotFoundError
 from dcos_etcd.kubernetes._errors import deletion_hint, with_hints
 from dcos_etcd.kubernetes._field import Field
-
-if TYPE_CHECKING:
-    from dcos_etcd.kubernetes._store import Store
+lazy from dcos_etcd.kubernetes._store import Store
 
 
 def _key(store: Store, name: str) -> bytes:

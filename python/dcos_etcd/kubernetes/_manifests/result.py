@@ -1,10 +1,9 @@
 """The manifests, with what the user must know about them."""
 
-from __future__ import annotations
-
 from collections import defaultdict
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dcos_etcd._base.output.formats import list_some
 from dcos_etcd._base.output.frames import table_frame
@@ -14,9 +13,6 @@ from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._resources import Object
 from dcos_etcd.kubernetes._tables import ObjectList
 from dcos_etcd.kubernetes._yaml import format_documents
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

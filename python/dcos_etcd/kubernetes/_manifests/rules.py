@@ -1,14 +1,7 @@
 """Decides for one object what its manifest contains, and when it is created."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from dcos_etcd.kubernetes._field import Field
-from dcos_etcd.kubernetes._resources import LAST_APPLIED
-
-if TYPE_CHECKING:
-    from dcos_etcd.kubernetes._resources import Object, Resource
+from dcos_etcd.kubernetes._resources import LAST_APPLIED, Object, Resource
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 

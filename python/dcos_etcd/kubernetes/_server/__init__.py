@@ -4,25 +4,19 @@
 versions, `reading` reads the objects, and `kubeconfig` owns the file with the secret.
 """
 
-from __future__ import annotations
-
+from collections.abc import Callable, Generator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
 lazy import secrets
 lazy import tempfile
 
 from dcos_etcd._base.paths import clean_local_path
+lazy from dcos_etcd._calls.arguments import StrPath
 lazy from dcos_etcd.kubernetes._server.kubeconfig import written
 lazy from dcos_etcd.kubernetes._server.listener import listen
 lazy from dcos_etcd.kubernetes._server.routes import Api
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-
-    from dcos_etcd._calls.arguments import StrPath
-    from dcos_etcd.kubernetes._store import Store
+lazy from dcos_etcd.kubernetes._store import Store
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -4,21 +4,16 @@ An object is served in the version in which it is stored. There are two exceptio
 and custom resources without a conversion webhook.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from itertools import islice
-from typing import TYPE_CHECKING
 
 from dcos_etcd.exceptions import ObjectDecodeError
 from dcos_etcd.kubernetes._field import Field
+from dcos_etcd.kubernetes._resources import Object, Resource
 from dcos_etcd.kubernetes._server.messages import StatusError
 from dcos_etcd.kubernetes._warnings import warn
-
-if TYPE_CHECKING:
-    from dcos_etcd.kubernetes._resources import Object, Resource
-    from dcos_etcd.kubernetes._store import Store
+lazy from dcos_etcd.kubernetes._store import Store
 
 VERBS = ("get", "list", "watch")
 

@@ -4,8 +4,6 @@ Over plain HTTP, programs in Go send no token, but they do send the fields for i
 too. In the URL it would become the name of kubectl's cache directory, and appear in error messages.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """The HTTP server: its limits, the check of the secret, and its start and end."""
 
-from __future__ import annotations
-
 import hmac
 import re
 import select

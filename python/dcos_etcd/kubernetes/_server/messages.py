@@ -1,7 +1,5 @@
 """Requests and replies, apart from their transport."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable, Sequence

@@ -4,26 +4,21 @@ Errors and warnings must be known before the first byte of a reply. So a list is
 and then to send one object after the other. Only the keys are in memory, and what selectors have read.
 """
 
-from __future__ import annotations
-
 import base64
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
 
 from dcos_etcd._base.output.formats import format_count
 from dcos_etcd.exceptions import InvalidArgumentError, ObjectDecodeError
+from dcos_etcd.kubernetes._resources import Object, Resource
 from dcos_etcd.kubernetes._selectors import keep_selectable, parse_fields, parse_selectors
 from dcos_etcd.kubernetes._server.catalog import Catalog, can_convert, convert
 from dcos_etcd.kubernetes._server.messages import Reply, Request, StatusError
 from dcos_etcd.kubernetes._server.views import View
+from dcos_etcd.kubernetes._store import Store
 from dcos_etcd.kubernetes._warnings import describe_unknown
-
-if TYPE_CHECKING:
-    from dcos_etcd.kubernetes._resources import Object, Resource
-    from dcos_etcd.kubernetes._store import Store
-    from dcos_etcd.models import Entry
+from dcos_etcd.models import Entry
 
 _MIN_BATCH = 64
 _MAX_WATCH_SECONDS = 24 * 3600

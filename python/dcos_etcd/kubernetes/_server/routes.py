@@ -1,22 +1,17 @@
 """Chooses the answer to a request by its path and its method."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd.exceptions import ObjectDecodeError
 from dcos_etcd.kubernetes._field import Field
+from dcos_etcd.kubernetes._resources import Object
 from dcos_etcd.kubernetes._server.catalog import REVIEWS, VERBS, Catalog
 from dcos_etcd.kubernetes._server.kubeconfig import USER
 from dcos_etcd.kubernetes._server.messages import Reply, Request, StatusError, encode
 from dcos_etcd.kubernetes._server.reading import Query
-
-if TYPE_CHECKING:
-    from dcos_etcd.kubernetes._resources import Object
-    from dcos_etcd.kubernetes._store import Store
+from dcos_etcd.kubernetes._store import Store
 
 # The release whose columns and behavior are served. etcd does not store the version of the cluster.
 _VERSION = {"major": "1", "minor": "34", "gitVersion": "v1.34.0+dcos-etcd"}

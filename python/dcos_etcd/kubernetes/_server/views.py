@@ -1,7 +1,5 @@
 """The forms in which a client can ask for objects: whole, only their metadata, or as a table."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 

@@ -1,10 +1,10 @@
 """Prints the objects that a command line names, and says what is missing or can't be read."""
 
-from __future__ import annotations
-
 from collections import Counter
+from collections.abc import Iterable, Iterator
 from itertools import groupby, islice
 from typing import TYPE_CHECKING
+lazy import argparse
 
 from dcos_etcd._base.output.formats import escape_line, format_count, list_some
 from dcos_etcd.cli._commands.objects.printing import write, write_list, write_table
@@ -14,16 +14,13 @@ from dcos_etcd.kubernetes._errors import deletion_hint
 from dcos_etcd.kubernetes._selectors import parse_selectors
 from dcos_etcd.kubernetes._tables import Table, name_prefix
 from dcos_etcd.kubernetes._warnings import warn_unknown
+lazy from dcos_etcd.cli._commands.objects.targets import Target
+lazy from dcos_etcd.kubernetes import Resource
+lazy from dcos_etcd.kubernetes._store import Store
+lazy from dcos_etcd.models import Entry
 
 if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterable, Iterator
-
     from dcos_etcd._core import KubernetesObject
-    from dcos_etcd.cli._commands.objects.targets import Target
-    from dcos_etcd.kubernetes import Resource
-    from dcos_etcd.kubernetes._store import Store
-    from dcos_etcd.models import Entry
 
     Group = tuple[Resource, Iterable[Entry]]
 

@@ -1,9 +1,7 @@
 """`dcos-etcdctl objects --manifests`, which prints objects for `kubectl create`, and on stderr what is left to do."""
 
-from __future__ import annotations
-
+import argparse
 import sys
-from typing import TYPE_CHECKING
 
 from dcos_etcd import _core
 from dcos_etcd._base.output.formats import escape_line, format_count
@@ -13,13 +11,9 @@ from dcos_etcd.cli._commands.objects.targets import find_targets
 from dcos_etcd.cli._objects import open_cluster
 from dcos_etcd.cli._output import DONE, IS_QUIET, UsageError, write_line
 from dcos_etcd.cli._terminal import terminal_width
+from dcos_etcd.kubernetes import Manifests
 from dcos_etcd.kubernetes._field import Field
 from dcos_etcd.kubernetes._manifests.export import export
-
-if TYPE_CHECKING:
-    import argparse
-
-    from dcos_etcd.kubernetes import Manifests
 
 
 def add_manifests_flags(parser: argparse.ArgumentParser) -> None:
